@@ -1,5 +1,5 @@
 //! Looks at the free space of the volume, so that writes are refused before the disk is really full
-//! and taken again once space was freed. It never removes anything.
+//! and taken again once space was freed; and whether the volume's files are still there. It never removes anything.
 
 use std::error::Error;
 use std::io;
@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use standby_store::disk::disk_space;
 use standby_store::log::LogError;
+use standby_store::volume::Volume;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::limits::{
     APPLY_ROOM_BYTES, CHECKPOINT_ROOM_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES, DISK_RESERVE_BYTES,
     DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES,
 };
-use crate::replication::{Command, Shared, Told};
+use crate::replication::{Command, Fatal, Shared, Told, end_process};
 
 /// A disk on which a node cannot work.
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +80,7 @@ pub fn start(
             let mut known = true;
             loop {
                 std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
+                end_if_removed(&data_dir);
                 let before = shared.disk_full.load(Ordering::Relaxed);
                 let seen = look(&data_dir, &shared);
                 if let (true, Err(error)) = (known, &seen) {
@@ -92,6 +94,17 @@ pub fn start(
             }
         })?;
     Ok(())
+}
+
+/// Files that were removed while they are open still take writes and syncs: this node would go on counting as a durable
+/// copy (V1).
+fn end_if_removed(data_dir: &Path) {
+    if Volume::is_removed(data_dir) {
+        end_process(&Fatal {
+            what: "looking at the volume",
+            error: format!("the files in {} were removed", data_dir.display()),
+        });
+    }
 }
 
 /// Looks once.

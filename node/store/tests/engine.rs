@@ -411,3 +411,24 @@ fn readers_never_see_half_a_batch() {
         reader.join().unwrap();
     });
 }
+
+#[test]
+fn damage_in_a_sealed_journal_is_found_at_every_opening_and_leaves_no_silent_hole() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || FjallEngine::open(dir.path(), &FjallOptions::default());
+    let (engine, mut batch) = (open().unwrap(), Batch::default());
+    batch.put("key", "value");
+    engine.write(batch).unwrap();
+    engine.persist().unwrap();
+    drop(engine);
+    // As the library does after 64 MB.
+    fs::write(dir.path().join("1/1.jnl"), "").unwrap();
+    let sealed = dir.path().join("1/0.jnl");
+    let mut bytes = fs::read(&sealed).unwrap();
+    assert!(open().unwrap().get(b"key").unwrap().is_some());
+    bytes[0] ^= 0x80;
+    fs::write(&sealed, bytes).unwrap();
+    for _ in 0..2 {
+        assert!(open().unwrap_err().is_damage());
+    }
+}

@@ -9,6 +9,7 @@
 //! - What is flushed must be in the synced journal as a whole, or a power loss leaves one keyspace ahead
 //!   of the other. The library syncs before a flush, but flushes also what was closed since then. So
 //!   memtables are closed here only, both at once, behind a sync and while nobody writes.
+//! - Damage in a sealed journal is cut off without a word: see [`journals`].
 //! - Removal is a rename first: a directory that is half removed would open as a state with holes.
 //! - What takes the place of all there is lies in a database of its own: see [`refill`].
 //!
@@ -18,6 +19,7 @@
 //! This module never decides when to persist.
 
 mod image;
+mod journals;
 mod reclaim;
 mod refill;
 mod store;

@@ -126,6 +126,12 @@ impl fmt::Debug for Volume {
 }
 
 impl Volume {
+    /// Whether the volume that was opened at `path` is certainly not there any more.
+    #[must_use]
+    pub fn is_removed(path: &Path) -> bool {
+        matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
+    }
+
     /// Takes the directory for this process; makes it, and gives it an identity, if it is new.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use fjall::{
 };
 use parking_lot::Mutex;
 
-use super::{FjallEngine, FjallOptions, failed, failed_io};
+use super::{FjallEngine, FjallOptions, failed, failed_io, journals};
 use crate::disk::{DiskSpace, disk_space, make_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
@@ -149,6 +149,7 @@ pub(super) struct Store {
 impl Store {
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         make_directory(dir).map_err(failed_io)?;
+        journals::witness(dir).map_err(failed_io)?;
         let database = Database::builder(dir)
             .cache_size(options.cache_bytes)
             // Journals go when what they hold is flushed, which both keyspaces are together.
@@ -158,6 +159,7 @@ impl Store {
             .manual_journal_persist(true)
             .open()
             .map_err(failed)?;
+        journals::verify(dir).map_err(|error| failed(error.into()))?;
         let keyspaces = Keyspaces::open(&database, options).map_err(failed)?;
         keyspaces.sort_out(&database).map_err(failed)?;
         // What the journal gave back is in the memtables again.
