@@ -386,7 +386,8 @@ impl Replica {
         if self.log.last().index <= self.commit {
             return None;
         }
-        let next = self.commit.next();
+        // Nothing is committed before the entry that opened the epoch (V6).
+        let next = self.commit.next().max(primary.open_index);
         let lacks = |node: &&NodeId| primary.held_by_node(node) < next;
         Some(WriteStall {
             waiting: now.since(primary.progress_at),

@@ -111,6 +111,18 @@ fn writes_that_wait_are_reported_with_those_they_wait_for() {
     assert_eq!(stall.waiting, Micros::from_millis(300));
 }
 
+#[test]
+fn a_disk_that_hangs_before_the_entry_that_opens_the_epoch_is_named() {
+    let view = paired(2, "a", &["b"]);
+    let mut node = found("a").settled();
+    node.comes_to_lead(&view);
+    node.meets(1, hello("b", &view, &[(1, 1)]));
+    node.acked(1, 2, 1);
+    let stall = node.replica.status(node.now).write_stall.expect("it waits");
+    assert!(stall.local_disk);
+    assert_eq!(stall.nodes, [id("b")]);
+}
+
 /// `b` answers the next heartbeats of [`serving_primary`] but is not heard after so many.
 fn answered(node: &mut Node, heartbeats: u64) {
     for _ in 0..heartbeats {
