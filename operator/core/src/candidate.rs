@@ -52,11 +52,35 @@ fn barred(
     if let Some(why) = put_back(memory, view, report) {
         return Some(why);
     }
+    if let Some(name) = fenced_with_more(observation, view, report) {
+        return Some(format!(
+            "it has restarted, and the log of {name}, which is fenced, is longer: lift that fence"
+        ));
+    }
     let mut doubters = judge::doubters(observation, view).peekable();
     if doubters.peek().is_some() && !doubters.any(|doubter| doubter.node == report.node) {
         return Some("it may have cut acknowledged writes after a primary that lacks them".into());
     }
     None
+}
+
+/// A fenced node goes on acknowledging while nobody can take its place. What it has more than a node that restarted may
+/// have been acknowledged (V11), and would be cut if that one led.
+fn fenced_with_more<'a>(
+    observation: &Observation,
+    view: &'a View,
+    report: &NodeReport,
+) -> Option<&'a str> {
+    let has_more = |node: &&NodeId| {
+        let longer = observation
+            .live(node)
+            .is_some_and(|other| other.last > report.last);
+        report.log_unconfirmed && longer && observation.cluster.orders.fences(&node.name)
+    };
+    view.complete
+        .iter()
+        .find(has_more)
+        .map(|node| node.name.as_str())
 }
 
 /// Nodes that could be promoted, the best first. `itself`: the old primary is one of them.

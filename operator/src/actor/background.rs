@@ -298,7 +298,7 @@ impl Actor {
                 .actions
                 .iter()
                 .filter(|p| !p.action.is_hot() && !background.just_did(p))
-                .filter(|p| deleting || !self.partial || self.brings_back(&p.action, observation))
+                .filter(|p| deleting || self.knows_enough_for(&p.action, observation))
                 .cloned()
                 .collect(),
             renews: ((plan.withheld.is_some() || self.partial) && background.renewals_are_due())
@@ -314,14 +314,9 @@ impl Actor {
         self.background.start(work);
     }
 
-    /// Whether an action only starts a node whose volume is there: somebody may need it, whatever was misspelt in the
-    /// specification.
-    fn brings_back(&self, action: &Action, observation: &Observation) -> bool {
-        let Action::CreatePod { node } = action else {
-            return false;
-        };
-        let facts = observation.node(node);
-        !self.unread && facts.is_some_and(|facts| facts.claim.is_some())
+    /// Whether enough is known of the specification to carry an action out.
+    fn knows_enough_for(&self, action: &Action, observation: &Observation) -> bool {
+        !self.partial || (!self.unread && action.brings_back(observation))
     }
 
     /// Volumes of which it matters now where they can be used: their host is away or about to be

@@ -46,6 +46,14 @@ impl FirstSeen {
         self.0.remove(what);
     }
 
+    /// Since when something has held without a break; none when it does not hold.
+    fn held_since(&mut self, what: String, holds: bool, now: Micros) -> Option<Micros> {
+        if !holds {
+            self.over(&what);
+        }
+        holds.then(|| self.since(what, now))
+    }
+
     /// Forgets pods that are no more.
     fn keep_pods(&mut self, uids: &BTreeSet<&str>) {
         self.0.retain(|what, _| {
@@ -311,11 +319,8 @@ fn waits(pod: &Pod) -> String {
 
 fn ready_since(pod: &PodFacts, host: HostFacts, seen: &mut FirstSeen, now: Micros) -> Micros {
     let what = format!("ready/{}", pod.uid);
-    if host == HostFacts::Ready {
-        return seen.since(what, now);
-    }
-    seen.over(&what);
-    Micros(0)
+    let since = seen.held_since(what, host == HostFacts::Ready, now);
+    since.unwrap_or(Micros(0))
 }
 
 /// Since when a ready host has not mounted the volumes of a pod, or not made its network.
@@ -332,11 +337,7 @@ fn unprepared_since(
         .and_then(|status| status.conditions.as_ref());
     let mut conditions = conditions.into_iter().flatten();
     let says = conditions.any(|c| c.type_ == "PodReadyToStartContainers" && c.status == "False");
-    if host == HostFacts::Ready && says {
-        return Some(seen.since(what, now));
-    }
-    seen.over(&what);
-    None
+    seen.held_since(what, host == HostFacts::Ready && says, now)
 }
 
 /// What a node said last: Kubernetes keeps the end of its log when it ends by an error.

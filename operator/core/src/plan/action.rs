@@ -6,6 +6,7 @@ use std::fmt;
 use standby_core::{Epoch, NodeId, View};
 
 use super::Basis;
+use crate::observe::Observation;
 
 /// One thing to do.
 #[allow(clippy::large_enum_variant, reason = "a handful per plan, made once")]
@@ -107,6 +108,17 @@ impl Action {
             Self::GrowClaim { .. } => Some(("ClaimGrown", false)),
             _ => None,
         }
+    }
+
+    /// Whether this only starts a node whose volume is there: somebody may need it, whatever was misspelt in the
+    /// specification.
+    #[must_use]
+    pub fn brings_back(&self, observation: &Observation) -> bool {
+        let Self::CreatePod { node } = self else {
+            return false;
+        };
+        let facts = observation.node(node);
+        facts.is_some_and(|facts| facts.claim.is_some())
     }
 
     /// Whether this belongs to the hot path of a failover.

@@ -104,7 +104,7 @@ pub(super) fn failed(
         return waits;
     }
     // The old primary may simply go on in a new epoch: nobody has to be asked for that. Nor for going on with the
-    // other, whose log is longer, after everything has restarted.
+    // other, if its log is longer.
     let resumed = could.iter().find(|node| **node == view.primary);
     let resumed = resumed.or(best.as_ref()).filter(|_| goes_on).cloned();
     let promote = match ordered {

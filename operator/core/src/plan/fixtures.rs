@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
+use super::{Plan, plan};
 use crate::detect::{Loss, Thresholds};
+use crate::memory::Memory;
 use crate::observe::{
     ClaimFacts, ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
     Observation, Peer, PodFacts, PrimaryLink, Recorded, Stream, Upkeep,
@@ -208,6 +210,13 @@ pub fn restarted_short() -> Observation {
 }
 
 impl Observation {
+    /// What an operator that remembers nothing makes of it.
+    pub fn first_plan(&self, now: Micros) -> Plan {
+        let mut memory = Memory::default();
+        memory.observe(self, now);
+        plan(self, &mut memory, now)
+    }
+
     /// A person sets one annotation, and no other.
     pub fn order(&mut self, annotation: &str, value: &str) {
         self.cluster.orders = Orders::read(&[(annotation.to_owned(), value.to_owned())].into());

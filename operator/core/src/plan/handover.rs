@@ -287,7 +287,9 @@ pub fn better(observation: &Observation, view: &View) -> Option<String> {
         // It would be relieved again at once.
         .filter(|(name, _)| !rolling::ought_to_go(observation, name))
         .filter(|(_, facts)| {
-            let follower = facts.live().filter(|r| r.role == NodeRole::Follower);
+            let follower = facts
+                .live()
+                .filter(|r| r.role == NodeRole::Follower && !r.disk_full);
             follower.is_some_and(|report| {
                 view.synchronous.contains(&report.node)
                     || keeps_up(observation, primary, &report.node)
@@ -308,6 +310,19 @@ pub fn keeps_up(observation: &Observation, primary: &NodeReport, node: &NodeId) 
     })
 }
 
+/// Who would take over in a move that can wait, and then refuse the writes that this primary takes.
+fn full_successor<'a>(
+    observation: &Observation,
+    view: &'a View,
+    primary: &NodeReport,
+    wanted: &'a Move,
+) -> Option<&'a str> {
+    let standby = view.synchronous.first().map(|node| &node.name);
+    let name = wanted.to.as_ref().or(standby)?;
+    let full = observation.node(name)?.live()?.disk_full;
+    (full && !primary.disk_full && wanted.cause >= Cause::Ordered).then_some(name)
+}
+
 /// Whether the primary can hand over now as it is wanted. `healthy`: nothing else is wrong.
 #[must_use]
 pub fn readiness(
@@ -318,6 +333,9 @@ pub fn readiness(
     healthy: bool,
 ) -> Readiness {
     let fine = |node: &&NodeId| judge::synchronous(observation, primary, node) == Synchronous::Fine;
+    if let Some(name) = full_successor(observation, view, primary, wanted) {
+        return Readiness::No(format!("the disk of {name} is full"));
+    }
     let Some(name) = &wanted.to else {
         return if view.synchronous.iter().any(|node| fine(&node)) {
             Readiness::Now

@@ -131,6 +131,9 @@ pub(super) fn lost_host(
     } else if facts.host_gone() {
         match spare::may_go(observation, situation, name, now, plan) {
             Ok(()) => return begin_anew(situation, name, (pod, claim), host, plan),
+            Err(_) if situation.unused.contains(name) => {
+                format!("which is gone; no view has named it yet: delete the claim {name}")
+            }
             Err(why) => format!("which is gone; it is kept, since {why}"),
         }
     } else {

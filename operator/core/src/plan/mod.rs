@@ -25,29 +25,11 @@ mod table;
 mod volumes;
 
 #[cfg(test)]
-mod consent_tests;
-#[cfg(test)]
-mod cut_off_tests;
-#[cfg(test)]
-mod first_view_tests;
-#[cfg(test)]
 pub(crate) mod fixtures;
-#[cfg(test)]
-mod move_tests;
-#[cfg(test)]
-mod put_back_tests;
-#[cfg(test)]
-mod recovery_tests;
 #[cfg(test)]
 mod replay;
 #[cfg(test)]
-mod safety_tests;
-#[cfg(test)]
-mod spare_tests;
-#[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod upkeep_tests;
 #[cfg(test)]
 mod world;
 

@@ -10,19 +10,16 @@ use crate::limits;
 use crate::memory::Memory;
 use crate::observe::Observation;
 
-/// Keeps those of `nodes` whose log ends last, unless one of them is known to have gone on: then every one has what
-/// that one acknowledged.
+/// Keeps those of `nodes` whose log ends last, and those that are known to have gone on. What another one lacks may have
+/// been acknowledged: a standby hears of a commit only after the client.
 pub(super) fn keep_longest(observation: &Observation, memory: &Memory, nodes: &mut Vec<NodeId>) {
     let whole = |node: &NodeId| {
         let report = observation.live(node);
         report.is_some_and(|report| memory.whole.get(node) == Some(&report.run))
     };
-    if nodes.iter().any(whole) {
-        return;
-    }
     let end = |node: &NodeId| observation.live(node).map(|report| report.last);
     let last = nodes.iter().map(end).max();
-    nodes.retain(|node| Some(end(node)) == last);
+    nodes.retain(|node| whole(node) || Some(end(node)) == last);
 }
 
 /// Nobody of those who `could` lead, of whom there is one at least, is known to have kept what it had, and another

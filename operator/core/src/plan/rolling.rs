@@ -166,6 +166,7 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
         return None;
     };
     let role_only = cause == Cause::Cordoned && bound;
+    let just_ended = pod.container.ended && pod.waits.is_empty();
     Some(Due {
         name,
         facts,
@@ -176,7 +177,7 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
         comes_back: !ordered
             && !pod.over
             && pod.container.has_started()
-            && (pod.waits.is_empty() || newest_fails(observation, name)),
+            && (just_ended || newest_fails(observation, name)),
     })
 }
 

@@ -4,7 +4,7 @@ use standby_core::{Micros, OF_ANOTHER_CLUSTER};
 
 use super::lost_host::terminating;
 use super::nodes::{delete_claim, delete_pod, in_view};
-use super::{Action, Phase, Plan, Situation, rolling};
+use super::{Action, Phase, Plan, Situation, rolling, spare};
 use crate::limits;
 use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts};
 
@@ -40,8 +40,11 @@ pub(super) fn volume_ends(
     let Some(pod) = facts.staying_pod() else {
         return terminating(observation, situation, name, facts, now, plan);
     };
+    // A dead host reports no end of its containers: two such nodes would wait for each other.
+    let away = facts.host_away(now) > Micros(0) && facts.live().is_none();
+    let spare = away && spare::may_go(observation, situation, name, now, plan).is_ok();
     match rolling::may_take(observation, name) {
-        Err(why) if !unused => plan.tell(
+        Err(why) if !unused && !spare => plan.tell(
             "VolumeEnding",
             true,
             format!("{name}: {what}; waiting for {why}"),

@@ -3,13 +3,13 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, Position, View};
 
-use super::fixtures::{cluster_id, healthy_view, id, observed};
-use super::move_tests::{NOW, order, planned};
-use super::{Basis, Outcome, Phase, Plan, plan};
+use super::moves::{NOW, order, planned};
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{HostFacts, LinkState, Observation, PodFacts, Recorded, Stream};
 use crate::orders::Orders;
+use crate::plan::fixtures::{cluster_id, healthy_view, id, observed};
+use crate::plan::{Basis, Outcome, Phase, Plan, plan};
 
 /// Everybody with every acknowledged write is gone; `db-3` is left and ends earlier.
 fn only_a_lagging_replica_left() -> Observation {

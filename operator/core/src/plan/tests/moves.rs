@@ -3,11 +3,11 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View};
 
-use super::fixtures::{cluster_id, healthy_view, id, observed};
-use super::{Action, Outcome, Phase, Plan, plan};
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{LinkState, NodeRole, Observation, Recorded};
+use crate::plan::fixtures::{cluster_id, healthy_view, id, observed};
+use crate::plan::{Action, Outcome, Phase, Plan, plan};
 use crate::policy::{Policy, Window};
 
 pub(super) const NOW: Micros = Micros::from_millis(1_000_000);
@@ -322,6 +322,19 @@ fn the_primary_is_moved_to_a_better_place_once_the_cluster_has_been_healthy_for_
     // A replica in the best place is made synchronous first.
     assert_eq!(planned(&preferring("db-3")).phase, Phase::PreparingHandover);
     assert_eq!(planned(&preferring("db-1")).phase, Phase::Healthy);
+}
+
+#[test]
+fn only_a_move_that_cannot_wait_goes_to_a_full_disk() {
+    let mut rolling = observed(Some(healthy_view()));
+    rolling.pod_of(1).built_from = Some("earlier".into());
+    for mut observation in [preferring("db-2"), ordered("any@2"), rolling] {
+        assert!(steps_down(&planned(&observation)));
+        observation.said(2).disk_full = true;
+        assert!(!steps_down(&planned(&observation)));
+        observation.said(1).wants_handover = true;
+        assert!(steps_down(&planned(&observation)));
+    }
 }
 
 #[test]

@@ -2,11 +2,11 @@
 
 use standby_core::{Micros, View};
 
-use super::fixtures::{cluster_id, healthy_view, id, observed};
-use super::{Action, Notice, Phase, Plan, plan};
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{HostFacts, Observation, WriteStall};
+use crate::plan::fixtures::{cluster_id, healthy_view, id, observed};
+use crate::plan::{Action, Notice, Phase, Plan, plan};
 
 /// What is different.
 type Happens = fn(&mut Observation);
@@ -14,9 +14,7 @@ type Happens = fn(&mut Observation);
 const NOW: Micros = Micros::from_millis(400_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 /// The nodes whose claims are deleted.
@@ -63,6 +61,24 @@ fn a_replica_begins_anew_when_the_standby_is_gone_too_and_the_standby_stays() {
     let told = "db-2 waits: its volume is on host host-2, which is gone; it is kept, since the view \
                 names it among those that have every acknowledged write";
     assert!(plan.notices.iter().any(|n| n.message == told), "{plan}");
+}
+
+#[test]
+fn a_deleted_claim_on_a_dead_host_does_not_wait_for_another_dead_host() {
+    let mut observation = without_hosts(healthy_view(), &[2, 3]);
+    hosts_are(&mut observation, &[2, 3], HostFacts::NotReady(Micros(0)));
+    for serial in [2, 3] {
+        let claim = observation.facts(serial).claim.as_mut();
+        claim.expect("it has one").deleting = true;
+    }
+    let plan = planned(&observation).to_string();
+    assert!(plan.contains("- delete pod db-3"), "{plan}");
+    assert!(!plan.contains("- delete pod db-2"), "{plan}");
+    observation.lose(1);
+    assert!(
+        !planned(&observation).deletes_pods(),
+        "it may be the last copy"
+    );
 }
 
 #[test]

@@ -4,24 +4,29 @@ use jiff::{Timestamp, ToSpan};
 use standby_api::names;
 use standby_core::{Micros, View};
 
-use super::fixtures::{TEMPLATE, cluster_id, healthy_view, id, observed, peer};
-use super::{Action, Phase, Plan, plan};
 use crate::limits::{FILE_SYSTEM_GROWS_MS, POD_STUCK_MS};
 use crate::memory::Memory;
 use crate::observe::{Container, HostFacts, LinkState, Observation, Stream};
+use crate::plan::fixtures::{TEMPLATE, cluster_id, healthy_view, id, observed, peer};
+use crate::plan::{Action, Phase, Plan, plan};
 use crate::policy::Window;
 
 const NOW: Micros = Micros::from_millis(100_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 /// The pods and claims that are deleted, as they are printed.
 fn deleted(observation: &Observation) -> Vec<String> {
     deleted_by(&planned(observation))
+}
+
+/// The same so long after [`NOW`], by an operator that remembers.
+fn deleted_after(observation: &Observation, memory: &mut Memory, millis: u64) -> Vec<String> {
+    let now = NOW.plus(Micros::from_millis(millis));
+    memory.observe(observation, now);
+    deleted_by(&plan(observation, memory, now))
 }
 
 fn deleted_by(plan: &Plan) -> Vec<String> {
@@ -123,6 +128,27 @@ fn a_container_that_has_only_just_ended_brings_no_waiting_change_forward() {
 }
 
 #[test]
+fn a_corrected_specification_reaches_a_replica_that_runs_and_never_catches_up() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.pod_of(3).built_from = Some("earlier".into());
+    observation.said(1).peers[1].in_snapshot = true;
+    let mut memory = Memory::default();
+    let mut after = |millis| deleted_after(&observation, &mut memory, millis);
+    assert!(after(0).is_empty(), "it may come to work yet");
+    assert_eq!(after(POD_STUCK_MS), ["delete pod db-3"]);
+}
+
+#[test]
+fn only_a_pod_for_a_volume_that_is_there_brings_a_node_back() {
+    let mut observation = observed(Some(healthy_view()));
+    let node = || "db-3".to_owned();
+    assert!(Action::CreatePod { node: node() }.brings_back(&observation));
+    assert!(!Action::OwnClaim { node: node() }.brings_back(&observation));
+    observation.facts(3).claim = None;
+    assert!(!Action::CreatePod { node: node() }.brings_back(&observation));
+}
+
+#[test]
 fn the_standbys_place_does_not_go_to_another_that_has_to_give_it_up_again() {
     let mut observation = observed(Some(healthy_view()));
     let mut fourth = observation.facts(3).clone();
@@ -156,11 +182,7 @@ fn a_corrected_specification_reaches_a_needed_pod_that_nobody_has_heard_for_long
     observation.lose(2);
     observation.pod_of(2).since = NOW;
     let mut memory = Memory::default();
-    let mut after = |observation: &Observation, millis| {
-        let now = NOW.plus(Micros::from_millis(millis));
-        memory.observe(observation, now);
-        deleted_by(&plan(observation, &mut memory, now))
-    };
+    let mut after = |seen: &Observation, millis| deleted_after(seen, &mut memory, millis);
     assert!(after(&observation, 0).is_empty());
     let same = after(&observation, POD_STUCK_MS);
     assert!(same.is_empty(), "another one would be the same");
@@ -184,11 +206,7 @@ fn a_corrected_specification_reaches_a_standby_that_speaks_and_cannot_follow() {
     observation.said(2).at = NOW;
     observation.pod_of(2).built_from = Some("earlier".into());
     let mut memory = Memory::default();
-    let mut after = |observation: &Observation, millis| {
-        let now = NOW.plus(Micros::from_millis(millis));
-        memory.observe(observation, now);
-        deleted_by(&plan(observation, &mut memory, now))
-    };
+    let mut after = |seen: &Observation, millis| deleted_after(seen, &mut memory, millis);
     assert!(after(&observation, 0).is_empty(), "it may come yet");
     let late = after(&observation, POD_STUCK_MS);
     assert_eq!(late, ["delete pod db-2"]);

@@ -3,12 +3,12 @@
 use standby_api::names;
 use standby_core::{Epoch, Micros, View};
 
-use super::fixtures::{cluster_id, healthy_view, id, observed};
-use super::move_tests::NOW;
-use super::{Phase, Plan, plan};
+use super::moves::NOW;
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{NodeRole, Observation, Recorded};
+use crate::plan::fixtures::{cluster_id, healthy_view, id, observed};
+use crate::plan::{Phase, Plan, plan};
 
 /// Epoch 4: `db-3` leads with `db-2`.
 fn later() -> View {
@@ -49,11 +49,11 @@ fn an_older_view_is_not_gone_on_from_by_an_operator_that_has_seen_a_later_one() 
     // Without that memory nothing tells it from a current one.
     let mut fresh = Memory::default();
     fresh.observe(&observation, NOW);
-    let waits = super::plan(&observation, &mut fresh, NOW);
+    let waits = crate::plan::plan(&observation, &mut fresh, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
     let later = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
     fresh.observe(&observation, later);
-    let astray = super::plan(&observation, &mut fresh, later);
+    let astray = crate::plan::plan(&observation, &mut fresh, later);
     let (next, _) = astray.view_to_record().expect("nobody knows better");
     assert_eq!((next.epoch, &next.primary), (Epoch(3), &id(1)));
 }

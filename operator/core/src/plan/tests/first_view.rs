@@ -2,10 +2,10 @@
 
 use standby_core::{Micros, OF_ANOTHER_CLUSTER};
 
-use super::fixtures::{healthy_view, observed};
-use super::{Action, Phase, Plan, plan};
 use crate::memory::Memory;
 use crate::observe::{Container, NodeFacts, Observation, PodFacts, Stream};
+use crate::plan::fixtures::{healthy_view, observed};
+use crate::plan::{Action, Phase, Plan, plan};
 
 /// What is different.
 type Happens = fn(&mut Observation);

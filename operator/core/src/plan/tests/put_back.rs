@@ -3,17 +3,15 @@
 use standby_api::names;
 use standby_core::{Index, Micros};
 
-use super::fixtures::{healthy_view, id, observed, restarted_short};
-use super::{Basis, Phase, Plan, plan};
 use crate::memory::Memory;
 use crate::observe::{LinkState, NodeRole, Observation, Recorded};
+use crate::plan::fixtures::{healthy_view, id, observed, restarted_short};
+use crate::plan::{Basis, Phase, Plan, plan};
 
 const NOW: Micros = Micros::from_millis(100_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 #[test]
@@ -215,17 +213,20 @@ fn v11_a_late_report_of_a_process_that_goes_on_does_not_bar_it() {
 }
 
 #[test]
-fn a_restarted_primary_goes_on_although_the_standby_had_more_that_was_never_acknowledged() {
-    let mut memory = Memory::default();
-    memory.observe(&observed(Some(healthy_view())), NOW);
-    let mut observation = restarted_short();
-    observation.cluster.automatic = false;
-    observation.said(1).last.index = Index(10);
-    observation.said(2).last.index = Index(11);
-    memory.observe(&observation, NOW);
-    let plan = plan(&observation, &mut memory, NOW);
-    let (next, _) = plan.view_to_record().expect("a view");
-    assert_eq!(next.primary, id(1), "{plan}");
+fn v11_in_manual_mode_a_restarted_primary_goes_on_only_if_the_standby_has_no_more() {
+    // Whether entry 11 was acknowledged, nobody knows any more.
+    for (standby_has, leads) in [(10, 1), (11, 2)] {
+        let mut memory = Memory::default();
+        memory.observe(&observed(Some(healthy_view())), NOW);
+        let mut observation = restarted_short();
+        observation.cluster.automatic = false;
+        observation.said(1).last.index = Index(10);
+        observation.said(2).last.index = Index(standby_has);
+        memory.observe(&observation, NOW);
+        let plan = plan(&observation, &mut memory, NOW);
+        let (next, _) = plan.view_to_record().expect("a view");
+        assert_eq!(next.primary, id(leads), "{plan}");
+    }
 }
 
 #[test]
@@ -235,4 +236,17 @@ fn a_node_that_does_not_know_of_runs_confirms_a_view_that_names_one() {
     observation.said(3).view = Some(healthy_view());
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Healthy, "{plan}");
+}
+
+#[test]
+fn v11_a_restarted_primary_does_not_cut_the_longer_log_of_a_fenced_standby() {
+    let mut observation = restarted_short();
+    observation.order(standby_api::names::ANNOTATION_FENCE, "db-2");
+    observation.said(1).last.index = Index(10);
+    observation.said(1).log_unconfirmed = true;
+    assert!(planned(&observation).view_to_record().is_some());
+    observation.said(2).last.index = Index(11);
+    let plan = planned(&observation);
+    assert_eq!(plan.phase, Phase::FailoverBlocked, "{plan}");
+    assert!(plan.options.iter().any(|one| one.action == "unfence"));
 }

@@ -2,10 +2,10 @@
 
 use standby_core::{Micros, View};
 
-use super::fixtures::{healthy_view, id, observed};
-use super::{Phase, Plan, plan};
 use crate::memory::Memory;
 use crate::observe::{LinkState, Observation};
+use crate::plan::fixtures::{healthy_view, id, observed};
+use crate::plan::{Phase, Plan, plan};
 
 /// What is different.
 type Happens = fn(&mut Observation);
@@ -13,9 +13,7 @@ type Happens = fn(&mut Observation);
 const NOW: Micros = Micros::from_millis(400_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 /// `db-1` leads with `db-2`, and for so long neither it and `db-2` nor it and `db-3` have heard each other.

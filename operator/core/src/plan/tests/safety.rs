@@ -4,20 +4,18 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View};
 
-use super::fixtures::{claim, cluster_id, healthy_view, id, observed, restarted_short, up};
-use super::{Action, Phase, Plan, plan};
 use crate::detect::Loss;
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{ClaimFacts, NodeFacts, NodeRole, Observation, Recorded, Stream, WriteStall};
+use crate::plan::fixtures::{claim, cluster_id, healthy_view, id, observed, restarted_short, up};
+use crate::plan::{Action, Phase, Plan, plan};
 use crate::status::{Moment, status};
 
 const NOW: Micros = Micros::from_millis(100_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 fn does(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> bool {

@@ -3,19 +3,17 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View, VolumeId};
 
-use super::fixtures::{cluster_id, healthy_view, id, observed, peer};
-use super::{Action, Phase, Plan, plan};
 use crate::memory::Memory;
 use crate::observe::{
     ClaimFacts, HostFacts, LinkState, NodeRole, Observation, Peer, Recorded, Stream, WriteStall,
 };
+use crate::plan::fixtures::{cluster_id, healthy_view, id, observed, peer};
+use crate::plan::{Action, Phase, Plan, plan};
 
 const NOW: Micros = Micros::from_millis(100_000);
 
 fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+    observation.first_plan(NOW)
 }
 
 /// The plan as people would read it, without the candidates.
