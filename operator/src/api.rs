@@ -108,15 +108,14 @@ impl Patience {
 }
 
 impl Lane {
-    /// A lane whose calls may take at least so long.
+    /// The election's, which sets its own limit and never waits for others.
     #[must_use]
-    pub const fn lasting(self, limit_ms: u64) -> Self {
-        let limit_ms = if limit_ms > self.limit_ms {
-            limit_ms
-        } else {
-            self.limit_ms
-        };
-        Self { limit_ms, ..self }
+    pub const fn election(limit_ms: u64) -> Self {
+        Self {
+            limit_ms,
+            again_ms: Some(limits::LEASE_AGAIN_MS),
+            rank: None,
+        }
     }
 }
 
@@ -137,12 +136,6 @@ pub const HOT: Lane = Lane {
     limit_ms: limits::API_HOT_CALL_MS,
     again_ms: Some(limits::API_HOT_AGAIN_MS),
     rank: Some(Rank::Failover),
-};
-/// The election: never waits for others.
-pub const ELECTION: Lane = Lane {
-    limit_ms: limits::LEASE_CALL_MS,
-    again_ms: Some(limits::LEASE_AGAIN_MS),
-    rank: None,
 };
 
 /// Runs a call under a limit, once it is its turn.

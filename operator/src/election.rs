@@ -8,12 +8,12 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use kube::api::{Api, PostParams};
 use standby_core::Micros;
-use standby_operator_core::lease::{Election, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::lease::{Call, Election, LeaseTimes, Verdict, evaluate};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::{ApiError, ELECTION, Lane, insist, within};
+use crate::api::{ApiError, Lane, insist, within};
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::limits::{LEASE_RETRY_MS, ms};
@@ -61,8 +61,8 @@ impl Candidate {
             tokio::select! {
                 () = tokio::time::sleep(ms(wait.as_millis())) => {}
                 () = stop.cancelled() => {
-                    if election.renewed.is_some() {
-                        self.release(lease).await;
+                    if election.leads() {
+                        self.release(&election, lease).await;
                     }
                     return Ended::Stopped;
                 }
@@ -96,7 +96,7 @@ impl Candidate {
         lease: &mut Option<Lease>,
         leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
-        if election.renewed.is_none() {
+        if !election.leads() {
             if let Err(error) = self.look(election, lease).await {
                 warn!(%error, "could not read the election's lease");
                 self.readiness.wait(TOPIC, error.to_string());
@@ -109,7 +109,7 @@ impl Candidate {
             Verdict::Lead { wait } | Verdict::Follow { wait } => return Some(wait),
             Verdict::Acquire | Verdict::Renew => {}
         }
-        let first = election.renewed.is_none();
+        let first = !election.leads();
         match self.write(election, lease).await {
             Ok(()) => {
                 self.readiness.ready(TOPIC);
@@ -140,8 +140,15 @@ impl Candidate {
         }
     }
 
-    fn lane(&self) -> Lane {
-        ELECTION.lasting(self.times.renew_deadline.as_millis() / 3)
+    fn lane(&self, election: &Election, call: Call) -> Lane {
+        Lane::election(election.call_limit(call, &self.times).as_millis())
+    }
+
+    /// Only silence says that the API server may be slow; a refusal is an answer.
+    fn failed(&self, election: &mut Election, call: Call, error: &ApiError) {
+        if matches!(error, ApiError::Timeout { .. }) {
+            election.timed_out(call, self.clock.now());
+        }
     }
 
     async fn look(
@@ -149,18 +156,17 @@ impl Candidate {
         election: &mut Election,
         lease: &mut Option<Lease>,
     ) -> Result<(), ApiError> {
-        let found = insist(self.lane(), "read the lease", || {
-            self.leases.get_opt(&self.name)
-        })
-        .await?;
+        let (lane, sent) = (self.lane(election, Call::Read), self.clock.now());
+        let found = insist(lane, "read the lease", || self.leases.get_opt(&self.name)).await;
+        let found = found.inspect_err(|error| self.failed(election, Call::Read, error))?;
+        election.read(&self.times, sent, self.clock.now());
         if let Some(found) = &found {
-            let holder = found
-                .spec
-                .as_ref()
-                .and_then(|s| s.holder_identity.as_deref())
-                .unwrap_or("");
+            let spec = found.spec.clone().unwrap_or_default();
+            let holder = spec.holder_identity.unwrap_or_default();
+            let seconds = spec.lease_duration_seconds.unwrap_or(0);
+            let duration = Micros::from_millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
             let version = found.metadata.resource_version.as_deref().unwrap_or("");
-            election.saw(holder, version, self.clock.now());
+            election.saw(&holder, version, duration, self.clock.now());
         }
         *lease = found;
         Ok(())
@@ -172,38 +178,48 @@ impl Candidate {
         election: &mut Election,
         lease: &mut Option<Lease>,
     ) -> Result<(), ApiError> {
-        let wanted = self.lease(lease.as_ref(), &self.identity);
+        let wanted = self.lease(election, lease.as_ref(), &self.identity);
         let params = PostParams::default();
-        let sent = self.clock.now();
+        let (lane, sent) = (self.lane(election, Call::Write), self.clock.now());
         let written = if lease.is_some() {
             let call = || self.leases.replace(&self.name, &params, &wanted);
-            insist(self.lane(), "write the lease", call).await?
+            insist(lane, "write the lease", call).await
         } else {
             let call = || self.leases.create(&params, &wanted);
-            insist(self.lane(), "make the lease", call).await?
+            insist(lane, "make the lease", call).await
         };
+        let written = written.inspect_err(|error| self.failed(election, Call::Write, error))?;
         let version = written
             .metadata
             .resource_version
             .clone()
             .unwrap_or_default();
-        election.wrote(&self.identity, &version, sent, self.clock.now());
+        election.wrote(
+            &self.identity,
+            &version,
+            &self.times,
+            sent,
+            self.clock.now(),
+        );
         *lease = Some(written);
         Ok(())
     }
 
     /// Lets go, so that the next leader need not wait. Best effort: nobody depends on it.
-    async fn release(&self, lease: Option<Lease>) {
+    async fn release(&self, election: &Election, lease: Option<Lease>) {
         let Some(lease) = lease else { return };
-        let (empty, params) = (self.lease(Some(&lease), ""), PostParams::default());
+        let (empty, params) = (
+            self.lease(election, Some(&lease), ""),
+            PostParams::default(),
+        );
         let call = self.leases.replace(&self.name, &params, &empty);
-        match within(self.lane(), "release the lease", call).await {
+        match within(self.lane(election, Call::Write), "release the lease", call).await {
             Ok(_) => info!("released the leadership"),
             Err(error) => warn!(%error, "could not release the leadership"),
         }
     }
 
-    fn lease(&self, current: Option<&Lease>, holder: &str) -> Lease {
+    fn lease(&self, election: &Election, current: Option<&Lease>, holder: &str) -> Lease {
         let was = current.and_then(|lease| lease.spec.as_ref());
         let before = was
             .and_then(|spec| spec.holder_identity.as_deref())
@@ -212,7 +228,7 @@ impl Candidate {
         let now = MicroTime(Timestamp::now());
         let acquired = was.and_then(|spec| spec.acquire_time.clone());
         let same = before == holder;
-        let seconds = self.times.duration.as_millis().div_ceil(1_000).max(1);
+        let seconds = election.duration(&self.times).as_millis().div_ceil(1_000);
         Lease {
             metadata: ObjectMeta {
                 name: Some(self.name.clone()),
@@ -345,6 +361,19 @@ mod tests {
         stop.cancel();
         serve(&mut server, 200, stored("", "10")).await;
         assert_eq!(run.await.expect("it ends"), Ended::Stopped);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_candidate_whose_write_is_not_answered_in_time_asks_for_a_longer_lease() {
+        let (candidate, mut server) = candidate();
+        let (leading, _is_leading) = watch::channel(false);
+        tokio::spawn(candidate.run(leading, CancellationToken::new()));
+        serve(&mut server, 200, stored("", "7")).await;
+        let _unanswered = server.next_request().await.expect("a write");
+        let _nor_this = server.next_request().await.expect("its second try");
+        serve(&mut server, 200, stored("", "7")).await;
+        let (_, longer) = serve(&mut server, 200, stored("a", "8")).await;
+        assert_eq!(longer["spec"]["leaseDurationSeconds"], 6);
     }
 
     #[tokio::test]

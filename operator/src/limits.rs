@@ -13,10 +13,7 @@ pub const API_HOT_AGAIN_MS: u64 = 700;
 pub const API_PATIENT_MS: u64 = 12_000;
 /// So long after such a call they stay longer, in milliseconds.
 pub const API_PATIENT_FOR_MS: u64 = 60_000;
-/// One read or write of the election's lease, its second try included, in milliseconds: it leaves a leader
-/// time for another one before the renew deadline. Where that is longer, a third of it.
-pub const LEASE_CALL_MS: u64 = 1_000;
-/// Not answered for so long, it is tried a second time beside the first, in milliseconds: the first may have
+/// Not answered for so long, a call of the election is tried a second time beside the first, in milliseconds: the first may have
 /// gone to an API server that is no more.
 pub const LEASE_AGAIN_MS: u64 = 500;
 /// A leader that hears one host only for so long, though nodes run on others, lets another operator lead, in

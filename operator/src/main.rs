@@ -201,7 +201,12 @@ async fn let_go(
     release.cancel();
     match tokio::time::timeout(ms(SHUTDOWN_MS), election).await {
         Ok(Ok(Ended::Stopped)) => Ok(()),
-        other => bail!("the lease was not released: {other:?}"),
+        // A slow API server: it may still go through, and nobody depends on it.
+        Err(_) => {
+            warn!("the lease was not released in time");
+            Ok(())
+        }
+        Ok(other) => bail!("the lease was not released: {other:?}"),
     }
 }
 

@@ -3,8 +3,15 @@
 //! A lease is timed from the moment *we* saw it change, on our own monotonic clock: the holder's wall
 //! clock is never looked at. Leadership only keeps two operators from working against each other;
 //! safety rests on the views alone.
+//!
+//! A short lease cannot be renewed through a slow API server, and nobody would lead. So a candidate whose writes are not
+//! answered in time asks for a longer one, says so in the lease, and shortens it again when answers are quick.
 
 use standby_core::Micros;
+
+use crate::limits::{
+    LEASE_CALL_MS, LEASE_DOUBLINGS_MAX, LEASE_QUICK_WRITES, LEASE_STRETCH_KEPT_MS,
+};
 
 /// The times of the election. A holder gives up before anybody else may take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +86,46 @@ impl LeaseTimes {
     }
 }
 
+/// How often the times of the election are doubled for a slow API server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Stretch(u32);
+
+impl Stretch {
+    const MAX: Self = Self(LEASE_DOUBLINGS_MAX);
+
+    fn of(self, time: Micros) -> Micros {
+        Micros(time.0.saturating_mul(1 << self.0))
+    }
+
+    /// How long a call may take: it leaves a leader time for another one before its deadline.
+    fn call_limit(self, times: &LeaseTimes) -> Micros {
+        Micros(self.of(times.renew_deadline).0 / 3).max(Micros::from_millis(LEASE_CALL_MS))
+    }
+
+    fn doubled(self) -> Self {
+        Self(self.0 + 1).min(Self::MAX)
+    }
+
+    /// Half of it, if a call that took so long would fit twice even then.
+    fn eased(self, times: &LeaseTimes, took: Micros) -> Self {
+        let half = Self(self.0.saturating_sub(1));
+        if took.plus(took) <= half.call_limit(times) {
+            half
+        } else {
+            self
+        }
+    }
+}
+
+/// What is asked of the API server about the lease. A webhook delays only writes, so each has its own limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// Who holds it?
+    Read,
+    /// Take, renew or release it.
+    Write,
+}
+
 /// A lease as it stands in the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
@@ -86,6 +133,8 @@ pub struct Seen {
     pub holder: String,
     /// The version of the object: it changes with every renewal.
     pub version: String,
+    /// For how long its holder has asked for it.
+    pub duration: Micros,
     /// When we first saw this version.
     pub changed: Micros,
 }
@@ -96,37 +145,95 @@ pub struct Election {
     /// The lease as last seen; none when there is no such object yet.
     pub seen: Option<Seen>,
     /// When our last successful write of the lease was *sent*: others time us from a later moment.
-    pub renewed: Option<Micros>,
+    renewed: Option<Micros>,
+    reads: Stretch,
+    /// Never grows while we lead: our deadline stays below the duration in whichever of our writes the others have seen.
+    writes: Stretch,
+    /// Writes in a row that half of that would have done for.
+    quick_writes: u32,
+    /// When a write was last given up.
+    stretched: Micros,
 }
 
 impl Election {
     /// Takes in a look at the lease. The same version seen again does not restart its time.
-    pub fn saw(&mut self, holder: &str, version: &str, now: Micros) {
-        match &mut self.seen {
-            Some(seen) if seen.version == version => holder.clone_into(&mut seen.holder),
-            _ => {
-                self.seen = Some(Seen {
-                    holder: holder.to_owned(),
-                    version: version.to_owned(),
-                    changed: now,
-                });
-            }
+    pub fn saw(&mut self, holder: &str, version: &str, duration: Micros, now: Micros) {
+        let same = self.seen.as_ref().filter(|seen| seen.version == version);
+        self.seen = Some(Seen {
+            holder: holder.to_owned(),
+            version: version.to_owned(),
+            duration,
+            changed: same.map_or(now, |seen| seen.changed),
+        });
+    }
+
+    /// Whether we have taken the lease; [`evaluate`] says when it is lost.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.renewed.is_some()
+    }
+
+    /// Takes in that a read, sent at `sent`, was answered.
+    pub fn read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
+        self.reads = self.reads.eased(times, now.since(sent));
+        // Who follows writes nothing, and would never learn that writes are quick again.
+        if !self.leads() && now.since(self.stretched).as_millis() >= LEASE_STRETCH_KEPT_MS {
+            self.writes = Stretch::default();
         }
     }
 
     /// Takes in our own successful write, sent at `sent`.
-    pub fn wrote(&mut self, me: &str, version: &str, sent: Micros, now: Micros) {
-        self.saw(me, version, now);
+    pub fn wrote(
+        &mut self,
+        me: &str,
+        version: &str,
+        times: &LeaseTimes,
+        sent: Micros,
+        now: Micros,
+    ) {
+        self.saw(me, version, self.duration(times), now);
         self.renewed = Some(sent);
+        let eased = self.writes.eased(times, now.since(sent));
+        self.quick_writes = if eased < self.writes {
+            self.quick_writes + 1
+        } else {
+            0
+        };
+        if self.quick_writes == LEASE_QUICK_WRITES {
+            (self.writes, self.quick_writes) = (eased, 0);
+        }
     }
-}
 
-impl Election {
+    /// Takes in that a call was not answered within its limit. A leader gets no more time: if only its own way to the
+    /// API server is slow, another should lead.
+    pub fn timed_out(&mut self, call: Call, now: Micros) {
+        match call {
+            _ if self.leads() => {}
+            Call::Read => self.reads = self.reads.doubled(),
+            Call::Write => (self.writes, self.stretched) = (self.writes.doubled(), now),
+        }
+    }
+
+    /// How long the next call of this kind may take.
+    #[must_use]
+    pub fn call_limit(&self, call: Call, times: &LeaseTimes) -> Micros {
+        match call {
+            Call::Read => self.reads.call_limit(times),
+            Call::Write => self.writes.call_limit(times),
+        }
+    }
+
+    /// For how long our next write asks for the lease.
+    #[must_use]
+    pub fn duration(&self, times: &LeaseTimes) -> Micros {
+        self.writes.of(times.duration)
+    }
+
     /// For how long we may still lead without renewing; none when we do not lead.
     #[must_use]
     pub fn left(&self, times: &LeaseTimes, now: Micros) -> Option<Micros> {
-        let renewed = self.renewed?;
-        Some(times.renew_deadline.since(now.since(renewed)))
+        let age = now.since(self.renewed?);
+        Some(self.writes.of(times.renew_deadline).since(age))
     }
 }
 
@@ -157,7 +264,7 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
     let holds = election.seen.as_ref().is_some_and(|seen| seen.holder == me);
     if let Some(renewed) = election.renewed {
         let age = now.since(renewed);
-        if !holds || age >= times.renew_deadline {
+        if !holds || age >= election.writes.of(times.renew_deadline) {
             return Verdict::Lost;
         }
         if age >= times.renew_every {
@@ -175,103 +282,16 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
         return Verdict::Acquire;
     }
     let unchanged = now.since(seen.changed);
-    if unchanged >= times.duration {
+    // Whatever somebody wrote there, it keeps nobody waiting for ever.
+    let longest = Stretch::MAX.of(times.duration);
+    let duration = seen.duration.clamp(times.duration, longest);
+    if unchanged >= duration {
         return Verdict::Acquire;
     }
     Verdict::Follow {
-        wait: times.retry_every.min(times.duration.since(unchanged)),
+        wait: times.retry_every.min(duration.since(unchanged)),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ME: &str = "operator-a";
-
-    fn ms(millis: u64) -> Micros {
-        Micros::from_millis(millis)
-    }
-
-    fn verdict(election: &Election, now: u64) -> Verdict {
-        evaluate(election, ME, &LeaseTimes::default(), ms(now))
-    }
-
-    #[test]
-    fn a_lease_that_does_not_exist_or_was_released_is_taken_at_once() {
-        let mut election = Election::default();
-        assert_eq!(verdict(&election, 0), Verdict::Acquire);
-        election.saw("", "7", ms(0));
-        assert_eq!(verdict(&election, 1), Verdict::Acquire);
-    }
-
-    #[test]
-    fn anothers_lease_is_timed_from_when_we_saw_it_change() {
-        let mut election = Election::default();
-        election.saw("operator-b", "7", ms(100));
-        assert_eq!(verdict(&election, 200), Verdict::Follow { wait: ms(500) });
-        election.saw("operator-b", "7", ms(2_000));
-        assert_eq!(verdict(&election, 3_099), Verdict::Follow { wait: ms(1) });
-        assert_eq!(verdict(&election, 3_100), Verdict::Acquire);
-        election.saw("operator-b", "8", ms(3_100));
-        assert_eq!(verdict(&election, 3_100), Verdict::Follow { wait: ms(500) });
-    }
-
-    #[test]
-    fn a_holder_renews_in_time_and_gives_up_before_others_may_take_over() {
-        let mut election = Election::default();
-        election.wrote(ME, "9", ms(1_000), ms(1_050));
-        assert_eq!(verdict(&election, 1_400), Verdict::Lead { wait: ms(600) });
-        assert_eq!(verdict(&election, 2_000), Verdict::Renew);
-        let left = |now| election.left(&LeaseTimes::default(), ms(now));
-        assert_eq!((left(3_000), left(4_000)), (Some(ms(200)), Some(Micros(0))));
-        assert_eq!(verdict(&election, 3_199), Verdict::Renew);
-        assert_eq!(verdict(&election, 3_200), Verdict::Lost);
-        let times = LeaseTimes::default();
-        assert!(times.renew_deadline < times.duration);
-    }
-
-    #[test]
-    fn a_holder_that_sees_anothers_name_has_lost() {
-        let mut election = Election::default();
-        election.wrote(ME, "9", ms(0), ms(0));
-        election.saw("operator-b", "10", ms(10));
-        assert_eq!(verdict(&election, 10), Verdict::Lost);
-    }
-
-    #[test]
-    fn a_new_leader_acts_within_five_seconds_of_the_old_ones_death() {
-        let times = LeaseTimes::default();
-        let worst = times.duration.plus(times.retry_every);
-        assert!(worst < ms(5_000));
-    }
-
-    #[test]
-    fn times_that_leave_no_room_are_refused() {
-        let times = LeaseTimes {
-            renew_deadline: ms(3_000),
-            ..LeaseTimes::default()
-        };
-        let error = times
-            .check()
-            .expect_err("the deadline is not below the duration");
-        assert_eq!(
-            error.to_string(),
-            "--lease-renew-every-ms 1000 must be below --lease-renew-deadline-ms 3000, and that below \
-             --lease-duration-ms 3000"
-        );
-    }
-
-    #[test]
-    fn a_time_of_zero_is_refused_by_the_name_of_its_flag() {
-        let times = LeaseTimes {
-            retry_every: ms(0),
-            ..LeaseTimes::default()
-        };
-        let error = times.check().expect_err("it would ask without a pause");
-        assert_eq!(
-            error.to_string(),
-            "--lease-retry-every-ms is 0: it must be 1 or more"
-        );
-    }
-}
+mod tests;

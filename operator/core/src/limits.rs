@@ -84,3 +84,12 @@ pub const FILE_SYSTEM_GROWS_MS: u64 = 300_000;
 /// How long new pods of nodes that have everything may take to start before nobody counts on them any
 /// more and a person is called, in milliseconds.
 pub const STARTING_MAX_MS: u64 = 60_000;
+/// One read or write of the election's lease may take at least so long, its second try included, in milliseconds.
+pub const LEASE_CALL_MS: u64 = 1_000;
+/// So often the times of the election are doubled for a slow API server: by default a call may then take longer than the
+/// 10 s for which Kubernetes waits for a webhook.
+pub const LEASE_DOUBLINGS_MAX: u32 = 4;
+/// So many quick renewals in a row halve them again: one quick answer of a busy API server says little.
+pub const LEASE_QUICK_WRITES: u32 = 10;
+/// For so long after a write was given up a replica that does not lead keeps them doubled, in milliseconds.
+pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;

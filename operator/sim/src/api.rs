@@ -90,8 +90,8 @@ pub struct Objects {
     pub cluster: Rc<StandbyCluster>,
     /// The recorded view.
     pub view: Option<ViewObject>,
-    /// The election's lease: holder and version.
-    pub lease: Option<(String, u64)>,
+    /// The election's lease: holder, duration and version.
+    pub lease: Option<(String, standby_core::Micros, u64)>,
     /// Pods by name.
     pub pods: Rc<BTreeMap<String, Pod>>,
     /// Claims by name.

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::limits::LEASE_CALL_MS;
+use standby_operator_core::limits::LEASE_CALL_MS;
 
 /// How long an API server's processor is busy with a call.
 const CALL: Duration = Duration::from_millis(5);

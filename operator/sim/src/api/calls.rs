@@ -2,7 +2,7 @@
 //! answers that get lost, writes that arrive after their caller gave up.
 
 use standby_api::{ConsentKind, StandbyViewSpec, view::check_change};
-use standby_core::View;
+use standby_core::{Micros, View};
 
 use super::{Claim, Losses, Pod, Target, ViewObject};
 use crate::invariants;
@@ -29,8 +29,8 @@ pub enum Ask {
     WriteView(Option<u64>, Box<Recording>),
     /// Read the lease.
     ReadLease,
-    /// Write the lease over the version that was read.
-    WriteLease(Option<u64>, String),
+    /// Write the lease over the version that was read: for whom, and for how long.
+    WriteLease(Option<u64>, String, Micros),
     /// Apply a claim.
     CreateClaim(String, bool, u64),
     /// Ask for a larger volume.
@@ -54,10 +54,10 @@ pub enum Ask {
 /// What a caller wants an answer for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Election: a look.
-    Look,
+    /// Election: a look, sent at this time on the caller's clock.
+    Look(Micros),
     /// Election: a write, sent at this time on the caller's clock.
-    Elect(standby_core::Micros),
+    Elect(Micros),
     /// The live view, before planning.
     Prepare,
     /// The live view, before recording.
@@ -111,7 +111,7 @@ pub enum Response {
     /// The view.
     View(Option<(View, u64)>),
     /// The lease.
-    Lease(Option<(String, u64)>),
+    Lease(Option<(String, Micros, u64)>),
     /// Done, with the new version.
     Written(u64),
     /// The version differs, or the object is there, or it is another.
@@ -213,12 +213,19 @@ impl World {
             }
             Ask::ReadLease => return Response::Lease(self.api.objects.lease.clone()),
             Ask::WriteView(over, recording) => self.write_view(which, over, *recording),
-            Ask::WriteLease(over, holder) => {
-                if self.api.objects.lease.as_ref().map(|(_, version)| *version) != over {
+            Ask::WriteLease(over, holder, duration) => {
+                if self
+                    .api
+                    .objects
+                    .lease
+                    .as_ref()
+                    .map(|(.., version)| *version)
+                    != over
+                {
                     return Response::Conflict;
                 }
                 let version = self.api.bump();
-                self.api.objects.lease = Some((holder, version));
+                self.api.objects.lease = Some((holder, duration, version));
                 return Response::Written(version);
             }
             Ask::WriteSlice(target, over) => self.write_slice(target, over),

@@ -1,44 +1,46 @@
 //! Leader election, as `operator/src/election.rs` carries it out.
 
-use standby_operator_core::lease::{LeaseTimes, Verdict, evaluate};
+use standby_operator_core::lease::{Call, LeaseTimes, Verdict, evaluate};
 
 use super::{Actor, OperatorEvent};
 use crate::api::{Ask, Purpose, Response};
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
 
-/// One read or write of the lease.
-const CALL: Time = 1_000 * MS;
 /// The pause of a leader after a renewal that failed.
 const RETRY: Time = 100 * MS;
 
 impl World {
     pub(super) fn election_turn(&mut self, which: usize) {
-        if self.operators[which].election.renewed.is_none() {
-            self.call(which, Purpose::Look, Ask::ReadLease, CALL);
-        } else {
+        if self.operators[which].election.leads() {
             self.elect(which);
+        } else {
+            self.read_lease(which);
         }
+    }
+
+    fn read_lease(&mut self, which: usize) {
+        let election = &self.operators[which].election;
+        let limit = election.call_limit(Call::Read, &LeaseTimes::default());
+        let purpose = Purpose::Look(self.operator_now(which));
+        self.call(which, purpose, Ask::ReadLease, limit.0);
     }
 
     /// Decides, and writes where that is due.
     fn elect(&mut self, which: usize) {
         let now = self.operator_now(which);
         let operator = &self.operators[which];
-        match evaluate(
-            &operator.election,
-            &operator.name,
-            &LeaseTimes::default(),
-            now,
-        ) {
+        let (election, times) = (&operator.election, LeaseTimes::default());
+        match evaluate(election, &operator.name, &times, now) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } | Verdict::Follow { wait } => {
                 self.operator_later(which, wait.0, OperatorEvent::Election);
             }
             Verdict::Acquire | Verdict::Renew => {
                 let over = operator.lease_version;
-                let ask = Ask::WriteLease(over, operator.name.clone());
-                self.call(which, Purpose::Elect(now), ask, CALL);
+                let ask = Ask::WriteLease(over, operator.name.clone(), election.duration(&times));
+                let limit = election.call_limit(Call::Write, &times);
+                self.call(which, Purpose::Elect(now), ask, limit.0);
             }
         }
     }
@@ -55,17 +57,20 @@ impl World {
         let operator = &mut self.operators[which];
         let name = operator.name.clone();
         match (purpose, answer) {
-            (Purpose::Look, Response::Lease(lease)) => {
-                operator.lease_version = lease.as_ref().map(|(_, version)| *version);
-                if let Some((holder, version)) = lease {
-                    operator.election.saw(&holder, &version.to_string(), now);
+            (Purpose::Look(sent), Response::Lease(lease)) => {
+                operator.election.read(&times, sent, now);
+                operator.lease_version = lease.as_ref().map(|(.., version)| *version);
+                if let Some((holder, duration, version)) = lease {
+                    operator
+                        .election
+                        .saw(&holder, &version.to_string(), duration, now);
                 }
                 return self.elect(which);
             }
             (Purpose::Elect(sent), Response::Written(version)) => {
                 operator
                     .election
-                    .wrote(&name, &version.to_string(), sent, now);
+                    .wrote(&name, &version.to_string(), &times, sent, now);
                 operator.lease_version = Some(version);
                 if !operator.leading {
                     operator.leading = true;
@@ -76,10 +81,12 @@ impl World {
                 }
             }
             // Somebody else, or our own write whose answer was lost.
-            (Purpose::Elect(_), Response::Conflict) if operator.election.renewed.is_some() => {
-                self.call(which, Purpose::Look, Ask::ReadLease, CALL);
+            (Purpose::Elect(_), Response::Conflict) if operator.election.leads() => {
+                self.read_lease(which);
                 return;
             }
+            (Purpose::Look(_), Response::Timeout) => operator.election.timed_out(Call::Read, now),
+            (Purpose::Elect(_), Response::Timeout) => operator.election.timed_out(Call::Write, now),
             _ => {}
         }
         let operator = &self.operators[which];

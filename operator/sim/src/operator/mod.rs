@@ -268,7 +268,9 @@ impl World {
     /// An answer of the API server.
     pub fn answered_operator(&mut self, which: usize, purpose: Purpose, response: Response) {
         match purpose {
-            Purpose::Look | Purpose::Elect(_) => self.election_answered(which, purpose, response),
+            Purpose::Look(_) | Purpose::Elect(_) => {
+                self.election_answered(which, purpose, response);
+            }
             Purpose::Prepare | Purpose::Compare | Purpose::Record | Purpose::Again => {
                 self.actor_answered(which, purpose, response);
             }

@@ -1,0 +1,158 @@
+//! The election: what was seen, and what is done then.
+
+use super::*;
+
+const ME: &str = "operator-a";
+
+fn ms(millis: u64) -> Micros {
+    Micros::from_millis(millis)
+}
+
+fn verdict(election: &Election, now: u64) -> Verdict {
+    evaluate(election, ME, &LeaseTimes::default(), ms(now))
+}
+
+#[test]
+fn a_lease_that_does_not_exist_or_was_released_is_taken_at_once() {
+    let mut election = Election::default();
+    assert_eq!(verdict(&election, 0), Verdict::Acquire);
+    election.saw("", "7", ms(3_000), ms(0));
+    assert_eq!(verdict(&election, 1), Verdict::Acquire);
+}
+
+#[test]
+fn anothers_lease_is_timed_from_when_we_saw_it_change() {
+    let mut election = Election::default();
+    election.saw("operator-b", "7", ms(3_000), ms(100));
+    assert_eq!(verdict(&election, 200), Verdict::Follow { wait: ms(500) });
+    election.saw("operator-b", "7", ms(3_000), ms(2_000));
+    assert_eq!(verdict(&election, 3_099), Verdict::Follow { wait: ms(1) });
+    assert_eq!(verdict(&election, 3_100), Verdict::Acquire);
+    election.saw("operator-b", "8", ms(3_000), ms(3_100));
+    assert_eq!(verdict(&election, 3_100), Verdict::Follow { wait: ms(500) });
+}
+
+#[test]
+fn a_holder_renews_in_time_and_gives_up_before_others_may_take_over() {
+    let mut election = Election::default();
+    election.wrote(ME, "9", &LeaseTimes::default(), ms(1_000), ms(1_050));
+    assert_eq!(verdict(&election, 1_400), Verdict::Lead { wait: ms(600) });
+    assert_eq!(verdict(&election, 2_000), Verdict::Renew);
+    let left = |now| election.left(&LeaseTimes::default(), ms(now));
+    assert_eq!((left(3_000), left(4_000)), (Some(ms(200)), Some(Micros(0))));
+    assert_eq!(verdict(&election, 3_199), Verdict::Renew);
+    assert_eq!(verdict(&election, 3_200), Verdict::Lost);
+    let times = LeaseTimes::default();
+    assert!(times.renew_deadline < times.duration);
+}
+
+#[test]
+fn a_holder_that_sees_anothers_name_has_lost() {
+    let mut election = Election::default();
+    election.wrote(ME, "9", &LeaseTimes::default(), ms(0), ms(0));
+    election.saw("operator-b", "10", ms(3_000), ms(10));
+    assert_eq!(verdict(&election, 10), Verdict::Lost);
+}
+
+#[test]
+fn a_candidate_whose_writes_time_out_asks_for_longer_until_answers_are_quick() {
+    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    for _ in 0..10 {
+        election.timed_out(Call::Write, ms(0));
+    }
+    assert!(election.call_limit(Call::Write, &times) > ms(10_000));
+    election.wrote(ME, "1", &times, ms(0), ms(10_000));
+    assert_eq!(election.duration(&times), ms(48_000));
+    assert_eq!(verdict(&election, 20_000), Verdict::Renew);
+    for shorter in [24_000, 12_000, 6_000, 3_000, 3_000] {
+        for _ in 0..LEASE_QUICK_WRITES {
+            election.wrote(ME, "2", &times, ms(20_000), ms(20_010));
+        }
+        assert_eq!(election.duration(&times), ms(shorter));
+        assert_eq!(verdict(&election, 20_000 + shorter - 1), Verdict::Lost);
+    }
+}
+
+#[test]
+fn quick_answers_between_slow_ones_shorten_no_lease() {
+    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    election.timed_out(Call::Write, ms(0));
+    for took in [10, 1_200].repeat(20) {
+        election.wrote(ME, "1", &times, ms(0), ms(took));
+    }
+    assert_eq!(election.duration(&times), ms(6_000));
+}
+
+#[test]
+fn a_follower_forgets_that_writes_were_slow_once() {
+    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    election.timed_out(Call::Write, ms(0));
+    for (now, asks_for) in [(1_000, 6_000), (LEASE_STRETCH_KEPT_MS, 3_000)] {
+        election.read(&times, ms(now), ms(now));
+        assert_eq!(election.duration(&times), ms(asks_for));
+    }
+}
+
+#[test]
+fn a_leader_never_gives_itself_more_time_than_the_others_know_of() {
+    let mut election = Election::default();
+    election.wrote(ME, "9", &LeaseTimes::default(), ms(0), ms(10));
+    election.timed_out(Call::Write, ms(0));
+    assert_eq!(verdict(&election, 2_200), Verdict::Lost);
+}
+
+#[test]
+fn slow_reads_get_more_time_and_make_no_lease_longer() {
+    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    election.timed_out(Call::Read, ms(0));
+    assert!(election.call_limit(Call::Read, &times) > ms(LEASE_CALL_MS));
+    assert_eq!(election.duration(&times), times.duration);
+    election.read(&times, ms(0), ms(10));
+    assert_eq!(election.call_limit(Call::Read, &times), ms(LEASE_CALL_MS));
+}
+
+#[test]
+fn anothers_lease_lasts_as_long_as_it_asked_for_within_bounds() {
+    for (asked, lasts) in [(0, 3_000), (12_000, 12_000), (9_000_000, 48_000)] {
+        let mut election = Election::default();
+        election.saw("operator-b", "7", ms(asked), ms(0));
+        assert_ne!(verdict(&election, lasts - 1), Verdict::Acquire);
+        assert_eq!(verdict(&election, lasts), Verdict::Acquire);
+    }
+}
+
+#[test]
+fn a_new_leader_acts_within_five_seconds_of_the_old_ones_death() {
+    let times = LeaseTimes::default();
+    let worst = times.duration.plus(times.retry_every);
+    assert!(worst < ms(5_000));
+}
+
+#[test]
+fn times_that_leave_no_room_are_refused() {
+    let times = LeaseTimes {
+        renew_deadline: ms(3_000),
+        ..LeaseTimes::default()
+    };
+    let error = times
+        .check()
+        .expect_err("the deadline is not below the duration");
+    assert_eq!(
+        error.to_string(),
+        "--lease-renew-every-ms 1000 must be below --lease-renew-deadline-ms 3000, and that below \
+             --lease-duration-ms 3000"
+    );
+}
+
+#[test]
+fn a_time_of_zero_is_refused_by_the_name_of_its_flag() {
+    let times = LeaseTimes {
+        retry_every: ms(0),
+        ..LeaseTimes::default()
+    };
+    let error = times.check().expect_err("it would ask without a pause");
+    assert_eq!(
+        error.to_string(),
+        "--lease-retry-every-ms is 0: it must be 1 or more"
+    );
+}
