@@ -263,7 +263,7 @@ impl Task {
     }
 
     async fn session(&mut self, tls: &OperatorTls) -> Result<(), SessionError> {
-        let connection = connection::open(&self.target, tls).await?;
+        let connection = Box::pin(connection::open(&self.target, tls)).await?;
         self.exchange(connection).await
     }
 

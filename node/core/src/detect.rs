@@ -136,6 +136,10 @@ impl Detector {
     #[must_use]
     pub fn lost(&self, now: Micros, thresholds: &Thresholds) -> Option<Loss> {
         let silence = self.silence(now);
+        // Nearly always, and it spares a pass over the intervals.
+        if !thresholds.exceeded_by(silence, f64::INFINITY) {
+            return None;
+        }
         let phi = self.phi(now);
         thresholds
             .exceeded_by(silence, phi)
@@ -146,6 +150,11 @@ impl Detector {
     #[must_use]
     pub fn lost_at(&self, thresholds: &Thresholds) -> Micros {
         let (mean, deviation) = self.distribution();
+        // A regular stream: there is nothing to search for.
+        let shortest = thresholds.silence_min.min(thresholds.silence_max);
+        if phi_of((millis(shortest) - mean) / deviation) >= thresholds.phi {
+            return self.heard.plus(shortest);
+        }
         let (mut low, mut high) = (0.0_f64, 40.0_f64);
         for _ in 0..40 {
             let middle = f64::midpoint(low, high);

@@ -206,12 +206,24 @@ impl View {
     /// or a definition that is older than [`View::run`] leaves that out.
     #[must_use]
     pub fn agrees_with(&self, other: &Self) -> bool {
-        let plain = |view: &Self| Self {
-            run: String::new(),
-            ..view.clone().without_loss()
-        };
-        let same_run = self.run == other.run || self.run.is_empty() || other.run.is_empty();
-        self.epoch == other.epoch && same_run && plain(self) == plain(other)
+        // Taken apart, so that a new field cannot be forgotten here.
+        let Self {
+            cluster_id,
+            epoch,
+            primary,
+            run,
+            synchronous,
+            alone,
+            complete,
+            loss: _,
+        } = other;
+        self.epoch == *epoch
+            && (self.run == *run || self.run.is_empty() || run.is_empty())
+            && self.cluster_id == *cluster_id
+            && self.primary == *primary
+            && self.synchronous == *synchronous
+            && self.alone == *alone
+            && self.complete == *complete
     }
 
     /// This view as it is recorded: what was given up stands beside it.

@@ -203,7 +203,9 @@ impl Orders {
     /// Whether exactly this pod object is to be replaced.
     #[must_use]
     pub fn restarts(&self, pod: &str, uid: &str) -> bool {
-        self.restart.contains(&(pod.to_owned(), uid.to_owned()))
+        self.restart
+            .iter()
+            .any(|(name, of)| name == pod && of == uid)
     }
 }
 

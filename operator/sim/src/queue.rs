@@ -4,13 +4,28 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+/// Time, number and slot of an event in one integer: a heap compares those without a branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key(u128);
+
+impl Key {
+    fn new(at: u64, sequence: u32, slot: u32) -> Self {
+        Self(u128::from(at) << 64 | u128::from(sequence) << 32 | u128::from(slot))
+    }
+
+    #[allow(clippy::cast_possible_truncation, reason = "each part is cut out")]
+    fn parts(self) -> (u64, u32, u32) {
+        ((self.0 >> 64) as u64, (self.0 >> 32) as u32, self.0 as u32)
+    }
+}
+
 /// Events to come.
 #[derive(Debug)]
 pub struct Queue<E> {
-    heap: BinaryHeap<Reverse<(u64, u64, u32)>>,
+    heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<E>>,
     free: Vec<u32>,
-    sequence: u64,
+    sequence: u32,
 }
 
 impl<E> Default for Queue<E> {
@@ -35,17 +50,17 @@ impl<E> Queue<E> {
             u32::try_from(self.slots.len() - 1).expect("far fewer events than 2^32 wait")
         };
         self.sequence += 1;
-        self.heap.push(Reverse((at, self.sequence, slot)));
+        self.heap.push(Reverse(Key::new(at, self.sequence, slot)));
     }
 
     /// The next event, its time and its number.
     pub fn pop(&mut self) -> Option<(u64, u64, E)> {
-        let Reverse((at, sequence, slot)) = self.heap.pop()?;
+        let (at, sequence, slot) = self.heap.pop()?.0.parts();
         self.free.push(slot);
         let event = self.slots[slot as usize].take();
         Some((
             at,
-            sequence,
+            u64::from(sequence),
             event.expect("a slot is filled until it is popped"),
         ))
     }
@@ -53,6 +68,6 @@ impl<E> Queue<E> {
     /// When the next event happens.
     #[must_use]
     pub fn next_at(&self) -> Option<u64> {
-        self.heap.peek().map(|Reverse((at, _, _))| *at)
+        self.heap.peek().map(|Reverse(key)| key.parts().0)
     }
 }

@@ -30,8 +30,7 @@ impl Clock {
     /// What it shows.
     #[must_use]
     pub fn at(self, now: Time) -> Micros {
-        let gained = i128::from(now) * i128::from(self.ppm) / 1_000_000;
-        let gained = i64::try_from(gained).expect("a run lasts hours");
+        let gained = i64::try_from(now).expect("a run lasts hours") * self.ppm / 1_000_000;
         Micros((now + self.base).saturating_add_signed(gained))
     }
 

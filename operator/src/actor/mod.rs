@@ -130,7 +130,8 @@ impl Actor {
                 cluster = %self.key.name,
                 epoch = self.epoch().0
             );
-            let wait = match self.turn().instrument(span).await {
+            // On the heap: a cluster at rest would carry the room for every call of a turn.
+            let wait = match Box::pin(self.turn()).instrument(span).await {
                 Next::Wait(wait) => wait,
                 Next::End => break,
             };

@@ -39,23 +39,29 @@ impl Kept for Pod {
         };
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
-            tolerations: spec.tolerations.map(placing),
+            tolerations: spec.tolerations.map(placing).map(tight),
             ..PodSpec::default()
         });
         self.status = self.status.take().map(|status| PodStatus {
             phase: status.phase,
             pod_ip: status.pod_ip,
-            conditions: status.conditions,
-            container_statuses: status.container_statuses,
+            conditions: status.conditions.map(tight),
+            container_statuses: status.container_statuses.map(tight),
             ..PodStatus::default()
         });
     }
 }
 
+/// A list that was read has room for four at least.
+fn tight<T>(mut list: Vec<T>) -> Vec<T> {
+    list.shrink_to_fit();
+    list
+}
+
 /// Which version of it stands there.
 impl Kept for EndpointSlice {
     fn slim(&mut self) {
-        self.endpoints.clear();
+        self.endpoints = Vec::new();
         self.ports = None;
         self.metadata.owner_references = None;
     }

@@ -2,10 +2,10 @@
 //! makes it.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 use jiff::Timestamp;
 use standby_core::Micros;
-use standby_operator_core::facts::cluster_facts;
 use standby_operator_core::observe::{ClaimFacts, HostFacts, NodeFacts, Observation, PodFacts};
 
 use super::Actor;
@@ -13,16 +13,15 @@ use crate::world::World;
 
 /// When something was first seen.
 #[derive(Debug, Default)]
-pub struct FirstSeen(BTreeMap<String, Micros>);
+pub struct FirstSeen {
+    pods: BTreeMap<String, Micros>,
+    deleting: BTreeMap<String, Micros>,
+    hosts: BTreeMap<usize, HostFacts>,
+}
 
-impl FirstSeen {
-    fn since(&mut self, what: String, now: Micros) -> Micros {
-        *self.0.entry(what).or_insert(now)
-    }
-
-    fn over(&mut self, what: &str) {
-        self.0.remove(what);
-    }
+fn since(seen: &mut BTreeMap<String, Micros>, uid: &str, now: Micros) -> Micros {
+    let known = seen.get(uid).copied();
+    known.unwrap_or_else(|| *seen.entry(uid.to_owned()).or_insert(now))
 }
 
 impl World {
@@ -77,7 +76,7 @@ impl World {
                 container: pod.container.clone(),
                 deleting_since: pod
                     .deleting
-                    .map(|_| actor.seen.since(format!("deleting/{}", pod.uid), now)),
+                    .map(|_| since(&mut actor.seen.deleting, &pod.uid, now)),
                 ready: pod.container.running.is_some(),
                 role_label: pod.role.clone(),
                 built_from: pod.built_from.clone(),
@@ -88,7 +87,7 @@ impl World {
                 // Pods start at once where they are put, and none is given up for what its host says.
                 host_ready_since: Micros(0),
                 unprepared_since: None,
-                since: actor.seen.since(format!("pod/{}", pod.uid), now),
+                since: since(&mut actor.seen.pods, &pod.uid, now),
                 made: None,
                 waits: unplaced.to_owned(),
                 follows: volume,
@@ -105,22 +104,16 @@ impl World {
         seen: &mut FirstSeen,
         now: Micros,
     ) -> HostFacts {
-        let (away, gone) = (format!("away/{host}"), format!("gone/{host}"));
-        match self.operators[which].cache.hosts.1.get(host) {
-            Some(object) if object.exists && object.ready => {
-                seen.over(&away);
-                seen.over(&gone);
-                HostFacts::Ready
-            }
-            Some(object) if object.exists => {
-                seen.over(&gone);
-                HostFacts::NotReady(seen.since(away, now))
-            }
-            _ => {
-                seen.over(&away);
-                HostFacts::Gone(seen.since(gone, now))
-            }
+        let found = match self.operators[which].cache.hosts.1.get(host) {
+            Some(object) if object.exists && object.ready => HostFacts::Ready,
+            Some(object) if object.exists => HostFacts::NotReady(now),
+            _ => HostFacts::Gone(now),
+        };
+        let known = seen.hosts.entry(host).or_insert(found);
+        if discriminant(known) != discriminant(&found) {
+            *known = found;
         }
+        *known
     }
 
     /// Whether another host could take a pod.
@@ -168,9 +161,7 @@ impl World {
     /// Everything an operator knows. The actor is taken out of the operator meanwhile.
     pub(super) fn observe(&mut self, which: usize, actor: &mut Actor) -> Option<Observation> {
         let now = self.operator_now(which);
-        let cluster = actor.cluster.clone()?;
-        let object = actor.object.clone()?;
-        let facts = cluster_facts(&cluster, &object);
+        let facts = actor.facts.clone()?;
         let mut nodes = self.nodes(which, actor, now);
         self.dial_pods(which, actor);
         for (name, facts_of_node) in &mut nodes {

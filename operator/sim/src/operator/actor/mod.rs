@@ -10,8 +10,9 @@ use std::rc::Rc;
 
 use standby_api::StandbyCluster;
 use standby_core::{Epoch, Micros, View};
+use standby_operator_core::facts::cluster_facts;
 use standby_operator_core::memory::Memory;
-use standby_operator_core::observe::{Observation, Recorded};
+use standby_operator_core::observe::{ClusterFacts, Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
 
@@ -35,7 +36,7 @@ const RETRY_MIN_MS: u64 = 200;
 /// The longest such pause on the hot path, in milliseconds.
 const HOT_RETRY_MAX_MS: u64 = 1_000;
 /// Objects are applied anew this often.
-const APPLY_EVERY: Micros = Micros::from_millis(300_000);
+const APPLY_EVERY: Micros = Micros::from_millis(600_000);
 
 /// What a turn waits for.
 #[derive(Debug)]
@@ -99,6 +100,8 @@ pub struct Actor {
     pub cluster: Option<Rc<ValidatedCluster>>,
     /// The resource it came from.
     pub object: Option<Rc<StandbyCluster>>,
+    /// What the planner is told of both.
+    pub facts: Option<ClusterFacts>,
     looked: Option<Micros>,
     /// The view object's version as it was read live or written last: a change based on it is refused
     /// if anything has changed since.
@@ -136,6 +139,7 @@ impl Actor {
             recorded: Recorded::Unknown,
             cluster: None,
             object: None,
+            facts: None,
             looked: None,
             held: None,
             wait: Wait::Idle,
@@ -264,6 +268,10 @@ impl World {
             if let Ok(cluster) = validate(&object, &settings(), identity) {
                 actor.cluster = Some(Rc::new(cluster));
             }
+            actor.facts = actor
+                .cluster
+                .as_ref()
+                .map(|cluster| cluster_facts(cluster, &object));
             actor.object = Some(object);
         }
         actor.rounds = 0;
