@@ -227,11 +227,8 @@ async fn freeze(product: &Product<'_>, pod: &Pod) -> Result<Fault> {
 
 async fn part_operators(product: &Product<'_>) -> Result<Vec<Fault>> {
     let primary = product.primary().await?;
-    let mut cuts = Vec::new();
-    for operator in operator_pods(product.cluster).await? {
-        cuts.extend(faults::part_pods_both(product.cluster, &operator, &primary).await?);
-    }
-    Ok(cuts)
+    let operators = operator_pods(product.cluster).await?;
+    faults::isolate(product.cluster, &primary, &operators).await
 }
 
 async fn delete_primary(product: &Product<'_>) -> Result<()> {

@@ -20,6 +20,8 @@ pub const GONE_TIMEOUT: Duration = Duration::from_secs(20);
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long one `StandbyCluster` may take to become Ready.
 pub const CLUSTER_READY_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long a pod may take to be replaced, with the minute that a lost host is given.
+pub const POD_REPLACED_TIMEOUT: Duration = Duration::from_mins(3);
 /// How long a failover may take before a test gives up on it.
 pub const FAILOVER_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long reading back what the writers wrote may take.

@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 use crate::command::until;
 use crate::error::{Error, Result};
 use crate::faults;
-use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
+use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use crate::workload::{Target, Tls};
 
 pub use operators::{
@@ -34,7 +34,7 @@ pub const NODE_CONTAINER: &str = "node";
 /// The container of an operator's pod.
 pub const OPERATOR_CONTAINER: &str = "operator";
 /// Where a node serves clients.
-const CLIENT_PORT: u16 = 2379;
+pub(crate) const CLIENT_PORT: u16 = 2379;
 
 /// One `StandbyCluster` on the local Kubernetes.
 pub struct Product<'a> {
@@ -118,9 +118,40 @@ impl<'a> Product<'a> {
             if status.observed_generation != object.metadata.generation {
                 return Err("the operator has not looked at it yet".to_owned());
             }
-            condition(&status, "Ready").and_then(|()| condition(&status, "Safe"))
+            condition(&status, "Ready")?;
+            match object.spec.instances {
+                // One copy is never safe.
+                1 => Ok(()),
+                _ => condition(&status, "Safe"),
+            }
         })
         .await
+    }
+
+    /// Waits until a condition gives that reason.
+    pub async fn says(&self, kind: &str, reason: &str) -> Result<()> {
+        self.until(
+            &format!("{kind}: {reason}"),
+            FAILOVER_TIMEOUT,
+            |status| match status.conditions.iter().find(|one| one.type_ == kind) {
+                Some(one) if one.reason == reason => Ok(()),
+                other => Err(format!("{other:?}")),
+            },
+        )
+        .await
+    }
+
+    /// Waits until another pod has taken the name of this one, and is ready.
+    pub async fn replaced(&self, old: &Pod) -> Result<()> {
+        let name = old.name_any();
+        let look = |pod: &Pod| match (pod.uid() == old.uid(), is_ready(pod)) {
+            (true, _) => Err("it is still the old one".to_owned()),
+            (false, false) => Err("it is not ready".to_owned()),
+            (false, true) => Ok(()),
+        };
+        let (what, place) = (format!("a new pod {name}"), (&*self.namespace, &*name));
+        let api = &self.cluster.api;
+        api.wait_for(&what, place, POD_REPLACED_TIMEOUT, look).await
     }
 
     /// Orders a switchover in the view of `epoch`, to a node or to [`names::SWITCHOVER_ANY`].

@@ -8,9 +8,10 @@ use standby_api::StandbyClusterStatus;
 
 use crate::audit::{Audit, Record, Verdict, judge};
 use crate::cluster::Cluster;
+use crate::command::until;
 use crate::error::{Error, Result, ensure};
-use crate::faults;
-use crate::limits::CLUSTER_READY_TIMEOUT;
+use crate::faults::{self, Fault};
+use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use crate::product::{Product, sample};
 use crate::workload::{Load, now_us};
 
@@ -18,6 +19,11 @@ use crate::workload::{Load, now_us};
 const WRITES: usize = 100;
 /// The same while a fault lasts that makes most of them fail.
 const FEW_WRITES: usize = 5;
+/// A silence of the writers that no busy machine explains, and longer than any failover.
+pub const SILENCE_US: i64 = 5_000_000;
+/// How long the next view of a switchover is held back, and the silence by which its step-down is known.
+const HELD_SECONDS: u8 = 3;
+const STEPPED_DOWN_US: i64 = 1_000_000;
 
 /// A cluster under judged load.
 pub struct Scene<'a> {
@@ -90,6 +96,17 @@ impl<'a> Scene<'a> {
         self.gap_ms(title)
     }
 
+    /// Waits until nothing has been acknowledged for so long.
+    pub async fn writes_wait(&self, for_us: i64) -> Result<()> {
+        until("writes to wait", FAILOVER_TIMEOUT, async || {
+            match now_us() - self.load.last_acknowledged_us() {
+                silence if silence > for_us => Ok(()),
+                silence => Err(format!("the last write was {silence} us ago")),
+            }
+        })
+        .await
+    }
+
     /// The longest wait of the writers since the strike.
     fn gap_ms(&self, title: &str) -> Result<f64> {
         let gap = self.load.longest_gap(self.struck_us);
@@ -109,12 +126,42 @@ impl<'a> Scene<'a> {
         })
     }
 
+    /// Orders a switchover, and returns in its middle: the primary has stepped down, and the next view is on its way
+    /// through an API server that is slow until the fault is undone.
+    pub async fn begin_switchover(&self) -> Result<Fault> {
+        let Product {
+            cluster, namespace, ..
+        } = &self.product;
+        let slow = faults::delay_api_writes(cluster, &[namespace], HELD_SECONDS).await?;
+        let to = self.standby.name_any();
+        self.product.order_switchover(&to, self.epoch()).await?;
+        self.writes_wait(STEPPED_DOWN_US).await?;
+        Ok(slow)
+    }
+
     /// Waits for a failover since the last look; the old primary is not the new one.
     pub async fn failed_over(&self) -> Result<()> {
         let failover = self.product.failover_after(self.epoch()).await?;
         let now = self.product.status().await?.primary;
         ensure(now != self.before.primary, || {
             format!("{now:?} is still primary after {failover:?}")
+        })
+    }
+
+    /// Waits until every pod since the last look is replaced: the replica's first, the primary's last.
+    pub async fn rolled(&self, replica: &Pod) -> Result<()> {
+        let mut made = Vec::new();
+        for old in [replica, &self.standby, &self.primary] {
+            self.product.replaced(old).await?;
+            made.push(
+                self.product
+                    .pod(&old.name_any())
+                    .await?
+                    .creation_timestamp(),
+            );
+        }
+        ensure(made.is_sorted(), || {
+            format!("replica, standby and primary were replaced at {made:?}")
         })
     }
 

@@ -4,22 +4,31 @@
 mod stories {
     pub mod adopt;
     pub mod api_server_away;
+    pub mod api_server_slow;
     pub mod api_store_restored;
     pub mod bad_resources;
     pub mod bits_flipped;
+    pub mod certificates_renewed;
+    pub mod clients_cut_off;
     pub mod clock_jump;
     pub mod delete;
+    pub mod disk_fails;
     pub mod disk_full;
     pub mod drain;
     pub mod everything_restarts;
+    pub mod eviction_refused;
     pub mod fence;
+    pub mod files_removed;
     pub mod frozen_standby;
     pub mod frozen_volume;
     pub mod hibernate;
+    pub mod host_paused;
     pub mod host_set_up_anew;
+    pub mod hosts_gone_for_good;
     pub mod install;
     pub mod jitter_and_pauses;
     pub mod judge_can_fail;
+    pub mod kubelets_stopped;
     pub mod leader_and_primary_gone;
     pub mod leader_cut_off;
     pub mod local_kubernetes;
@@ -27,11 +36,13 @@ mod stories {
     pub mod one_after_another;
     pub mod one_way_partition;
     pub mod operator_away;
+    pub mod operator_cut_from_pair;
     pub mod operator_cut_from_primary;
     pub mod pause;
     pub mod plugin;
     pub mod pod_deleted;
     pub mod pod_ip_reuse;
+    pub mod preferred_place;
     pub mod primary_and_standby_gone;
     pub mod primary_cut_from_nodes;
     pub mod primary_host_gone;
@@ -42,17 +53,21 @@ mod stories {
     pub mod replica_killed;
     pub mod rolling_restart;
     pub mod scale;
+    pub mod single_node;
     pub mod slow_disk;
     pub mod stale_leader;
     pub mod standby_cut_from_primary;
     pub mod standby_host_gone;
     pub mod standby_killed;
+    pub mod state_damaged;
     pub mod switchover;
+    pub mod switchover_target_dies;
     pub mod switchover_without_api;
     pub mod two_faults;
     pub mod two_nodes;
     pub mod unacknowledged_tail;
     pub mod unsafe_view;
+    pub mod upgrade;
     pub mod view_deleted;
     pub mod volume_foreign;
     pub mod volume_lost;
@@ -124,6 +139,15 @@ const CORE: &[(&str, Story)] = stories![
 
 /// What is told besides when all failures are asked for.
 const REST: &[(&str, Story)] = stories![
+    disk_fails,
+    host_paused,
+    state_damaged,
+    single_node,
+    operator_cut_from_pair,
+    clients_cut_off,
+    kubelets_stopped,
+    api_server_slow,
+    switchover_target_dies,
     primary_isolated,
     primary_cut_from_nodes,
     leader_cut_off,
@@ -152,11 +176,17 @@ const REST: &[(&str, Story)] = stories![
     scale,
     rolling_restart,
     drain,
+    files_removed,
+    upgrade,
+    eviction_refused,
+    preferred_place,
+    certificates_renewed,
     hibernate,
     adopt,
     fence,
     pause,
     manual_mode,
+    hosts_gone_for_good,
     promote_with_loss,
     api_store_restored,
 ];
@@ -170,9 +200,9 @@ struct Arguments {
     /// Go on after a story that failed.
     #[arg(long)]
     keep_going: bool,
-    /// Only stories whose name contains this, of all.
-    #[arg(long)]
-    only: Option<String>,
+    /// Only stories whose name contains one of these, of all.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<String>,
     /// Use the local Kubernetes that is up already, and leave it up.
     #[arg(long)]
     keep: bool,
@@ -227,10 +257,8 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
         installed: false,
     };
     let wanted = |name: &str| {
-        arguments
-            .only
-            .as_ref()
-            .is_none_or(|only| name.contains(only))
+        let only = &arguments.only;
+        only.is_empty() || only.iter().any(|part| name.contains(part))
     };
     let goes_on = |tally: &Tally| arguments.keep_going || tally.failed.is_empty();
     for (name, story) in BEFORE_INSTALL.iter().filter(|(name, _)| wanted(name)) {
@@ -238,7 +266,7 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
             tell(&mut stage, name, *story, tally).await?;
         }
     }
-    let rest = arguments.all_failures || arguments.only.is_some();
+    let rest = arguments.all_failures || !arguments.only.is_empty();
     let after: Vec<_> = CORE
         .iter()
         .chain(REST.iter().filter(|_| rest))

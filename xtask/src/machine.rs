@@ -29,6 +29,7 @@ const FOR_HOSTS: &[(&str, &str)] = &[
     ("fsfreeze", "util-linux"),
     ("ip", "iproute2"),
     ("iptables", "iptables"),
+    ("openssl", "openssl"),
     ("losetup", "mount"),
     ("mkfs.ext4", "e2fsprogs"),
     ("mount", "mount"),

@@ -3,17 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
 
+use super::hardship::{self, Borne};
 use super::{Case, figure, save};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result, ensure};
-use crate::faults::{self, host_of};
+use crate::failover::{self, Fault};
+use crate::faults;
 use crate::harm::Harm;
-use crate::limits::CLUSTER_READY_TIMEOUT;
-use crate::product::{self, NODE_CONTAINER, Product};
+use crate::product::{self, Product, tireless_sample};
 use crate::progress::Progress;
 use crate::workload::{Load, Plan, Workload, now_us};
 
@@ -40,10 +41,6 @@ const TRUE: [Harm; 6] = [
     Harm::PrimaryDeaf,
     Harm::PrimaryFrozen,
 ];
-/// How long half a second is.
-const PAUSE: Duration = Duration::from_millis(500);
-/// From one pause to the next.
-const PAUSE_INTERVAL: Duration = Duration::from_secs(3);
 /// Writes that must be acknowledged before and after a fault, so that there is a gap between.
 const WRITES_AROUND: usize = 200;
 
@@ -55,15 +52,6 @@ struct Figures {
     borne: Vec<Borne>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Borne {
-    name: &'static str,
-    minutes: f64,
-    failovers: usize,
-    longest_gap_ms: f64,
-}
-
 /// Measures.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
@@ -73,26 +61,36 @@ pub async fn run(options: &Options) -> Result<()> {
     let outcome = measure(&cluster, &namespace.name, options, &progress).await;
     faults::heal(&cluster).await?;
     namespace.remove().await?;
-    let (figures, times) = outcome?;
+    let times = outcome?;
+    let cases = times
+        .iter()
+        .filter_map(|(name, times_ms)| Case::of(name, times_ms));
+    let mut figures = Figures {
+        cases: cases.collect(),
+        borne: Vec::new(),
+    };
     for case in &figures.cases {
         progress.say(&format!(
             "{:<32} {:>3} runs  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
     }
-    for one in &figures.borne {
-        progress.say(&format!(
-            "{:<32} {:>5.1} min  {} failovers  longest gap {:.0} ms",
-            one.name, one.minutes, one.failovers, one.longest_gap_ms
-        ));
-    }
     save(&figures, options.json.as_deref())?;
     if let Some(file) = &options.figure {
         let picture = figure::dots(
-            "From the fault until it is noticed, and until writes go again",
+            "From the fault until it is detected, and until writes go again",
             &times,
         );
         std::fs::write(file, picture).map_err(Error::file("write", file))?;
+    }
+    let each = Duration::from_mins(options.minutes) / hardship::COUNT;
+    for one in hardship::ALL.iter().filter(|_| !each.is_zero()) {
+        let step = progress.step(one.name);
+        let borne = one.bear(&cluster, each).await?;
+        step.done();
+        progress.say(&borne.to_string());
+        figures.borne.push(borne);
+        save(&figures, options.json.as_deref())?;
     }
     let failovers: usize = figures.borne.iter().map(|one| one.failovers).sum();
     ensure(failovers == 0, || {
@@ -100,13 +98,14 @@ pub async fn run(options: &Options) -> Result<()> {
     })
 }
 
+/// The times of every true fault in milliseconds, by what they are of.
 async fn measure(
     cluster: &Cluster,
     namespace: &str,
     options: &Options,
     progress: &Progress,
-) -> Result<(Figures, Vec<(String, Vec<f64>)>)> {
-    let product = Product::create(cluster, namespace, "db").await?;
+) -> Result<Vec<(String, Vec<f64>)>> {
+    let product = Product::apply(cluster, namespace, &tireless_sample("db")).await?;
     let load = Workload::start(Plan::new(product.target().await?, "detect")).await?;
     let mut times: BTreeMap<String, Vec<f64>> = BTreeMap::new();
     let mut order = Vec::new();
@@ -125,29 +124,13 @@ async fn measure(
         }
         step.done();
     }
-    let each = Duration::from_secs(options.minutes * 20);
-    let mut borne = Vec::new();
-    for (name, harm) in [
-        ("300 ms of jitter", Some(Harm::Jitter)),
-        ("a fifth of a processor", Some(Harm::Starved)),
-        ("pauses of 500 ms", None),
-    ] {
-        let step = progress.step(name);
-        borne.push(bear(&product, &load, name, harm, each).await?);
-        step.done();
-    }
     let (_, verdict) = load.finish().await?;
     ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
     let ordered = order.into_iter().map(|name| {
         let found = times.remove(&name).unwrap_or_default();
         (name, found)
     });
-    let ordered: Vec<_> = ordered.collect();
-    let cases = ordered
-        .iter()
-        .filter_map(|(name, times_ms)| Case::of(name, times_ms))
-        .collect();
-    Ok((Figures { cases, borne }, ordered))
+    Ok(ordered.collect())
 }
 
 async fn once(
@@ -155,7 +138,8 @@ async fn once(
     load: &Workload,
     harm: Harm,
 ) -> Result<Vec<(&'static str, f64)>> {
-    product.ready(CLUSTER_READY_TIMEOUT).await?;
+    // Away from the leading operator: a fault of that host would add an election to what is measured.
+    failover::arrange(product, Fault::PrimaryHostGone).await?;
     load.more(WRITES_AROUND).await?;
     let status = product.status().await?;
     let from = status.primary.unwrap_or_default();
@@ -171,47 +155,7 @@ async fn once(
     let detected_us = noticed_us + failover.steps.detected_ms.unwrap_or(0) * 1000;
     let millis = |micros: i64| f64::from(u32::try_from(micros.max(0)).unwrap_or(u32::MAX)) / 1000.0;
     Ok(vec![
-        ("noticed", millis(noticed_us)),
         ("detected", millis(detected_us)),
         ("writes go", gap_ms),
     ])
-}
-
-/// Something that must not be failed over, for that long; the primary is the same one at the end.
-async fn bear(
-    product: &Product<'_>,
-    load: &Workload,
-    name: &'static str,
-    harm: Option<Harm>,
-    lasts: Duration,
-) -> Result<Borne> {
-    product.ready(CLUSTER_READY_TIMEOUT).await?;
-    load.more(WRITES_AROUND).await?;
-    let epoch = product.status().await?.epoch.unwrap_or(0);
-    let (at_us, begun) = (now_us(), Instant::now());
-    let lasting = match harm {
-        Some(harm) => harm.strike(product).await?,
-        None => Vec::new(),
-    };
-    while begun.elapsed() < lasts {
-        if harm.is_none() {
-            let primary = product.primary().await?;
-            // The host is asked for first, so that an error leaves nobody stopped.
-            host_of(product.cluster, &primary)?;
-            let stopped = faults::stop_container(product.cluster, &primary, NODE_CONTAINER)?;
-            tokio::time::sleep(PAUSE).await;
-            stopped.undo();
-        }
-        tokio::time::sleep(PAUSE_INTERVAL).await;
-    }
-    drop(lasting);
-    let status = product.status().await?;
-    let failovers = status.failovers.iter().filter(|one| one.epoch > epoch);
-    let longest = load.longest_gap(at_us);
-    Ok(Borne {
-        name,
-        minutes: begun.elapsed().as_secs_f64() / 60.0,
-        failovers: failovers.count(),
-        longest_gap_ms: longest.map_or(0.0, |gap| gap.millis()),
-    })
 }

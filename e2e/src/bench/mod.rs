@@ -6,6 +6,7 @@ pub mod etcd;
 pub mod failover;
 pub mod figure;
 pub mod footprint;
+mod hardship;
 pub mod log;
 pub mod operator;
 pub mod processes;

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::cluster::cgroup;
 use crate::cluster::host::Host;
 use crate::cluster::layout::{HOSTS, Layout};
-use crate::command::run;
+use crate::command::{line, run};
 use crate::error::{Error, Result};
 
 /// Freezes the filesystem of a claim: writes and syncs hang and their processes cannot be killed.
@@ -25,6 +25,17 @@ pub async fn freeze(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim)
     Ok(Fault::by_command(
         undo.into_iter().map(String::from).collect(),
     ))
+}
+
+/// Lets every write and sync on a claim's volume fail, until its host has been switched off and on.
+pub async fn fail_disk(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<()> {
+    let host = host_of(cluster, pod)?;
+    let (init, path) = (powered(host)?, volume_path(host, claim)?);
+    // What ext4 does by itself when its device reports errors (ext4(5), `abort`).
+    let abort = format!("mount -o remount,abort {}", path.display());
+    line(&format!("nsenter -t {init} -m -p {abort}"))
+        .await
+        .map(drop)
 }
 
 /// Slows the direct and synchronous writes of a container to its volume.
@@ -162,6 +173,18 @@ pub async fn lose_volume(
     host.power_on().await
 }
 
+/// Removes everything on the volume of a claim, under the process that uses it.
+pub async fn remove_files(
+    cluster: &Cluster,
+    pod: &Pod,
+    claim: &PersistentVolumeClaim,
+) -> Result<()> {
+    let folder = seen_from_here(host_of(cluster, pod)?, claim)?;
+    line(&format!("find {} -mindepth 1 -delete", folder.display()))
+        .await
+        .map(drop)
+}
+
 /// Removes a volume behind Kubernetes' back, as when its host is set up anew under its old name. The host is without
 /// power meanwhile.
 pub async fn forget_volume(
@@ -178,8 +201,31 @@ pub async fn forget_volume(
     host.power_on().await
 }
 
-/// Turns bits around in the middle of what a node's log holds. The host is without power meanwhile.
-pub async fn flip_bits(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<()> {
+/// A part of what a node keeps on its volume (docs/disk-format.md).
+#[derive(Clone, Copy, Debug)]
+pub enum Part {
+    /// The oldest segment of the commit log.
+    Log,
+    /// A file of the engine that says which of its other files count.
+    State,
+}
+
+impl Part {
+    fn has(self, file: &Path) -> bool {
+        match self {
+            Self::Log => file.extension().is_some_and(|end| end == "segment"),
+            Self::State => file.ends_with("keyspaces/1/current"),
+        }
+    }
+}
+
+/// Turns bits around in a part of what a node holds. The host is without power meanwhile.
+pub async fn flip_bits(
+    cluster: &Cluster,
+    pod: &Pod,
+    claim: &PersistentVolumeClaim,
+    part: Part,
+) -> Result<()> {
     let host = host_of(cluster, pod)?;
     let image = volume_path(host, claim)?.with_extension("img");
     let folder = image.with_extension("looked-at");
@@ -187,34 +233,51 @@ pub async fn flip_bits(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeCla
     std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
     let (image, shown) = (image.to_string_lossy(), folder.to_string_lossy());
     run("mount", &["-o", "loop", &image, &shown]).await?;
-    let flipped = flip_in(&folder);
+    let flipped = flip_in(&folder, part);
     run("umount", &[shown.as_ref()]).await?;
     std::fs::remove_dir(&folder).map_err(Error::file("remove", &folder))?;
     flipped?;
     host.power_on().await
 }
 
-fn flip_in(volume: &Path) -> Result<()> {
-    let mut segments = Vec::new();
+/// Every file on the volume of a claim, in the order of their paths.
+pub fn files_on(
+    cluster: &Cluster,
+    pod: &Pod,
+    claim: &PersistentVolumeClaim,
+) -> Result<Vec<PathBuf>> {
+    files_below(&seen_from_here(host_of(cluster, pod)?, claim)?)
+}
+
+fn files_below(volume: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     let mut open = vec![volume.to_owned()];
     while let Some(folder) = open.pop() {
         let entries = std::fs::read_dir(&folder).map_err(Error::file("read", &folder))?;
         for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
             if path.is_dir() {
                 open.push(path);
-            } else if path.extension().is_some_and(|end| end == "segment") {
-                segments.push(path);
+            } else {
+                files.push(path);
             }
         }
     }
-    segments.sort();
-    let file = segments
-        .first()
-        .ok_or_else(|| Error::Wrong(format!("no log below {}", volume.display())))?;
+    files.sort();
+    Ok(files)
+}
+
+fn flip_in(volume: &Path, part: Part) -> Result<()> {
+    let files = files_below(volume)?;
+    let file = files.iter().find(|file| part.has(file));
+    let file =
+        file.ok_or_else(|| Error::Wrong(format!("no {part:?} below {}", volume.display())))?;
     let mut bytes = std::fs::read(file).map_err(Error::file("read", file))?;
-    // A segment is filled with zeros ahead.
-    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-    for byte in bytes.iter_mut().skip(used / 2).take(FLIPPED_BYTES) {
+    let from = match part {
+        // In the middle of what is used: a segment is filled with zeros ahead.
+        Part::Log => bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2,
+        Part::State => 0,
+    };
+    for byte in bytes.iter_mut().skip(from).take(FLIPPED_BYTES) {
         *byte = !*byte;
     }
     std::fs::write(file, bytes).map_err(Error::file("write", file))

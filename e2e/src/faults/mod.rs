@@ -8,6 +8,7 @@ mod delay;
 mod disk;
 mod packets;
 mod store;
+mod webhook;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -19,19 +20,21 @@ use crate::cluster::host::Host;
 use crate::cluster::layout::HOSTS;
 use crate::cluster::{Cluster, network};
 use crate::command::until;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, ensure};
 use crate::limits::NODE_READY_TIMEOUT;
 
 pub use self::clock::jump_clock;
 pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
-    Copied, copy_volume, fill, flip_bits, forget_volume, freeze, lose_volume, thaw, thaw_all,
-    throttle,
+    Copied, Part, copy_volume, fail_disk, files_on, fill, flip_bits, forget_volume, freeze,
+    lose_volume, remove_files, thaw, thaw_all, throttle,
 };
 pub use self::packets::{
-    Direction, lose_packets, next_address, one_way, part_hosts, part_pods, part_pods_both, unplug,
+    Direction, isolate, lose_packets, next_address, one_way, part_clients, part_hosts, part_pods,
+    part_pods_both, unplug,
 };
 pub use self::store::{StoreBackup, back_up_store};
+pub use self::webhook::delay_api_writes;
 
 /// A fault that lasts until it is undone; dropping it undoes it as well.
 #[must_use = "dropping a fault undoes it at once"]
@@ -95,15 +98,36 @@ pub fn kill_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<(
 
 /// Stops a container's processes by SIGSTOP until the fault is undone.
 pub fn stop_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<Fault> {
-    let processes = container_processes(cluster, pod, container)?;
+    container_processes(cluster, pod, container).map(stop)
+}
+
+/// Stops every process of a host until the fault is undone. Its clocks, which are the machine's, go on.
+pub fn stop_host(host: Host) -> Fault {
+    stop(cgroup::processes(&host.node()))
+}
+
+/// Stops the kubelet of a host until the fault is undone. Its containers go on, and nobody hears of their end.
+pub fn stop_kubelet(host: Host) -> Result<Fault> {
+    let mut processes = cgroup::processes(&host.node());
+    processes.retain(|process| {
+        let name = std::fs::read_to_string(format!("/proc/{process}/comm"));
+        name.is_ok_and(|name| name.trim() == "kubelet")
+    });
+    ensure(!processes.is_empty(), || {
+        format!("{} has no kubelet", host.node())
+    })?;
+    Ok(stop(processes))
+}
+
+fn stop(processes: Vec<i32>) -> Fault {
     for process in &processes {
         cgroup::signal(*process, Signal::STOP);
     }
-    Ok(Fault::new(move || {
+    Fault::new(move || {
         for process in processes {
             cgroup::signal(process, Signal::CONT);
         }
-    }))
+    })
 }
 
 /// Gives a container's pod that many thousandths of one processor until the fault is undone.

@@ -11,6 +11,7 @@ use crate::cluster::layout::HostName;
 use crate::cluster::{Cluster, network};
 use crate::command::{line, run};
 use crate::error::{Error, Result};
+use crate::product::CLIENT_PORT;
 
 /// The name before the number of every packet filter table that a fault makes.
 const TABLE: &str = "fault";
@@ -76,6 +77,22 @@ pub async fn part_pods_both(cluster: &Cluster, one: &Pod, other: &Pod) -> Result
         part_pods(cluster, one, other).await?,
         part_pods(cluster, other, one).await?,
     ])
+}
+
+/// Drops everything between one pod and each of some others.
+pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec<Fault>> {
+    let mut cuts = Vec::new();
+    for other in others {
+        cuts.extend(part_pods_both(cluster, one, other).await?);
+    }
+    Ok(cuts)
+}
+
+/// Drops what comes by its host's cable for a node's client port.
+pub async fn part_clients(cluster: &Cluster, node: &Pod) -> Result<Fault> {
+    let (host, address) = (host_of(cluster, node)?, pod_address(node)?);
+    let rule = format!("iifname eth0 ip daddr {address} tcp dport {CLIENT_PORT} drop");
+    drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 
 /// Loses one packet in `each` of all that come in by a host's cable.

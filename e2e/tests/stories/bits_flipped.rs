@@ -16,7 +16,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let name = scene.standby.name_any();
     let claim = scene.product.claim(&scene.standby).await?;
     scene.strike();
-    faults::flip_bits(cluster, &scene.standby, &claim).await?;
+    faults::flip_bits(cluster, &scene.standby, &claim, faults::Part::Log).await?;
     scene.writes_go("bits flipped in the standby's log").await?;
     scene.product.healthy(&name).await?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;

@@ -1,11 +1,12 @@
 //! The standby's host comes back under its old name and without what was on its disk. Kubernetes goes on waiting for the
 //! volume that it believes to be there. Once somebody has deleted its claim, the node is filled anew.
 
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::limits::NODE_READY_TIMEOUT;
 use standby_e2e::scene::Scene;
 
 use crate::Stage;
@@ -19,8 +20,21 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene
         .writes_go("the standby's host was set up anew")
         .await?;
+    let (api, place) = (&stage.cluster.api, (&*stage.namespace, &*name));
+    api.wait_for("its host to say so", place, NODE_READY_TIMEOUT, unprepared)
+        .await?;
     let claims: Api<PersistentVolumeClaim> = stage.cluster.api.objects(&stage.namespace);
     claims.delete(&name, &DeleteParams::default()).await?;
-    scene.product.healthy(&name).await?;
+    scene.product.replaced(&scene.standby).await?;
     scene.close().await.map(drop)
+}
+
+/// What the Event `PodDoesNotStart` rests on.
+fn unprepared(pod: &Pod) -> std::result::Result<(), String> {
+    let status = pod.status.clone().unwrap_or_default();
+    let mut conditions = status.conditions.iter().flatten();
+    match conditions.find(|one| one.type_ == "PodReadyToStartContainers") {
+        Some(one) if one.status == "False" => Ok(()),
+        other => Err(format!("{other:?}")),
+    }
 }

@@ -22,12 +22,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     others.push(scene.standby.clone());
     others.push(scene.product.replica().await?);
     scene.strike();
-    let mut cuts = Vec::new();
-    for other in &others {
-        for here in [&scene.primary, &leader] {
-            cuts.extend(faults::part_pods_both(cluster, here, other).await?);
-        }
-    }
+    let mut cuts = faults::isolate(cluster, &scene.primary, &others).await?;
+    cuts.extend(faults::isolate(cluster, &leader, &others).await?);
     scene.failed_over().await?;
     scene
         .writes_go("a leader that is cut off with the primary")

@@ -14,10 +14,8 @@ const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let mut cuts = Vec::new();
-    for operator in operator_pods(&stage.cluster).await? {
-        cuts.extend(faults::part_pods_both(&stage.cluster, &operator, &scene.primary).await?);
-    }
+    let operators = operator_pods(&stage.cluster).await?;
+    let cuts = faults::isolate(&stage.cluster, &scene.primary, &operators).await?;
     scene.strike();
     let title = "operators cut from the primary";
     scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;

@@ -12,10 +12,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(cluster, &stage.namespace).await?;
     let others = [scene.standby.clone(), scene.product.replica().await?];
     scene.strike();
-    let mut cuts = Vec::new();
-    for other in &others {
-        cuts.extend(faults::part_pods_both(cluster, &scene.primary, other).await?);
-    }
+    let cuts = faults::isolate(cluster, &scene.primary, &others).await?;
     scene.load.more(1).await?;
     scene.failed_over().await?;
     scene

@@ -20,10 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     others.push(scene.standby.clone());
     others.push(scene.product.replica().await?);
     scene.strike();
-    let mut cuts = Vec::new();
-    for other in &others {
-        cuts.extend(faults::part_pods_both(cluster, &scene.primary, other).await?);
-    }
+    let cuts = faults::isolate(cluster, &scene.primary, &others).await?;
     scene.load.more(1).await?;
     scene.failed_over().await?;
     scene.writes_go("an isolated primary").await?;

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use etcd_client::{ResponseHeader, WatchOptions};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
 use standby_api::names::ANNOTATION_ACCEPT_DATA_LOSS;
-use standby_e2e::error::{Result, ensure};
+use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::product::{Product, one_operator_on};
@@ -32,6 +33,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (primary, standby) = (product.primary().await?, product.standby().await?);
     let cut = faults::part_pods_both(cluster, &primary, &replica).await?;
     load.more(WRITES).await?;
+    let seen = header(&product).await?;
     host_of(cluster, &primary)?.power_off().await?;
     host_of(cluster, &standby)?.power_off().await?;
     drop(cut);
@@ -56,6 +58,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ensure(losses.iter().any(|loss| loss.node == name), || {
         format!("the status does not tell of the loss: {losses:?}")
     })?;
+    clients_can_tell(&product, &seen).await?;
     let (_, verdict) = load.finish().await?;
     eprintln!(
         "       {} acknowledged writes were given up",
@@ -63,6 +66,34 @@ pub async fn run(stage: &Stage) -> Result<()> {
     );
     ensure(verdict.lost_writes > 0, || {
         "nothing was lost: the story proves nothing".to_owned()
+    })
+}
+
+async fn header(product: &Product<'_>) -> Result<ResponseHeader> {
+    let mut client = product.target().await?.watch_client().await?;
+    let header = client.get("any", None).await?.take_header();
+    header.ok_or_else(|| Error::Wrong("an answer without header".to_owned()))
+}
+
+/// Whoever has `seen` what is lost meets another cluster, and cannot resume a watch.
+async fn clients_can_tell(product: &Product<'_>, seen: &ResponseHeader) -> Result<()> {
+    let now = header(product).await?;
+    let another = now.cluster_id() != seen.cluster_id()
+        && now.member_id() != seen.member_id()
+        && now.raft_term() > seen.raft_term();
+    ensure(another, || {
+        format!("{seen:?} before the loss, {now:?} after")
+    })?;
+    let mut client = product.target().await?.watch_client().await?;
+    let from = WatchOptions::new().with_start_revision(seen.revision() + 1);
+    let mut watch = client.watch("w/", Some(from.with_prefix())).await?;
+    let _created = watch.message().await?;
+    let answer = watch.message().await?;
+    let compacted = answer
+        .as_ref()
+        .is_some_and(|it| it.canceled() && it.compact_revision() > 0);
+    ensure(compacted, || {
+        format!("a watch from what is lost got {answer:?}")
     })
 }
 

@@ -1,29 +1,21 @@
-//! The API server dies in the middle of a switchover, and comes back a while later. Writes stop at most
-//! for as long as it is away, nothing is lost, and the cluster settles by itself.
+//! The API server dies in the middle of a switchover, after the primary has stepped down. Writes wait for as long as it is
+//! away, nothing is lost, and the switchover is finished by itself.
 
-use standby_api::names::SWITCHOVER_ANY;
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::error::Result;
-use standby_e2e::scene::Scene;
-use standby_e2e::workload::now_us;
+use standby_e2e::scene::{SILENCE_US, Scene};
 
 use crate::Stage;
 
-const AWAY_US: i64 = 8_000_000;
-
 pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+    let cluster = &stage.cluster;
+    let mut scene = Scene::open(cluster, &stage.namespace).await?;
     scene.strike();
-    scene
-        .product
-        .order_switchover(SWITCHOVER_ANY, scene.epoch())
-        .await?;
-    Program::ApiServer.kill(stage.cluster.layout).await?;
-    // Meanwhile nobody can say what is going on: nothing to wait for but the time itself.
-    let left_us = AWAY_US - (now_us() - scene.struck_us());
-    let left = std::time::Duration::from_micros(u64::try_from(left_us).unwrap_or(0));
-    tokio::time::sleep(left).await;
-    stage.cluster.start_program(Program::ApiServer).await?;
+    let slow = scene.begin_switchover().await?;
+    Program::ApiServer.kill(cluster.layout).await?;
+    scene.writes_wait(SILENCE_US).await?;
+    cluster.start_program(Program::ApiServer).await?;
+    slow.undo();
     scene
         .writes_go("the API server away in a switchover")
         .await?;

@@ -1,28 +1,30 @@
-//! The primary is killed, and the one that takes over is killed while the failover is under way. What
-//! was acknowledged is on one of the two volumes, and the cluster goes on by itself.
+//! The primary fails, and the one that takes over fails between the two views of the failover (V4). The first comes back,
+//! still has everything, and leads again.
 
-use standby_e2e::error::Result;
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_e2e::product::NODE_CONTAINER;
 use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
 pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+    let cluster = &stage.cluster;
+    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+    let replica = scene.product.replica().await?;
+    // With nobody to become synchronous the failover stays in its middle.
+    let held = faults::stop_container(cluster, &replica, NODE_CONTAINER)?;
     scene.strike();
-    faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    let epoch = scene.epoch();
-    let moved = |status: &standby_api::StandbyClusterStatus| match status.epoch {
-        Some(now) if now > epoch => Ok(()),
-        now => Err(format!("epoch {now:?}")),
-    };
-    scene
-        .product
-        .until("the failover to begin", FAILOVER_TIMEOUT, moved)
-        .await?;
-    faults::kill_container(&stage.cluster, &scene.standby, NODE_CONTAINER)?;
+    let first = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
+    scene.product.says("Available", "NoSynchronousNode").await?;
+    let middle = scene.product.status().await?;
+    ensure(middle.primary != scene.before.primary, || {
+        format!("nobody was promoted: {:?}", middle.why)
+    })?;
+    let second = faults::stop_container(cluster, &scene.standby, NODE_CONTAINER)?;
+    drop((first, held));
     scene.writes_go("two faults in a row").await?;
+    faults::kill_container(cluster, &scene.standby, NODE_CONTAINER)?;
+    second.undo();
     scene.close().await.map(drop)
 }

@@ -18,11 +18,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.change(&wrong).await?;
     scale_operator(cluster, 0).await?;
     scale_operator(cluster, 2).await?;
-    let name = scene.product.replica().await?.name_any();
-    let pod = format!("pod/{name}");
+    let replica = scene.product.replica().await?;
+    let pod = format!("pod/{}", replica.name_any());
     let arguments = ["--namespace", &stage.namespace, "delete", &pod];
     cluster.api.kubectl(&arguments).await?;
-    scene.product.healthy(&name).await?;
+    scene.product.replaced(&replica).await?;
+    scene.product.says("Stalled", "Invalid").await?;
     let right = json!({ "maintenance": null });
     scene.product.change(&right).await?;
     scene.close().await.map(drop)

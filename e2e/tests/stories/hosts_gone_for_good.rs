@@ -1,0 +1,31 @@
+//! The hosts of all but the primary are gone, with their volumes. Writes wait until somebody has deleted their Node objects
+//! and a new node is filled, here on the only host that is left.
+
+use standby_e2e::error::Result;
+use standby_e2e::faults::host_of;
+use standby_e2e::product::one_operator_on;
+use standby_e2e::scene::{SILENCE_US, Scene};
+
+use crate::Stage;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    let cluster = &stage.cluster;
+    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+    one_operator_on(cluster, host_of(cluster, &scene.primary)?.name).await?;
+    scene.look_again().await?;
+    let gone = [scene.product.replica().await?, scene.standby.clone()];
+    for pod in &gone {
+        host_of(cluster, pod)?.power_off().await?;
+    }
+    scene.writes_wait(SILENCE_US).await?;
+    for pod in &gone {
+        let host = host_of(cluster, pod)?.node();
+        cluster.api.kubectl(&["delete", "node", &host]).await?;
+    }
+    for pod in &gone {
+        scene.product.replaced(pod).await?;
+    }
+    scene.writes_go("all other hosts are gone for good").await?;
+    scene.same_primary().await?;
+    scene.close().await.map(drop)
+}

@@ -1,0 +1,36 @@
+//! The only node of a cluster is killed: Kubernetes starts it again, and it goes on with everything, in a later epoch (V3).
+
+use standby_e2e::audit::Audit;
+use standby_e2e::error::Result;
+use standby_e2e::faults;
+use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::product::{NODE_CONTAINER, Product, sample};
+use standby_e2e::workload::{Load, now_us};
+
+use crate::Stage;
+
+const WRITES: usize = 200;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    let cluster = &stage.cluster;
+    let text = sample("db").replace("instances: 3", "instances: 1\n  durability: Available");
+    let product = Product::apply(cluster, &stage.namespace, &text).await?;
+    let load = Audit::start(&product).await?;
+    load.more(WRITES).await?;
+    product.says("Safe", "Degraded").await?;
+    let (before, struck_us) = (product.status().await?.epoch, now_us());
+    faults::kill_container(cluster, &product.primary().await?, NODE_CONTAINER)?;
+    load.more(WRITES).await?;
+    let gap_ms = load.longest_gap(struck_us).map_or(0.0, |gap| gap.millis());
+    eprintln!("       the only node is killed: writers waited {gap_ms:.0} ms");
+    product
+        .until("a later epoch", CLUSTER_READY_TIMEOUT, |now| {
+            let later = now.epoch > before;
+            later
+                .then_some(())
+                .ok_or_else(|| format!("{:?}", now.epoch))
+        })
+        .await?;
+    product.ready(CLUSTER_READY_TIMEOUT).await?;
+    load.finish_clean(&stage.namespace).await.map(drop)
+}

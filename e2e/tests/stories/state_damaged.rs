@@ -1,0 +1,26 @@
+//! Bits flip in the state of the standby, and its host starts again: the state is put aside and rebuilt, and tells every
+//! revision as the others do.
+
+use standby_e2e::error::{Result, ensure};
+use standby_e2e::faults::{self, Part};
+use standby_e2e::scene::Scene;
+
+use crate::Stage;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    let cluster = &stage.cluster;
+    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+    let damaged = scene.standby.clone();
+    let claim = scene.product.claim(&damaged).await?;
+    scene.strike();
+    faults::flip_bits(cluster, &damaged, &claim, Part::State).await?;
+    scene
+        .writes_go("bits flipped in the standby's state")
+        .await?;
+    scene.close().await?;
+    let files = faults::files_on(cluster, &damaged, &claim)?;
+    let mut names = files.iter().flat_map(|file| file.iter());
+    ensure(names.any(|name| name == "engine.damaged"), || {
+        format!("no state was put aside: {files:?}")
+    })
+}

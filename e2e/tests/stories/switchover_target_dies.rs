@@ -1,0 +1,26 @@
+//! The primary has stepped down for a switchover, and its successor falls silent. The old primary goes on, and the order
+//! does not come to life when its target does.
+
+use standby_e2e::error::{Result, ensure};
+use standby_e2e::faults;
+use standby_e2e::product::NODE_CONTAINER;
+use standby_e2e::scene::Scene;
+
+use crate::Stage;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    let cluster = &stage.cluster;
+    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+    let old = scene.primary_name();
+    scene.strike();
+    let slow = scene.begin_switchover().await?;
+    let stopped = faults::stop_container(cluster, &scene.standby, NODE_CONTAINER)?;
+    slow.undo();
+    scene.writes_go("a switchover to a node that dies").await?;
+    stopped.undo();
+    scene.look_again().await?;
+    ensure(scene.primary_name() == old, || {
+        format!("{old} leads no more: {:?}", scene.before.orders)
+    })?;
+    scene.close().await.map(drop)
+}
