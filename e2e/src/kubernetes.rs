@@ -289,8 +289,8 @@ pub struct TestNamespace {
 }
 
 impl TestNamespace {
-    /// Deletes it with everything in it and waits until that, and its volumes, are gone.
-    pub async fn remove(self) -> Result<()> {
+    /// Begins to delete it with everything in it.
+    pub async fn delete(&self) -> Result<()> {
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
         let deleted = namespaces
             .delete(&self.name, &DeleteParams::default())
@@ -298,6 +298,13 @@ impl TestNamespace {
         if deleted.as_ref().is_err_and(|error| !is_not_found(error)) {
             deleted?;
         }
+        Ok(())
+    }
+
+    /// Deletes it and waits until it, and its volumes, are gone.
+    pub async fn remove(self) -> Result<()> {
+        self.delete().await?;
+        let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
         until(
             &format!("namespace {} to go", self.name),
             NAMESPACE_GONE_TIMEOUT,

@@ -34,6 +34,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a writer waits for the answer to one put before it gives up and connects anew.
 pub const PUT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for a patient writer, its connection included.
+pub const PATIENT_PUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a writer waits for a connection. Short, because a connect that was begun toward a dead
 /// host is never moved to the new endpoint.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
@@ -69,5 +71,7 @@ pub const PINNED_PAUSE: Duration = Duration::from_millis(50);
 pub const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a watch may take to arrive at the end of what was written.
 pub const WATCH_SETTLE: Duration = Duration::from_secs(15);
-/// How long the judge may search before a history counts as not judged.
+/// How long porcupine searches for an order before it is given that of the revisions.
+pub const JUDGE_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the judge may take in all before a history counts as not judged.
 pub const JUDGE_TIMEOUT: Duration = Duration::from_mins(4);

@@ -84,6 +84,7 @@ use clap::Parser;
 use futures::future::BoxFuture;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::error::Result;
+use standby_e2e::kubernetes::TestNamespace;
 use standby_e2e::product::{self, OPERATOR_NAMESPACE};
 use standby_e2e::progress::Progress;
 use standby_e2e::{faults, limits};
@@ -96,6 +97,8 @@ pub struct Stage {
     pub namespace: String,
     /// Whether the operator runs.
     pub installed: bool,
+    /// The namespace of the story before: Kubernetes takes as long to remove one as a story lasts.
+    leaving: Option<TestNamespace>,
 }
 
 /// How many operators run.
@@ -255,6 +258,7 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
         cluster,
         namespace: String::new(),
         installed: false,
+        leaving: None,
     };
     let wanted = |name: &str| {
         let only = &arguments.only;
@@ -272,16 +276,16 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
         .chain(REST.iter().filter(|_| rest))
         .filter(|(name, _)| wanted(name))
         .collect();
-    if after.is_empty() || !goes_on(tally) {
-        return Ok(());
+    if !after.is_empty() && goes_on(tally) {
+        product::install(&stage.cluster, OPERATORS, &progress).await?;
+        stage.installed = true;
     }
-    product::install(&stage.cluster, OPERATORS, &progress).await?;
-    stage.installed = true;
     for (name, story) in after {
         if goes_on(tally) {
             tell(&mut stage, name, *story, tally).await?;
         }
     }
+    see_off(stage.leaving, tally).await;
     Ok(())
 }
 
@@ -314,11 +318,28 @@ async fn tell(stage: &mut Stage, name: &str, story: Story, tally: &mut Tally) ->
     if stage.installed {
         // Without an operator nothing of this story would go away.
         product::scale_operator(&stage.cluster, OPERATORS).await?;
+        // At once, so that the next story has the operators to itself.
+        let delete = [
+            "-n",
+            &stage.namespace,
+            "delete",
+            "sbc",
+            "--all",
+            "--wait=false",
+        ];
+        stage.cluster.api.kubectl(&delete).await?;
     }
+    namespace.delete().await?;
+    see_off(stage.leaving.replace(namespace), tally).await;
+    Ok(())
+}
+
+/// Waits until a namespace has gone, with its volumes.
+async fn see_off(namespace: Option<TestNamespace>, tally: &mut Tally) {
+    let Some(namespace) = namespace else { return };
     if let Err(error) = namespace.remove().await {
         tally
             .failed
-            .push(format!("{name} left something behind: {error}"));
+            .push(format!("something was left behind: {error}"));
     }
-    Ok(())
 }

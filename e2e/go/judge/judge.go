@@ -28,6 +28,9 @@ type verdict struct {
 	Problems      []string `json:"problems"`
 }
 
+// inOrderLimit bounds the second judgement, which takes no search.
+const inOrderLimit = 2 * time.Minute
+
 // judge asks porcupine, through etcd's own model and watch checks, whether the history can be that of
 // one store that lost nothing and showed nothing too early. It never repairs a history.
 func judge(h history, limit time.Duration, logger *zap.Logger) (verdict, validate.RobustnessResult) {
@@ -38,7 +41,7 @@ func judge(h history, limit time.Duration, logger *zap.Logger) (verdict, validat
 	result, problems := validated(h, x, asSeen(h, x), limit, logger)
 	by := ""
 	if status := result.Linearization.Status; status == validate.Timeout || status == validate.DeadlineExceeded {
-		result, problems = validatedInOrder(h, x, limit, logger)
+		result, problems = validatedInOrder(h, x, inOrderLimit, logger)
 		by = ", in the order of revisions"
 	}
 	v.Problems = append(v.Problems, problems...)

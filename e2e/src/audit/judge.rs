@@ -9,7 +9,7 @@ use tokio::process::Command;
 use super::record::Record;
 use crate::command;
 use crate::error::{Error, Result, ensure};
-use crate::limits::JUDGE_TIMEOUT;
+use crate::limits::{JUDGE_SEARCH_TIMEOUT, JUDGE_TIMEOUT};
 use crate::parts::{self, cache_folder};
 use crate::progress::Progress;
 use crate::workload::now_us;
@@ -110,7 +110,7 @@ async fn ask(
     command.arg("-history").arg(history);
     command.arg("-verdict").arg(verdict);
     command.arg("-picture").arg(picture);
-    let limit = format!("-limit={}s", JUDGE_TIMEOUT.as_secs() / 2);
+    let limit = format!("-limit={}s", JUDGE_SEARCH_TIMEOUT.as_secs());
     command.arg(limit);
     command::output(command, JUDGE_TIMEOUT).await
 }

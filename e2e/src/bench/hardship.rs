@@ -101,6 +101,7 @@ impl Hardship {
     async fn under_load(&self, product: &Product<'_>, lasts: Duration) -> Result<Borne> {
         let mut plan = Plan::new(product.target().await?, "bear");
         plan.pause_ms = WRITER_PAUSE_MS;
+        plan.patient = true;
         let load = Workload::start(plan).await?;
         load.more(WRITES_AROUND).await?;
         let epoch = product.status().await?.epoch.unwrap_or(0);

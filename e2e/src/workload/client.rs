@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::command::until;
 use crate::error::{Error, Result};
 use crate::limits::{
-    CONNECT_TIMEOUT, FAILOVER_TIMEOUT, PUT_TIMEOUT, WATCH_KEEP_ALIVE, WATCH_KEEP_ALIVE_TIMEOUT,
+    CONNECT_TIMEOUT, FAILOVER_TIMEOUT, PATIENT_PUT_TIMEOUT, PUT_TIMEOUT, WATCH_KEEP_ALIVE,
+    WATCH_KEEP_ALIVE_TIMEOUT,
 };
 
 /// Where a cluster is and how to prove who one is.
@@ -42,7 +43,17 @@ impl Target {
 
     /// A client of our own, not connected yet.
     pub async fn client(&self, options: ConnectOptions) -> Result<Client> {
-        let mut options = options.with_connect_timeout(CONNECT_TIMEOUT);
+        self.client_with(options.with_connect_timeout(CONNECT_TIMEOUT))
+            .await
+    }
+
+    /// A client that waits for seconds, for its connection too.
+    pub async fn patient_client(&self) -> Result<Client> {
+        self.client_with(ConnectOptions::new().with_connect_timeout(PATIENT_PUT_TIMEOUT))
+            .await
+    }
+
+    async fn client_with(&self, mut options: ConnectOptions) -> Result<Client> {
         if let Some(tls) = &self.tls {
             let mut files = TlsOptions::new()
                 .ca_certificate(Certificate::from_pem(&tls.authority))

@@ -35,6 +35,8 @@ pub struct Plan {
     pub writers: usize,
     /// The pause of each writer after an answer, in milliseconds; 0 is as fast as it goes.
     pub pause_ms: u64,
+    /// Whether writers wait long for a connection and an answer: over a slow line they get none in half a second.
+    pub patient: bool,
     /// The length of each value in bytes.
     pub value_bytes: usize,
     /// What every key begins with. Nothing else may write below it.
@@ -48,6 +50,7 @@ impl Plan {
             target,
             writers: 4,
             pause_ms: 2,
+            patient: false,
             value_bytes: 64,
             prefix: format!("{prefix}/"),
         }

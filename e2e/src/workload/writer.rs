@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Plan;
 use super::history::{Put, Shared, now_us};
-use crate::limits::{PUT_TIMEOUT, RECONNECT_PAUSE};
+use crate::limits::{PATIENT_PUT_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE};
 
 /// Writes until it is told to stop.
 pub(super) async fn run(
@@ -21,11 +21,16 @@ pub(super) async fn run(
 ) {
     let mut client: Option<Client> = None;
     let mut sequence = 0_u64;
+    let limit = if plan.patient {
+        PATIENT_PUT_TIMEOUT
+    } else {
+        PUT_TIMEOUT
+    };
     while !*stop.borrow() {
         sequence += 1;
         let key = format!("{}{number}/{sequence:012}", plan.prefix);
         let begun_us = now_us();
-        let outcome = match timeout(PUT_TIMEOUT, attempt(&plan, &mut client, &key)).await {
+        let outcome = match timeout(limit, attempt(&plan, &mut client, &key)).await {
             Ok(outcome) => outcome,
             Err(_) => Err("no answer in time".to_owned()),
         };
@@ -56,12 +61,12 @@ async fn attempt(
     key: &str,
 ) -> std::result::Result<i64, String> {
     if kept.is_none() {
-        *kept = Some(
-            plan.target
-                .quick_client()
-                .await
-                .map_err(|error| error.to_string())?,
-        );
+        let made = if plan.patient {
+            plan.target.patient_client().await
+        } else {
+            plan.target.quick_client().await
+        };
+        *kept = Some(made.map_err(|error| error.to_string())?);
     }
     let client = kept.as_mut().expect("it was just made");
     let answer = client

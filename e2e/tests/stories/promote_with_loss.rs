@@ -70,7 +70,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
 }
 
 async fn header(product: &Product<'_>) -> Result<ResponseHeader> {
-    let mut client = product.target().await?.watch_client().await?;
+    let mut client = product.target().await?.patient_client().await?;
     let header = client.get("any", None).await?.take_header();
     header.ok_or_else(|| Error::Wrong("an answer without header".to_owned()))
 }
@@ -84,7 +84,7 @@ async fn clients_can_tell(product: &Product<'_>, seen: &ResponseHeader) -> Resul
     ensure(another, || {
         format!("{seen:?} before the loss, {now:?} after")
     })?;
-    let mut client = product.target().await?.watch_client().await?;
+    let mut client = product.target().await?.patient_client().await?;
     let from = WatchOptions::new().with_start_revision(seen.revision() + 1);
     let mut watch = client.watch("w/", Some(from.with_prefix())).await?;
     let _created = watch.message().await?;
