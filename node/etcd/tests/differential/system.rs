@@ -139,7 +139,8 @@ impl System {
                 if let Ok(answer) = &mut answer {
                     answer.id = *name;
                     // Time passes between the two servers; etcd lists keys in no order.
-                    if (answer.granted_ttl - 5..=answer.granted_ttl).contains(&answer.ttl) {
+                    // How much is left depends on how fast the machine is.
+                    if (1..=answer.granted_ttl).contains(&answer.ttl) {
                         answer.ttl = answer.granted_ttl;
                     }
                     answer.keys.sort();

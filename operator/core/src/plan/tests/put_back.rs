@@ -221,6 +221,7 @@ fn v11_in_manual_mode_a_restarted_primary_goes_on_only_if_the_standby_has_no_mor
         let mut observation = restarted_short();
         observation.cluster.automatic = false;
         observation.said(1).last.index = Index(10);
+        observation.said(1).log_unconfirmed = true;
         observation.said(2).last.index = Index(standby_has);
         memory.observe(&observation, NOW);
         let plan = plan(&observation, &mut memory, NOW);
