@@ -76,6 +76,7 @@ impl Actor {
         let mut rounds = 0;
         loop {
             rounds += 1;
+            self.account_for_attempt();
             let observation = self.observe(cluster, object);
             let now = self.context.clock.now();
             self.memory.observe(&observation, now);
@@ -87,7 +88,41 @@ impl Actor {
                 return (observation, plan, failed);
             }
             failed = !self.record(cluster, &plan).await;
+            self.attempted = Some(Box::new(plan));
         }
+    }
+
+    /// Counts and tells a view once it is seen recorded. The answer to its write may have come too late, or never, and a
+    /// failover belongs in status, Events and metrics all the same.
+    fn account_for_attempt(&mut self) {
+        let Recorded::View(view) = &self.recorded else {
+            return;
+        };
+        let is_recorded = |plan: &mut Box<Plan>| {
+            plan.view_to_record()
+                .is_some_and(|(next, _)| next.agrees_with(view))
+        };
+        let Some(plan) = self.attempted.take_if(is_recorded) else {
+            return;
+        };
+        let metrics = &self.context.metrics;
+        metrics.views_recorded.inc();
+        if matches!(plan.phase, Phase::FailingOver | Phase::HandingOver) {
+            let fault = self.memory.failover.as_ref().map(|f| f.reason.to_string());
+            metrics
+                .failovers
+                .with_label_values(&[&fault.unwrap_or_default()])
+                .inc();
+        }
+        self.memory.view_recorded(view, self.context.clock.now());
+        if plan
+            .view_to_record()
+            .is_some_and(|(_, basis)| basis.is_recovery())
+        {
+            // The read-write slice was put back too.
+            self.announced = None;
+        }
+        self.tell_all(&plan);
     }
 
     /// Records the planned view. Whether to go on planning at once.
@@ -106,26 +141,9 @@ impl Actor {
         );
         match recorded.await {
             Ok((change, next)) => {
-                let now = self.context.clock.now();
                 info!(epoch = next.epoch.0, ?change, view = %next, why = %plan.why, "recorded");
-                self.context.metrics.views_recorded.inc();
-                if matches!(plan.phase, Phase::FailingOver | Phase::HandingOver) {
-                    let fault = self.memory.failover.as_ref().map(|f| f.reason.to_string());
-                    let fault = fault.unwrap_or_default();
-                    self.context
-                        .metrics
-                        .failovers
-                        .with_label_values(&[&fault])
-                        .inc();
-                }
-                self.memory.view_recorded(&next, now);
                 self.recorded = Recorded::View(next);
-                self.looked = Some(now);
-                if basis.is_recovery() {
-                    // The read-write slice was put back too.
-                    self.announced = None;
-                }
-                self.tell_all(plan);
+                self.looked = Some(self.context.clock.now());
                 true
             }
             Err(StepError::Superseded) => {

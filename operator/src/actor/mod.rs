@@ -57,6 +57,8 @@ pub struct Actor {
     recorded: Recorded,
     held: Held,
     looked: Option<Micros>,
+    /// The plan whose view was sent last, until that is seen recorded.
+    attempted: Option<Box<Plan>>,
     cluster: Option<Arc<ValidatedCluster>>,
     /// The specification is wrong and no earlier one is known: failover works, and of what is built only pods for volumes
     /// that are there are made.
@@ -105,6 +107,7 @@ impl Actor {
             recorded: Recorded::Unknown,
             held: Held::default(),
             looked: None,
+            attempted: None,
             cluster: None,
             partial: false,
             unread: false,
