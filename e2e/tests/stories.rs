@@ -291,6 +291,10 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
 
 /// Runs one story and cleans up after it.
 async fn tell(stage: &mut Stage, name: &str, story: Story, tally: &mut Tally) -> Result<()> {
+    if name == "api_store_restored" {
+        // Its backup would bring back pods that their hosts are done with.
+        see_off(stage.leaving.take(), tally).await;
+    }
     let begun = Instant::now();
     stage.namespace = format!("e2e-{}", name.replace('_', "-"));
     let namespace = stage.cluster.api.namespace(&stage.namespace).await?;

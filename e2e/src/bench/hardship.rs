@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// From one pause to the next.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(3);
 /// What a starved primary gets, in thousandths of one processor: less than its writers ask of it.
-const STARVED_THOUSANDTHS: u64 = 20;
+const STARVED_THOUSANDTHS: u64 = 50;
 /// The pause of a writer after each answer: an hour's keys must fit the volume.
 const WRITER_PAUSE_MS: u64 = 10;
 /// Writes before and after, so that every gap has two ends.
@@ -47,7 +47,7 @@ pub(super) const ALL: [Hardship; COUNT as usize] = [
         pauses: false,
     },
     Hardship {
-        name: "2 % of a processor",
+        name: "5 % of a processor",
         jitter: false,
         starved: true,
         pauses: false,

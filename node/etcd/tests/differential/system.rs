@@ -138,8 +138,7 @@ impl System {
                 let mut answer = self.lease.lease_time_to_live(request).await.map(unwrap);
                 if let Ok(answer) = &mut answer {
                     answer.id = *name;
-                    // Time passes between the two servers; etcd lists keys in no order.
-                    // How much is left depends on how fast the machine is.
+                    // What is left depends on how fast the machine is; etcd lists keys in no order.
                     if (1..=answer.granted_ttl).contains(&answer.ttl) {
                         answer.ttl = answer.granted_ttl;
                     }
