@@ -62,8 +62,8 @@ struct Term {
     /// When to look at what: every timer once.
     queue: BTreeSet<(Micros, i64)>,
     seen_changes: Option<u64>,
-    /// Since when nobody could renew, for want of a proof of primacy.
-    unproven_since: Option<Micros>,
+    /// When primacy was proven last. Without a proof nobody can renew, nor while the process is paused.
+    proven_at: Micros,
 }
 
 /// The leases' times, shared by the services and the task that lets leases run out.
@@ -174,6 +174,7 @@ impl Lessor {
         }
         let mut new = Term {
             epoch,
+            proven_at: now,
             ..Term::default()
         };
         new.sync(
@@ -184,18 +185,13 @@ impl Lessor {
         *term = Some(new);
     }
 
-    /// Takes in whether it was `proven` that this node still leads, which was `asked` at that time. Whoever could not
-    /// renew meanwhile gets the time back.
-    pub fn prove(&self, proven: bool, asked: Micros, view: &ReadView, now: Micros) {
+    /// Takes in that this node is proven to lead still. Whoever could not renew since the last proof gets the time back.
+    pub fn proven(&self, view: &ReadView, now: Micros) {
         let mut term = self.term.lock();
         let Some(term) = term.as_mut() else {
             return;
         };
-        let since = term.unproven_since.take().unwrap_or(asked);
-        if !proven {
-            term.unproven_since = Some(since);
-            return;
-        }
+        let since = std::mem::replace(&mut term.proven_at, now);
         // Less is usual, and must not add up.
         let lost = now.since(since);
         let lost = lost.since(Micros::from_millis(LEASE_UNPROVEN_MS));
@@ -232,7 +228,8 @@ impl Lessor {
         term.sync(view, now);
         match term.timers.get(&id).copied() {
             None => Renewal::Unknown,
-            Some(timer) if timer.deadline <= now => Renewal::RanOut,
+            // `now` may have been read before its expiry was sent.
+            Some(timer) if timer.retry.is_some() || timer.deadline <= now => Renewal::RanOut,
             Some(timer) => {
                 let deadline = now.plus(span_of(timer.grant.ttl_s));
                 term.set(

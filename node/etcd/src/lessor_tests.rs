@@ -141,3 +141,13 @@ fn a_lessor_that_fell_far_behind_looks_at_all_leases() {
     assert_eq!(lessor.renew(1, &view, seconds(101)), Renewal::Unknown);
     assert_eq!(lessor.renew(2, &view, seconds(101)), Renewal::Renewed(10));
 }
+
+#[test]
+fn a_renewal_that_read_the_clock_before_the_expiry_was_sent_promises_nothing() {
+    let (m, lessor) = promoted(1);
+    assert_eq!(expired(&lessor, &m, seconds(111)), [1]);
+    assert_eq!(
+        lessor.renew(1, &m.state.view(), seconds(110)),
+        Renewal::RanOut
+    );
+}

@@ -6,6 +6,9 @@ pub const MAX_REQUEST_BYTES: usize = 3 * 512 * 1024;
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// Most operations in one transaction.
 pub const MAX_TXN_OPS: usize = 128;
+/// Ranges of keys that one transaction may compare, read or delete: as many as without nesting. With it there could be tens
+/// of thousands, and every node would work on one entry for hours, after every start again.
+pub const MAX_TXN_SCANS: usize = 2 * MAX_TXN_OPS;
 /// Most transactions inside one another, the outermost counted. The log is read back with 100 messages inside
 /// one another at the most, of which each transaction takes two.
 pub const MAX_TXN_LEVELS: usize = 32;
@@ -22,7 +25,7 @@ pub const MAX_LEASE_TTL_S: i64 = 9_000_000_000;
 pub const MIN_LEASE_TTL_S: i64 = 2;
 /// What every lease gets beyond its time to live after a change of primary, in milliseconds.
 pub const LEASE_PROMOTION_GRACE_MS: u64 = 1_000;
-/// When a proof of primacy takes so long, clients could not renew their leases meanwhile, in milliseconds.
+/// When two proofs of primacy are so far apart, clients could not renew their leases meanwhile, in milliseconds.
 pub const LEASE_UNPROVEN_MS: u64 = 1_000;
 /// How often leases are looked through, in milliseconds.
 pub const LEASE_TICK_MS: u64 = 500;
@@ -45,8 +48,11 @@ pub const KEEP_ALIVE_QUEUE: usize = 16;
 
 /// Records kept in memory after they were written, for reads, previous values and late watchers.
 pub const RECENT_BYTES: usize = 16 * 1024 * 1024;
-/// A group of entries ends once their answers take so much memory. At a start all that is in the log is applied again, and
-/// a transaction of a few bytes may answer with a whole range.
+/// By so much a value may grow while a put that keeps it is on its way. It decides what entries do: never to be changed.
+pub const KEPT_VALUE_SLACK_BYTES: usize = 64;
+/// A group of entries ends once it has made records of so many bytes: less than the room that the node looks for first.
+pub const RECORDS_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
+/// A group of entries ends once their answers take so much memory: a transaction of a few bytes may answer with a whole range.
 pub const ANSWERS_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
 /// A group of entries ends once it changes so much in the engine: an entry of a few bytes may delete a whole range.
 pub const CHANGES_PER_APPLY: usize = 50_000;

@@ -51,6 +51,12 @@ pub trait StateMachine: Send + 'static {
     /// Not durable before [`StateMachine::checkpoint`].
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Self::Outcome>, MachineError>;
 
+    /// As [`StateMachine::apply`], for entries whose outcomes nobody waits for; returns how many were applied. An answer
+    /// that is too large for the primary's memory must not end every follower too, and every later start.
+    fn replay(&mut self, entries: &[Entry]) -> Result<usize, MachineError> {
+        self.apply(entries).map(|outcomes| outcomes.len())
+    }
+
     /// The position of the last applied entry.
     fn applied(&self) -> Position;
 

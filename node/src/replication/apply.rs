@@ -205,14 +205,23 @@ impl<M: StateMachine> ApplyThread<M> {
                 self.checkpoint();
             }
             self.wait_for_room();
-            let outcomes = self.machine.apply(&entries);
+            let awaited = waiters.peek().map(|(index, _)| *index);
+            let unasked = entries
+                .partition_point(|entry| awaited.is_none_or(|index| entry.position.index < index));
+            let done = if unasked > 0 {
+                let count = self.machine.replay(&entries[..unasked]);
+                count.map(|count| (count, Vec::new()))
+            } else {
+                let outcomes = self.machine.apply(&entries);
+                outcomes.map(|outcomes| (outcomes.len(), outcomes))
+            };
             self.shared.applying.stop();
-            let outcomes = outcomes.unwrap_or_else(|error| fatal("applying", &error));
+            let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
             assert!(
-                (1..=entries.len()).contains(&outcomes.len()),
-                "one outcome for each entry that was applied, and at least one was"
+                (1..=entries.len()).contains(&count),
+                "at least one entry was applied, and none that was not given"
             );
-            entries.truncate(outcomes.len());
+            entries.truncate(count);
             bytes += super::log_thread_bytes(&entries);
             self.shared.set_applied(self.machine.applied().index);
             self.answer(&mut waiters, &entries, outcomes);

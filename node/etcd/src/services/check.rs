@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use bytes::Bytes;
 
 use crate::error::EtcdError;
-use crate::limits::{MAX_TXN_LEVELS, MAX_TXN_OPS, QUOTA_KEY_OVERHEAD_BYTES};
+use crate::limits::{MAX_TXN_LEVELS, MAX_TXN_OPS, MAX_TXN_SCANS, QUOTA_KEY_OVERHEAD_BYTES};
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{
@@ -48,9 +48,28 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), EtcdError
 
 pub(super) fn txn(request: &TxnRequest) -> Result<(), EtcdError> {
     shape(request, MAX_TXN_OPS, MAX_TXN_LEVELS)?;
+    if scans(request) > MAX_TXN_SCANS {
+        return Err(EtcdError::TooManyOps);
+    }
     changes(&request.success)?;
     changes(&request.failure)?;
     Ok(())
+}
+
+/// How many ranges of keys it may go through, on its longest way.
+fn scans(request: &TxnRequest) -> usize {
+    let of = |op: &RequestOp| match &op.request {
+        Some(Request::RequestRange(range)) => usize::from(!range.range_end.is_empty()),
+        Some(Request::RequestDeleteRange(delete)) => usize::from(!delete.range_end.is_empty()),
+        Some(Request::RequestTxn(nested)) => scans(nested),
+        Some(Request::RequestPut(_)) | None => 0,
+    };
+    let branch = |ops: &[RequestOp]| ops.iter().map(of).sum::<usize>();
+    let compares = request
+        .compare
+        .iter()
+        .filter(|one| !one.range_end.is_empty());
+    compares.count() + branch(&request.success).max(branch(&request.failure))
 }
 
 /// Whether there is a transaction within this one.

@@ -14,8 +14,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::aside::aside;
-use super::check;
 use super::node::{Node, mismatched};
+use super::{check, kept_values};
 use crate::command;
 use crate::error::EtcdError;
 use crate::limits::{
@@ -132,9 +132,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let request = request.into_inner();
-        self.node.check_quota(check::put_cost(&request))?;
+        let mut request = request.into_inner();
         check::put(&request)?;
+        kept_values::weigh_put(self.node.view(), &mut request)?;
+        self.node.check_quota(check::put_cost(&request))?;
         match self.node.write(request.into()).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
@@ -166,9 +167,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let request = request.into_inner();
-        self.node.check_quota(check::txn_cost(&request))?;
+        let mut request = request.into_inner();
         check::txn(&request)?;
+        kept_values::weigh_txn(self.node.view(), &mut request)?;
+        self.node.check_quota(check::txn_cost(&request))?;
         if is_read_only(&request) {
             self.may_read(is_serializable(&request)).await?;
             let mut response = aside(|| self.node.view().txn(&request))?;

@@ -136,9 +136,10 @@ impl<R: Replication<Outcome>> Node<R> {
     /// While nothing proves that this node still leads, no keep-alive is answered. So no lease runs out then either,
     /// and afterwards each has the time back.
     async fn may_end_leases(&self) -> bool {
-        let asked = self.now();
         let proven = self.barrier().await.is_ok();
-        self.lessor().prove(proven, asked, self.view(), self.now());
+        if proven {
+            self.lessor().proven(self.view(), self.now());
+        }
         proven
     }
 

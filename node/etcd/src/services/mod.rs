@@ -4,6 +4,7 @@
 mod aside;
 mod check;
 pub mod cluster;
+mod kept_values;
 pub mod kv;
 pub mod lease;
 pub mod maintenance;

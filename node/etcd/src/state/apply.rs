@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
 use standby_interface::MachineError;
 
+use super::answers::Answers;
 use super::core::{Core, Sweep};
 use super::index::Swept;
 use super::write::{Group, Head, WriteTxn};
@@ -12,8 +13,8 @@ use super::{EtcdState, Outcome, incomprehensible, records, storage, txn};
 use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::limits::{
-    ANSWERS_PER_APPLY_BYTES, CHANGES_PER_APPLY, MAX_LEASE_TTL_S, SWEEP_KEYS_PER_APPLY,
-    SWEEP_VERSIONS_PER_APPLY,
+    ANSWERS_PER_APPLY_BYTES, CHANGES_PER_APPLY, MAX_LEASE_TTL_S, RECORDS_PER_APPLY_BYTES,
+    SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY,
 };
 use crate::pb::commandpb::{GrantLease, RevokeLease};
 use crate::pb::etcdserverpb::{
@@ -29,6 +30,7 @@ impl EtcdState {
     pub(super) fn apply_group(
         &mut self,
         entries: &[Entry],
+        answers: Answers,
     ) -> Result<(Vec<Outcome>, Group), MachineError> {
         let before = self.head;
         let mut group = Group {
@@ -44,11 +46,14 @@ impl EtcdState {
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut answers_bytes = 0;
         for entry in entries {
-            let outcome = self.apply_entry(entry, &mut group)?;
+            let outcome = self.apply_entry(entry, answers, &mut group)?;
             answers_bytes += outcome.answer_bytes();
             outcomes.push(outcome);
             let changes = group.batch.changes.len();
-            if answers_bytes >= ANSWERS_PER_APPLY_BYTES || changes >= CHANGES_PER_APPLY {
+            if answers_bytes >= ANSWERS_PER_APPLY_BYTES
+                || changes >= CHANGES_PER_APPLY
+                || group.records_bytes >= RECORDS_PER_APPLY_BYTES
+            {
                 break;
             }
         }
@@ -86,7 +91,12 @@ impl EtcdState {
         Ok((outcomes, group))
     }
 
-    fn apply_entry(&mut self, entry: &Entry, group: &mut Group) -> Result<Outcome, MachineError> {
+    fn apply_entry(
+        &mut self,
+        entry: &Entry,
+        answers: Answers,
+        group: &mut Group,
+    ) -> Result<Outcome, MachineError> {
         let position = entry.position;
         assert!(
             position.index == self.applied.index.next() && position.epoch >= self.applied.epoch,
@@ -101,7 +111,7 @@ impl EtcdState {
             EntryKind::Data => {
                 let command = command::decode(entry.payload.clone())
                     .map_err(|error| incomprehensible(position, error.to_string()))?;
-                self.run(command, position, group)
+                self.run(answers.fit(command), position, group)
                     .map_err(|error| MachineError::Storage(Box::new(error)))?
             }
         };

@@ -3,6 +3,7 @@
 //! One thread applies ([`EtcdState`]); any number read ([`ReadView`]) at the revision that was applied
 //! last, and never see part of a revision. Time and chance never decide anything here.
 
+mod answers;
 mod apply;
 mod core;
 mod events;
@@ -32,6 +33,7 @@ use standby_core::{Entry, EntryKind, Position};
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 
+use self::answers::Answers;
 use self::core::{Core, Shared};
 use self::space::Space;
 use self::write::{Group, Head};
@@ -155,10 +157,12 @@ impl Outcome {
     }
 }
 
-impl StateMachine for EtcdState {
-    type Outcome = Outcome;
-
-    fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Outcome>, MachineError> {
+impl EtcdState {
+    fn apply_all(
+        &mut self,
+        entries: &[Entry],
+        answers: Answers,
+    ) -> Result<Vec<Outcome>, MachineError> {
         let mut outcomes = Vec::with_capacity(entries.len());
         while outcomes.len() < entries.len() {
             let rest = &entries[outcomes.len()..];
@@ -166,7 +170,7 @@ impl StateMachine for EtcdState {
             // before and ahead of all that lies behind.
             let run = rest.iter().position(says_history).unwrap_or(rest.len());
             let run = &rest[..run.max(1)];
-            let (applied, group) = self.apply_group(run)?;
+            let (applied, group) = self.apply_group(run, answers)?;
             self.publish(group);
             let is_full = applied.len() < run.len();
             outcomes.extend(applied);
@@ -182,6 +186,18 @@ impl StateMachine for EtcdState {
             self.shared.look_at_disk();
         }
         Ok(outcomes)
+    }
+}
+
+impl StateMachine for EtcdState {
+    type Outcome = Outcome;
+
+    fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Outcome>, MachineError> {
+        self.apply_all(entries, Answers::Wanted)
+    }
+
+    fn replay(&mut self, entries: &[Entry]) -> Result<usize, MachineError> {
+        Ok(self.apply_all(entries, Answers::Unwanted)?.len())
     }
 
     fn applied(&self) -> Position {

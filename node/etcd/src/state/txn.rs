@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use super::index::{KeyRange, Located};
 use super::write::WriteTxn;
 use crate::error::EtcdError;
+use crate::limits::KEPT_VALUE_SLACK_BYTES;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
@@ -178,6 +179,13 @@ pub(crate) fn check_put(before: &WriteTxn<'_>, put: &PutRequest) -> Result<(), E
     let keeps = put.ignore_value || put.ignore_lease;
     if keeps && before.core.index.get(&put.key, before.base()).is_none() {
         return Err(EtcdError::KeyNotFound);
+    }
+    // The value that it carries is the weight by which the limits let it in (services/kept_values.rs).
+    if put.ignore_value && !put.value.is_empty() {
+        let kept_bytes = before.get(&put.key)?.map_or(0, |kv| kv.value.len());
+        if kept_bytes > put.value.len() + KEPT_VALUE_SLACK_BYTES {
+            return Err(EtcdError::TooManyRequests);
+        }
     }
     Ok(())
 }

@@ -23,6 +23,8 @@ pub(crate) struct Head {
 #[derive(Default)]
 pub(crate) struct Group {
     pub batch: Batch,
+    /// What the records in it take together.
+    pub records_bytes: usize,
     /// What to tell; `None` when nobody listens.
     pub events: Option<Vec<RevisionEvents>>,
     /// A new history began: its epoch.
@@ -176,6 +178,7 @@ impl<'a> WriteTxn<'a> {
         prev_kv: Option<KeyValue>,
     ) -> Result<(), EtcdError> {
         let record = records::encode_record(kv);
+        self.group.records_bytes += record.len();
         self.group
             .batch
             .put(records::record_key(rev), record.clone());

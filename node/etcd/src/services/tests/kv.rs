@@ -260,3 +260,35 @@ async fn a_streamed_range_is_the_range_in_pieces() {
         assert_eq!(kvs, whole.kvs, "limit {limit}");
     }
 }
+
+#[tokio::test]
+async fn a_put_that_keeps_its_value_weighs_as_much_as_that_value() {
+    let bed = Bed::new();
+    let keep = |key| PutRequest {
+        ignore_value: true,
+        ..put(key, "")
+    };
+    for key in ["a", "b"] {
+        bed.put(put(key, &"v".repeat(1 << 20))).await.unwrap();
+        bed.put(keep(key)).await.unwrap();
+    }
+    let both = success(vec![Op::RequestPut(keep("a")), Op::RequestPut(keep("b"))]);
+    assert_eq!(
+        refused(bed.txn(both).await).1,
+        "etcdserver: request is too large"
+    );
+    bed.node.set_quota(bed.node.view().disk_bytes() + 10_000);
+    assert_eq!(refused(bed.put(keep("a")).await).0, Code::ResourceExhausted);
+}
+
+#[tokio::test]
+async fn nesting_does_not_multiply_the_ranges_that_a_transaction_goes_through() {
+    let bed = Bed::new();
+    let square = |side| success(vec![either(vec![deletes("a", "z"); side], vec![]); side]);
+    bed.txn(square(16)).await.unwrap();
+    assert!(
+        refused(bed.txn(square(17)).await)
+            .1
+            .contains("too many operations")
+    );
+}

@@ -181,3 +181,13 @@ async fn an_id_is_chosen_for_a_lease_without_one() {
         )
     );
 }
+
+#[tokio::test]
+async fn no_lease_runs_out_while_the_primary_is_paused() {
+    let bed = Bed::new();
+    bed.grant(7, 10).await.unwrap();
+    bed.node.tick_leases().await;
+    bed.pause(60);
+    bed.node.tick_leases().await;
+    assert_eq!(bed.keep_alive(7).await, 10);
+}

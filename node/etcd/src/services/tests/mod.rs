@@ -175,7 +175,17 @@ impl Bed {
         *self.local.refusal.lock() = Some(refusal);
     }
 
+    /// Time in which the process runs, and proves its primacy if it can.
     fn pass(&self, seconds: u64) {
+        for _ in 0..seconds {
+            self.pause(1);
+            if self.local.check().is_ok() {
+                self.node.lessor().proven(self.node.view(), self.node.now());
+            }
+        }
+    }
+
+    fn pause(&self, seconds: u64) {
         self.clock
             .0
             .fetch_add(seconds * 1_000_000, Ordering::Relaxed);

@@ -281,6 +281,33 @@ fn a_group_ends_once_its_answers_take_much_memory() {
 }
 
 #[test]
+fn a_replay_makes_no_answers_and_is_refused_where_the_primary_was() {
+    let mut m = Machine::new();
+    m.put(put("a", &"v".repeat(ANSWERS_PER_APPLY_BYTES)))
+        .unwrap();
+    let write = |key, revision| TxnRequest {
+        success: vec![
+            op(Request::RequestRange(RangeRequest {
+                revision,
+                ..range("a", "z")
+            })),
+            op(Request::RequestPut(put(key, "1"))),
+        ],
+        ..TxnRequest::default()
+    };
+    let group = [
+        m.entry(0, write("b", 0).into()),
+        m.entry(1, write("c", 99).into()),
+    ];
+    assert_eq!(
+        m.state.replay(&group).unwrap(),
+        2,
+        "an answer ends the group"
+    );
+    assert_eq!((m.get("b").as_deref(), m.get("c")), (Some("1"), None));
+}
+
+#[test]
 fn a_group_ends_once_it_changes_much() {
     let mut m = Machine::new();
     let keys = CHANGES_PER_APPLY / 2;
@@ -467,4 +494,34 @@ fn an_entry_applied_twice_is_a_breach() {
     let entry = m.entry(0, put("a", "1").into());
     m.state.apply(std::slice::from_ref(&entry)).unwrap();
     let _ = m.state.apply(&[entry]);
+}
+
+#[test]
+fn a_group_ends_once_its_records_take_much_room() {
+    let mut m = Machine::new();
+    m.put(put(
+        "a",
+        &"v".repeat(crate::limits::RECORDS_PER_APPLY_BYTES / 4),
+    ))
+    .unwrap();
+    let keep = PutRequest {
+        ignore_value: true,
+        ..put("a", "")
+    };
+    let group: Vec<Entry> = (0..6).map(|n| m.entry(n, keep.clone().into())).collect();
+    assert_eq!(m.state.replay(&group).unwrap(), 4);
+}
+
+#[test]
+fn a_put_does_not_keep_a_value_that_has_outgrown_its_weight() {
+    let mut m = Machine::new();
+    let keep = PutRequest {
+        ignore_value: true,
+        ..put("a", "weight")
+    };
+    m.put(put("a", "a little more")).unwrap();
+    m.put(keep.clone()).unwrap();
+    assert_eq!(m.get("a").as_deref(), Some("a little more"));
+    m.put(put("a", &"v".repeat(1_000))).unwrap();
+    assert_eq!(m.put(keep), Err(EtcdError::TooManyRequests));
 }
