@@ -7,7 +7,7 @@ metadata:
 spec:
   instances: 2
   durability: Available
-  # Two nodes, so the read-only Service would otherwise lead nowhere.
+  # Two nodes, so the read-only Service would otherwise lead to the primary.
   services:
     readOnlyFromSynchronous: true
   storage:

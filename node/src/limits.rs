@@ -93,8 +93,8 @@ pub const APPLY_ROOM_BYTES: u64 = 40 << 20;
 pub const CHECKPOINT_ROOM_BYTES: u64 = 8 << 20;
 /// How long the log waits for room with entries that it was given already, before the process ends.
 pub const DISK_ROOM_WAIT_MS: u64 = 600_000;
-/// A state machine that works on the same entries for so long is reported.
-pub const APPLY_STALL_MS: u64 = 1_000;
+/// A log or state machine that works on the same entries for so long is reported.
+pub const STALL_TOLD_MS: u64 = 1_000;
 /// So many times within its retention it is looked what of the history may go.
 pub const COMPACTION_LOOKS: usize = 10;
 /// What history is counted by in a cluster that asks for no retention: all is kept as long as there is room.

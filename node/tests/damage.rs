@@ -97,3 +97,30 @@ async fn a_node_with_a_damaged_state_rebuilds_it_from_its_log() {
     let answer = third.get("key-", Some(options)).await.expect("readable");
     assert_eq!(answer.kvs().len(), 50);
 }
+
+/// docs/not-ready.md, "The only copy is damaged".
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_copy_goes_on_from_its_state_once_its_damaged_log_is_put_aside() {
+    let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
+    let mut cluster = LoopbackCluster::start(binary, 1, None)
+        .await
+        .expect("it starts");
+    let put = cluster.client(0).await.put("key", "value", None).await;
+    put.expect("acknowledged");
+    cluster.terminate(0).expect("it runs");
+    cluster.wait_ended(0).expect("it ends");
+    let data = cluster.node(0).data_dir().to_owned();
+    damage_log(&data);
+    cluster.start_node(0).await.expect("it starts");
+    let refuses = cluster.wait(0, "a doubt", |report| !report.doubt.is_empty());
+    refuses.await.expect("it notices");
+    cluster.kill(0).expect("it runs");
+
+    std::fs::rename(data.join("log"), data.join("log.damaged")).expect("it can be moved");
+    cluster.start_node(0).await.expect("it starts");
+    cluster.promote(0, true).await.expect("it is told");
+    cluster.go_alone(0).await.expect("it leads");
+    cluster.wait_serving(0).await.expect("it serves");
+    let answer = cluster.client(0).await.get("key", None).await;
+    assert_eq!(answer.expect("readable").count(), 1);
+}

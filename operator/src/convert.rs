@@ -62,6 +62,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         disk_full: report.disk_full,
         quota_reached: report.quota_reached,
         applying: Micros::from_millis(report.applying_ms),
+        syncing: Micros::from_millis(report.syncing_ms),
         version: report.version,
     })
 }

@@ -9,7 +9,7 @@ use standby_core::Epoch;
 use standby_core::replica::{Doubt, LinkState, PeerStatus, RoleKind, Status as CoreStatus};
 
 use super::Session;
-use crate::limits::APPLY_STALL_MS;
+use crate::limits::STALL_TOLD_MS;
 
 impl Session {
     /// The node that clients ask for, if the view they asked in still stands.
@@ -32,7 +32,7 @@ impl Session {
             RoleKind::SteppedDown => v1::Role::SteppedDown,
         };
         let number = |value: &std::sync::atomic::AtomicU64| value.load(Ordering::Relaxed);
-        let applying_ms = self.shared.applying.running_ms();
+        let if_long = |ms: u64| if ms >= STALL_TOLD_MS { ms } else { 0 };
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -82,11 +82,8 @@ impl Session {
             wants_switchover_to: self.wants_switchover_to(status),
             quota_reached: self.shared.quota_reached.load(Ordering::Relaxed),
             log_unconfirmed: status.log_unconfirmed,
-            applying_ms: if applying_ms >= APPLY_STALL_MS {
-                applying_ms
-            } else {
-                0
-            },
+            applying_ms: if_long(self.shared.applying.running_ms()),
+            syncing_ms: if_long(self.shared.syncing.running_ms()),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Closed, Command, Fatal, Jobs, Shared, Told, end_process};
+use super::{Command, Fatal, Jobs, Shared, Told, end_process};
 use crate::disk_watch::is_disk_full;
 use crate::limits::{
     DISK_CHECK_MS, DISK_ROOM_WAIT_MS, LAG_LITTLE_DIVISOR, LAG_LOG_MAX_BYTES, LAG_ROOM_BYTES,
@@ -77,12 +77,13 @@ impl LogThread {
     /// Works until the driver has gone.
     pub fn run(mut self) {
         let quiet = Duration::from_millis(LOG_MARK_AFTER_MS);
-        loop {
-            match self.jobs.next_within(quiet) {
-                Ok(Some(job)) => self.take(job),
-                Ok(None) => self.mark(),
-                Err(Closed) => return,
+        while let Ok(next) = self.jobs.next_within(quiet) {
+            self.shared.syncing.start();
+            match next {
+                Some(job) => self.take(job),
+                None => self.mark(),
             }
+            self.shared.syncing.stop();
         }
     }
 

@@ -118,6 +118,8 @@ pub struct Shared {
     pub restore_backlog: LogBacklog,
     /// Runs while the state machine works on entries.
     pub applying: Stopwatch,
+    /// Runs while the log's thread works on one job.
+    pub syncing: Stopwatch,
 }
 
 impl Shared {
@@ -146,6 +148,7 @@ impl Shared {
             backlog: LogBacklog::default(),
             restore_backlog: LogBacklog::default(),
             applying: Stopwatch::default(),
+            syncing: Stopwatch::default(),
         }
     }
 

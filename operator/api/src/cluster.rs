@@ -434,7 +434,7 @@ pub enum Client {
 #[serde(rename_all = "camelCase")]
 pub struct ServiceOptions {
     /// Whether the read-only Service leads to the synchronous standby too. It is left out by default,
-    /// so that readers cannot slow down writes; with two instances the Service then leads nowhere.
+    /// so that readers cannot slow down writes; while there is no replica the Service then leads to the primary.
     #[serde(default)]
     pub read_only_from_synchronous: bool,
 }

@@ -72,9 +72,10 @@ fn fenced_with_more<'a>(
     report: &NodeReport,
 ) -> Option<&'a str> {
     let has_more = |node: &&NodeId| {
-        let longer = observation
-            .live(node)
-            .is_some_and(|other| other.last > report.last);
+        let said = observation
+            .node(&node.name)
+            .and_then(|facts| facts.report.as_ref());
+        let longer = said.is_some_and(|other| other.node == **node && other.last > report.last);
         report.log_unconfirmed && longer && observation.cluster.orders.fences(&node.name)
     };
     view.complete

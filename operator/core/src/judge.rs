@@ -345,6 +345,24 @@ fn cut_off(observation: &Observation, view: &View, report: &NodeReport) -> Optio
     ))
 }
 
+/// Whether a node says that its log or its state has stood still for too long, whatever its role.
+#[must_use]
+pub fn disk_hangs(observation: &Observation, report: &NodeReport) -> bool {
+    report.syncing >= observation.cluster.write_stuck || report.applying >= state_stuck(observation)
+}
+
+/// Whether the node of this name says that its disk is full or hangs.
+#[must_use]
+pub fn has_bad_disk(observation: &Observation, name: &str) -> bool {
+    let report = observation.node(name).and_then(NodeFacts::live);
+    report.is_some_and(|report| report.disk_full || disk_hangs(observation, report))
+}
+
+fn state_stuck(observation: &Observation) -> Micros {
+    let limit = observation.cluster.write_stuck;
+    Micros(limit.0.saturating_mul(limits::STATE_STUCK_TIMES))
+}
+
 /// Whether the primary itself says that its disk holds up the writes, or their answers.
 fn stuck(observation: &Observation, view: &View, report: &NodeReport) -> Option<String> {
     let (name, limit) = (&report.node.name, observation.cluster.write_stuck);
@@ -358,7 +376,7 @@ fn stuck(observation: &Observation, view: &View, report: &NodeReport) -> Option<
         ));
     }
     // An entry that takes long, as the deletion of very many keys, does so everywhere, if not equally long.
-    let limit = Micros(limit.0.saturating_mul(limits::STATE_STUCK_TIMES));
+    let limit = state_stuck(observation);
     let is_ahead = |node: &&NodeId| {
         let other = observation.live(node);
         other.is_some_and(|other| other.applying == Micros(0) && other.applied > report.applied)

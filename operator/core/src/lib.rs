@@ -5,6 +5,7 @@
 //! - [`orders`], [`policy`]: what people order by annotations, and what they want of moves;
 //! - [`plan`]: what to do, and why; the state table of failover, establishing and switchover;
 //! - [`memory`]: what is remembered between two looks, none of it needed for safety;
+//! - [`readers`]: which nodes the read Services may lead to;
 //! - [`status`]: what people see of it;
 //! - [`detect`], [`lease`]: failure detection of one stream, leader election;
 //! - [`build`], [`validate`]: the Kubernetes objects of a cluster, and its checked specification;
@@ -27,6 +28,7 @@ pub mod observe;
 pub mod orders;
 pub mod plan;
 pub mod policy;
+pub mod readers;
 pub mod status;
 pub mod validate;
 pub mod words;

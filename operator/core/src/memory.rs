@@ -2,13 +2,13 @@
 //! operator takes over: that costs time or detail in the status, never safety.
 
 mod committed;
+mod recall;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use standby_api::FailoverStatus;
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub use self::committed::Committed;
@@ -16,7 +16,6 @@ use crate::judge::{self, FailureReason};
 use crate::limits;
 use crate::observe::{NodeFacts, NodeReport, NodeRole, Observation};
 use crate::plan::Phase;
-use crate::status::Moment;
 
 /// The most failovers on suspicion that are remembered: more than any limit counts.
 const SUSPICIONS_MAX: usize = 32;
@@ -115,7 +114,7 @@ pub struct Memory {
     pub in_epoch: Since,
     /// The highest index that may have been acknowledged, as reports have told.
     pub highest: Index,
-    /// The most that nodes with every acknowledged write said to be committed.
+    /// The most that nodes said to be committed.
     pub committed: Option<Committed>,
     /// The runs of complete nodes that were seen with all of that.
     pub whole: BTreeMap<NodeId, String>,
@@ -136,8 +135,8 @@ pub struct Memory {
     pub primary_doubted: Since,
     /// Since when the primary has been failed.
     pub primary_failed: Since,
-    /// Since when somebody could be promoted in the place of the failed primary.
-    pub promotable: Since,
+    /// Since when somebody could be promoted but for another node that may have more (V11).
+    pub copy_missed: Since,
     /// Since when no synchronous node has answered for the current view.
     pub synchronous_missing: Since,
     /// Since when the primary has been stepped down.
@@ -169,7 +168,7 @@ impl Memory {
                 .is_some_and(|known| known.agrees_with(view))
             {
                 self.confirmed = Some(view.epoch);
-                self.saw_committed(view, report);
+                self.saw_committed(observation, view, report);
             }
             self.highest = self.highest.max(crate::plan::known(view, report));
         }
@@ -235,23 +234,6 @@ impl Memory {
         let highest = self.highest_view.as_ref()?;
         let ours = highest.cluster_id == observation.cluster.id;
         (ours && highest.epoch > recorded).then_some(highest)
-    }
-
-    /// Takes over from the status which failovers on suspicion there were before this operator looked
-    /// after the cluster, and who failed.
-    pub fn recall(&mut self, failovers: &[FailoverStatus], moment: Moment) {
-        let on_suspicion = |row: &&FailoverStatus| {
-            let reasons = [FailureReason::Unreachable, FailureReason::WritePathStuck];
-            reasons.iter().any(|reason| reason.to_string() == row.fault)
-        };
-        let times = failovers.iter().filter(on_suspicion);
-        self.suspected = times.map(|row| moment.at(row.time.0)).collect();
-        self.suspected.sort_unstable();
-        let planned = FailureReason::Handover.to_string();
-        for row in failovers.iter().filter(|row| row.fault != planned) {
-            let at = self.failed.entry(row.from.clone()).or_default();
-            *at = moment.at(row.time.0).max(*at);
-        }
     }
 
     /// Views that somebody else recorded meanwhile may have had primaries of which nothing is known

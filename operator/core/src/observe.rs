@@ -337,6 +337,8 @@ pub struct NodeReport {
     pub stall: Option<WriteStall>,
     /// For so long its state machine has worked on the same entries; zero while that is not long.
     pub applying: Micros,
+    /// For so long its log has waited for the disk; zero while that is not long.
+    pub syncing: Micros,
     /// Why it refuses to take part; empty when it does not.
     pub doubt: String,
     /// The doubt is about its view or that view's primary, which may lack entries it knows to be

@@ -219,18 +219,17 @@ fn readers_reach_the_synchronous_standby_only_when_asked() {
         read(&minimal(), Access::Read, &targets()),
         ["10.1.2.1", "10.1.2.2", "10.1.2.3"]
     );
-    let [_, primary, standby] = targets();
-    let none = read(&minimal(), Access::ReadOnly, &[primary, standby]);
-    assert!(
-        none.is_empty(),
-        "without replicas readers are refused, not sent to the primary"
-    );
 }
 
 #[test]
-fn a_node_that_cannot_be_read_is_left_out() {
+fn readers_are_led_to_the_primary_while_no_replica_can_be_read() {
     let mut all = targets();
     all[0].readable = false;
+    let slice = endpoint_slice::read(&minimal(), Access::ReadOnly, Family::V4, &all);
+    assert_eq!(led_to(&slice), ["10.1.2.1"]);
+    let slice = endpoint_slice::read(&full(), Access::ReadOnly, Family::V4, &all);
+    assert_eq!(led_to(&slice), ["10.1.2.2"]);
+    all[1].readable = false;
     let slice = endpoint_slice::read(&minimal(), Access::ReadOnly, Family::V4, &all);
     assert!(slice.endpoints.is_empty());
 }

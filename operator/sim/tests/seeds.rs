@@ -8,6 +8,9 @@ use standby_system_sim::{Report, Run, run, run_many};
 
 /// Simulated cluster-hours of a plain test run.
 const HOURS: u64 = 200;
+/// Up to here it goes on while a kind of fault was not met: the rarest comes once in 70 hours, so that any change of the
+/// planner may move it beyond [`HOURS`].
+const HOURS_MAX: u64 = 600;
 /// A seed simulates less than this, in minutes.
 const MINUTES_PER_SEED_MAX: u64 = 40;
 
@@ -65,6 +68,16 @@ fn number_from(variable: &str) -> Option<u64> {
     Some(text.parse().expect("a whole number"))
 }
 
+fn unmet(report: &Report) -> Vec<&'static str> {
+    let is_unmet = |kind: &&str| !report.faults.contains_key(*kind);
+    FAULTS.into_iter().filter(is_unmet).collect()
+}
+
+fn is_enough(report: &Report, wanted: u64) -> bool {
+    let hours = report.simulated / 3_600_000_000;
+    hours >= wanted && (!(HOURS..HOURS_MAX).contains(&hours) || unmet(report).is_empty())
+}
+
 /// Runs seeds on every processor until so many hours are simulated.
 fn hours(from: u64, hours: u64) -> (Report, Vec<String>) {
     let next = AtomicU64::new(from);
@@ -76,7 +89,7 @@ fn hours(from: u64, hours: u64) -> (Report, Vec<String>) {
                 loop {
                     {
                         let total = total.lock().expect("runs panic inside run_many");
-                        if total.0.simulated >= hours * 3_600_000_000 || total.1.len() >= 3 {
+                        if is_enough(&total.0, hours) || total.1.len() >= 3 {
                             return;
                         }
                     }
@@ -139,10 +152,7 @@ fn everything_was_reached(report: &Report) {
         .map(|(row, _)| row.as_str())
         .collect();
     assert!(unreached.is_empty(), "never reached: {unreached:?}");
-    let unmet: Vec<&str> = FAULTS
-        .into_iter()
-        .filter(|kind| !report.faults.contains_key(*kind))
-        .collect();
+    let unmet = unmet(report);
     assert!(unmet.is_empty(), "never met: {unmet:?}");
 }
 

@@ -292,9 +292,9 @@ impl Actor {
             }
             self.uid = uid;
             self.status.clone_from(&object.status);
-            let failovers = self.status.iter().flat_map(|status| &status.failovers);
-            let failovers: Vec<_> = failovers.cloned().collect();
-            self.memory.recall(&failovers, self.context.clock.moment());
+            if let Some(status) = &self.status {
+                self.memory.recall(status, self.context.clock.moment());
+            }
         }
         // An identity once taken does not change under the actor.
         let adopted = match &self.cluster {

@@ -4,12 +4,10 @@
 use std::net::IpAddr;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_core::Index;
 use standby_operator_core::build::endpoint_slice::{self, Family, Target};
 use standby_operator_core::build::service::Access;
-use standby_operator_core::observe::{
-    LinkState, NodeReport, NodeRole as Reported, Observation, role_in,
-};
+use standby_operator_core::observe::{Observation, role_in};
+use standby_operator_core::readers;
 use standby_operator_core::validate::ValidatedCluster;
 
 use crate::api::{ApiError, Lane, USUAL, apply};
@@ -36,26 +34,8 @@ pub fn target(observation: &Observation, name: &str) -> Option<Target> {
         host: pod.host.clone(),
         zone: pod.zone.clone(),
         role: role_in(observation.view(), name),
-        readable: facts.live().is_some_and(answers_reads)
-            && !observation.cluster.orders.fences(name),
+        readable: readers::may_read(observation, name),
     })
-}
-
-/// Whether a node answers reads, by what it says of itself.
-fn answers_reads(report: &NodeReport) -> bool {
-    match report.role {
-        Reported::Primary => report.serving,
-        // A follower that has lost its primary still answers serializable reads. One that was never filled, or
-        // takes in a snapshot, has applied nothing and answers none.
-        Reported::Follower => {
-            report.doubt.is_empty()
-                && report.applied > Index(0)
-                && report
-                    .link
-                    .is_some_and(|link| link.state != LinkState::Unknown)
-        }
-        _ => false,
-    }
 }
 
 /// The family of the cluster's addresses.
@@ -134,30 +114,6 @@ pub async fn read(context: &Context, slices: &[EndpointSlice]) -> Result<(), Api
 #[cfg(test)]
 mod tests {
     use super::*;
-    use standby_control::v1;
-    use standby_core::Micros;
-
-    #[test]
-    fn no_service_leads_to_a_follower_that_has_nothing_to_read_yet() {
-        let said = |applied_index| {
-            let report = v1::Report {
-                node: Some(v1::NodeId {
-                    name: "db-1".into(),
-                    volume: "0123456789abcdef".into(),
-                }),
-                role: v1::Role::Follower.into(),
-                applied_index,
-                primary_link: Some(v1::PrimaryLink {
-                    state: v1::LinkState::Up.into(),
-                    ..Default::default()
-                }),
-                ..Default::default()
-            };
-            crate::convert::report(report, "pod", Micros(0)).expect("it is whole")
-        };
-        assert!(!answers_reads(&said(0)));
-        assert!(answers_reads(&said(1)));
-    }
 
     #[test]
     fn slices_that_stand_are_written_again_only_when_it_is_time() {

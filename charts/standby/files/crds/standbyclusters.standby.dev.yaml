@@ -440,7 +440,7 @@ spec:
                 properties:
                   readOnlyFromSynchronous:
                     default: false
-                    description: Whether the read-only Service leads to the synchronous standby too. It is left out by default, so that readers cannot slow down writes; with two instances the Service then leads nowhere.
+                    description: Whether the read-only Service leads to the synchronous standby too. It is left out by default, so that readers cannot slow down writes; while there is no replica the Service then leads to the primary.
                     type: boolean
                 type: object
               storage:

@@ -124,7 +124,7 @@ impl Replica {
                 self.on_welcome(session, epoch, start);
             }
             Message::SnapshotFollows { epoch, attempt } if attempt == self.hello_attempt => {
-                self.on_snapshot_follows(epoch);
+                self.on_snapshot_follows(session, epoch);
             }
             // The answer to an earlier presentation: the log may have changed since.
             Message::Welcome { .. } | Message::SnapshotFollows { .. } => self.answer_is_late(),
@@ -191,7 +191,6 @@ impl Replica {
             self.outputs.push(Output::Truncate(start.index));
         }
         let now = self.now;
-        self.log_confirmed = true;
         if !self.bars_primacy() {
             self.doubt = None;
         }
@@ -228,8 +227,13 @@ impl Replica {
         before.then_some(loss.epoch)
     }
 
-    fn on_snapshot_follows(&mut self, epoch: Epoch) {
+    fn on_snapshot_follows(&mut self, session: SessionId, epoch: Epoch) {
         if !self.follows(epoch) {
+            return;
+        }
+        if let Some(Doubt::PrimaryLacksCommitted { start, .. }) = self.doubt {
+            // It has only forgotten where the logs parted. This may be the last copy of what it lacks (V6).
+            self.primary_lacks_committed(session, start);
             return;
         }
         let now = self.now;
@@ -398,6 +402,8 @@ impl Replica {
             return;
         };
         if follower.matched && self.storing.is_none() && !self.is_conflicted() {
+            // Whatever its disk may have lost lies before the entry that opened this epoch, or the primary noticed (V11).
+            self.log_confirmed |= self.log.last().epoch == epoch;
             if !self.has(Fault::AcknowledgementGrantsNothing) {
                 self.note_grant();
             }

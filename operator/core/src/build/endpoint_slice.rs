@@ -86,8 +86,8 @@ pub fn read_write(
 }
 
 /// The slice of a Service for reading. `ReadOnly` leads to read replicas, and to the synchronous
-/// standby only if the cluster asks for it; without either it leads nowhere, and readers are refused
-/// rather than sent to the primary. `Read` leads to every readable node.
+/// standby only if the cluster asks for it; while none of these can be read, to the primary: the only
+/// replica of three nodes is away in every rolling change. `Read` leads to every readable node.
 ///
 /// # Panics
 ///
@@ -103,16 +103,15 @@ pub fn read(
         access != Access::ReadWrite,
         "the read-write slice has a function of its own"
     );
-    let leads = targets.iter().filter(|target| {
-        target.readable
-            && match target.role {
-                NodeRole::Replica => true,
-                NodeRole::Synchronous => {
-                    access == Access::Read || cluster.read_only_from_synchronous
-                }
-                NodeRole::Primary => access == Access::Read,
-            }
-    });
+    let readable = || targets.iter().filter(|target| target.readable);
+    let is_meant = |target: &Target| match target.role {
+        NodeRole::Replica => true,
+        NodeRole::Synchronous => access == Access::Read || cluster.read_only_from_synchronous,
+        NodeRole::Primary => access == Access::Read,
+    };
+    let nobody = !readable().any(is_meant);
+    let leads = readable()
+        .filter(|target| is_meant(target) || (nobody && target.role == NodeRole::Primary));
     slice(cluster, access, family_of_slice, leads)
 }
 

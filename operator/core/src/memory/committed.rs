@@ -1,4 +1,4 @@
-//! What was committed, as complete nodes have told, and whose volume lacks some of it (V11).
+//! What was committed, as nodes have told, and whose volume lacks some of it (V11).
 
 use standby_core::{Epoch, Index, Micros, View};
 
@@ -24,9 +24,29 @@ impl Committed {
     }
 }
 
+/// Whether what a replica knows to be committed still counts. Not if it may have been given up by consent, of which the record
+/// may have been lost with the API's store: a complete node has entries of a later epoch then.
+fn is_witness(observation: &Observation, view: &View, replica: &NodeReport) -> bool {
+    let written = replica.last.epoch;
+    let mut losses = observation.losses.iter();
+    let given_up =
+        losses.any(|loss| u64::try_from(loss.epoch).is_ok_and(|epoch| epoch > written.0));
+    let complete = view
+        .complete
+        .iter()
+        .filter_map(|node| observation.live(node));
+    let latest = complete.map(|report| report.last.epoch).max();
+    !given_up && latest.is_some_and(|latest| latest <= written)
+}
+
 impl Memory {
-    pub(super) fn saw_committed(&mut self, view: &View, report: &NodeReport) {
-        if !view.complete.contains(&report.node) {
+    pub(super) fn saw_committed(
+        &mut self,
+        observation: &Observation,
+        view: &View,
+        report: &NodeReport,
+    ) {
+        if !view.complete.contains(&report.node) && !is_witness(observation, view, report) {
             return;
         }
         let known = self.committed.unwrap_or_default();

@@ -126,7 +126,11 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
         row(FailureReason::PodGone, "2026-03-01T11:59:30Z"),
         row(FailureReason::Unreachable, "2026-03-01T11:00:00Z"),
     ];
-    memory.recall(&rows, moment);
+    let status = standby_api::StandbyClusterStatus {
+        failovers: rows.into(),
+        ..Default::default()
+    };
+    memory.recall(&status, moment);
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.policy.limit.within = Micros::from_millis(61_000);
     assert_eq!(memory.suspicions(&observation, NOW), 2);

@@ -213,6 +213,7 @@ fn targets_by_report(
             !observation.wanted(name),
             !facts.stays(),
             !connected,
+            judge::has_bad_disk(observation, name),
             snapshot,
             // Whoever has to give the role up again soon comes later.
             rolling::ought_to_go(observation, name),
@@ -233,16 +234,36 @@ fn targets_by_report(
 pub(super) fn farther(observation: &Observation, view: &View) -> Option<(NodeId, NodeId)> {
     let near = |node: &NodeId| observation.nearness(&view.primary.name, &node.name);
     let now = view.synchronous.iter().min_by_key(|node| near(node))?;
-    let primary = observation.live(&view.primary)?;
     if near(now) == (false, false) {
         return None;
     }
-    let best = targets_by_report(observation, view, Some(primary))
+    let best = stand_ins(observation, view).into_iter().min_by_key(near)?;
+    (near(&best) < near(now)).then(|| (now.clone(), best))
+}
+
+/// A synchronous node that would refuse writes if it were promoted, and one with room that could take its place at once.
+pub(super) fn roomier(observation: &Observation, view: &View) -> Option<(NodeId, NodeId)> {
+    let is_full = |node: &&NodeId| {
+        observation
+            .live(node)
+            .is_some_and(|report| report.disk_full)
+    };
+    let full = view.synchronous.iter().find(is_full)?;
+    let best = stand_ins(observation, view).into_iter().next()?;
+    Some((full.clone(), best))
+}
+
+/// The nodes that could be synchronous at once and stay so, the best first.
+fn stand_ins(observation: &Observation, view: &View) -> Vec<NodeId> {
+    let Some(primary) = observation.live(&view.primary) else {
+        return Vec::new();
+    };
+    targets_by_report(observation, view, Some(primary))
         .into_iter()
         .filter(|node| observation.wanted(&node.name))
         .filter(|node| observation.node(&node.name).is_some_and(NodeFacts::stays))
         .filter(|node| !rolling::ought_to_go(observation, &node.name))
+        .filter(|node| !judge::has_bad_disk(observation, &node.name))
         .filter(|node| handover::keeps_up(observation, primary, node))
-        .min_by_key(near)?;
-    (near(&best) < near(now)).then(|| (now.clone(), best))
+        .collect()
 }

@@ -7,7 +7,7 @@ use super::consent::{self, AcceptedLoss};
 use super::situation::{Failure, Situation};
 use super::{Phase, handover, hearing, outage};
 use crate::candidate;
-use crate::judge::{self, FailureReason};
+use crate::judge;
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::Observation;
@@ -83,18 +83,14 @@ pub(super) fn failed(
     failure: Failure,
     now: Micros,
 ) -> Situation {
-    // Whoever only restarted may go on by itself, in a new epoch.
-    let itself = failure.reason == FailureReason::Restarted;
+    let itself = failure.may_go_on();
     let report = observation.live(&view.primary).filter(|_| itself);
     let why = match report.and_then(|report| candidate::put_back(memory, view, report)) {
         Some(what) => format!("{}; {what}", failure.why),
         None => failure.why.clone(),
     };
-    let mut could = candidate::promotable(observation, memory, view, itself);
-    let goes_on = could.contains(&view.primary);
-    if itself {
-        outage::keep_longest(observation, memory, &mut could);
-    }
+    let goes_on = candidate::promotable(observation, memory, view, itself).contains(&view.primary);
+    let could = outage::could_lead(observation, memory, view, &failure);
     let best = could.first().cloned();
     let ordered = ordered(observation, view, &could);
     let judged = (&failure, could.as_slice());
@@ -150,8 +146,8 @@ pub(super) fn failed(
     }
 }
 
-/// What a promotion waits for although somebody could be promoted. One that a person ordered waits only until the view
-/// is confirmed.
+/// What a promotion waits for although somebody could be promoted. An order ends no wait that guards writes: it may
+/// be older than the failure, and is no consent to a loss.
 fn waits(
     observation: &Observation,
     memory: &Memory,
@@ -163,13 +159,9 @@ fn waits(
     if could.is_empty() {
         return None;
     }
-    unconfirmed(observation, memory, view, now).or_else(|| {
-        if ordered.is_some() {
-            return None;
-        }
-        outage::others_may_have_more(observation, memory, view, could, now)
-            .or_else(|| held_back(observation, memory, failure, now))
-    })
+    unconfirmed(observation, memory, view, now)
+        .or_else(|| outage::others_may_have_more(observation, memory, view, could, now))
+        .or_else(|| held_back(observation, memory, failure, now).filter(|_| ordered.is_none()))
 }
 
 /// Whether a node that has everything is on its way, and has not been for long: all pods were deleted

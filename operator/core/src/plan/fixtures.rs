@@ -102,6 +102,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         link: None,
         stall: None,
         applying: Micros(0),
+        syncing: Micros(0),
         doubt: String::new(),
         doubts_view: false,
         log_unconfirmed: false,

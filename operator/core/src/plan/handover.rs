@@ -302,6 +302,10 @@ pub fn better(observation: &Observation, view: &View) -> Option<String> {
 /// Whether a follower is near enough to be waited for while writes go.
 #[must_use]
 pub fn keeps_up(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
+    let report = observation.live(node);
+    if report.is_some_and(|report| judge::disk_hangs(observation, report)) {
+        return false;
+    }
     primary.peer(node).is_some_and(|peer| {
         let lag = primary.commit.0.saturating_sub(peer.durable.0);
         judge::peer_alive(observation, peer)
@@ -327,6 +331,7 @@ fn full_successor<'a>(
 #[must_use]
 pub fn readiness(
     observation: &Observation,
+    memory: &Memory,
     view: &View,
     primary: &NodeReport,
     wanted: &Move,
@@ -335,6 +340,12 @@ pub fn readiness(
     let fine = |node: &&NodeId| judge::synchronous(observation, primary, node) == Synchronous::Fine;
     if let Some(name) = full_successor(observation, view, primary, wanted) {
         return Readiness::No(format!("the disk of {name} is full"));
+    }
+    if wanted.cause >= Cause::Ordered
+        && let Some(what) = candidate::put_back(memory, view, primary)
+    {
+        // Its standby has no more: nobody could be promoted after a step-down.
+        return Readiness::No(format!("{}: {what}", view.primary.name));
     }
     let Some(name) = &wanted.to else {
         return if view.synchronous.iter().any(|node| fine(&node)) {
@@ -380,7 +391,8 @@ pub fn successor(
     view: &View,
     now: Micros,
 ) -> Option<NodeId> {
-    let could = candidate::promotable(observation, memory, view, true);
+    let mut could = candidate::promotable(observation, memory, view, true);
+    super::outage::pass_over_shortened(observation, &mut could);
     let named = wanted(observation, memory, view, now).and_then(|wanted| wanted.to);
     let named = named.and_then(|name| could.iter().find(|node| node.name == name).cloned());
     named.or_else(|| could.into_iter().next())

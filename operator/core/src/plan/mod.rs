@@ -366,10 +366,9 @@ fn note_times(observation: &Observation, memory: &mut Memory, situation: &Situat
         .suspicion
         .note(situation.suspicion.is_some(), epoch, now);
     memory.primary_failed.note(failed, epoch, now);
-    let could = situation.promote.is_some()
-        || situation.wait_until.is_some()
-        || situation.phase == Phase::AwaitingPerson;
-    memory.promotable.note(failed && could, epoch, now);
+    let failure = situation.failure.as_ref();
+    let missed = failure.is_some_and(|it| outage::misses_somebody(observation, memory, view, it));
+    memory.copy_missed.note(missed, epoch, now);
     memory
         .synchronous_missing
         .note(situation.missing_synchronous, epoch, now);

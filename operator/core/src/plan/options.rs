@@ -2,7 +2,7 @@
 //! words: nothing is decided here.
 
 use standby_api::names;
-use standby_core::View;
+use standby_core::{NodeId, View};
 
 use super::{Phase, Recovery, Situation, consent};
 use crate::candidate;
@@ -84,21 +84,52 @@ fn without_loss(
     for node in &view.complete {
         let name = &node.name;
         if observation.cluster.orders.fences(name) {
+            let fenced = observation.cluster.orders.fenced.iter();
+            let others: Vec<&str> = fenced
+                .map(String::as_str)
+                .filter(|other| other != name)
+                .collect();
             choices.push(Choice {
                 action: "unfence",
                 node: Some(name.clone()),
                 cost: "loses nothing; it has every acknowledged write".into(),
                 loses_up_to: None,
                 epoch: None,
-                command: Some(annotate(observation, names::ANNOTATION_FENCE, "")),
+                command: Some(annotate(
+                    observation,
+                    names::ANNOTATION_FENCE,
+                    &others.join(","),
+                )),
             });
-        } else if observation.live(node).is_none() {
+        } else if let Some(report) = observation.live(node) {
+            let failed = *node == view.primary && situation.failure.is_some();
+            if !report.doubt.is_empty() && !report.doubts_view {
+                choices.push(mend(name));
+            } else if failed && report.role == NodeRole::Primary {
+                choices.push(comes_back(observation, situation, view, name));
+            }
+        } else {
             choices.push(comes_back(observation, situation, view, name));
         }
     }
 }
 
-/// A node that has everything and cannot be reached.
+/// A node that had everything and refuses its own volume.
+fn mend(name: &str) -> Choice {
+    Choice {
+        action: "wait",
+        node: Some(name.to_owned()),
+        cost: format!(
+            "keep the volume of {name}, which it refuses; if no other copy is left, see \"The only copy is \
+             damaged\" in docs/not-ready.md: MAY LOSE its last writes"
+        ),
+        loses_up_to: None,
+        epoch: None,
+        command: None,
+    }
+}
+
+/// A node that has everything and cannot be reached, or has failed as primary.
 fn comes_back(observation: &Observation, situation: &Situation, view: &View, name: &str) -> Choice {
     let pod = observation.node(name).and_then(|facts| facts.pod.as_ref());
     let host = pod.and_then(|pod| pod.host.as_deref());
@@ -202,6 +233,16 @@ fn out_of_sight(observation: &Observation, view: &View, choices: &mut Vec<Choice
 
 fn with_loss(observation: &Observation, memory: &Memory, view: &View, choices: &mut Vec<Choice>) {
     let highest = consent::at_risk(observation, memory, view);
+    let spoke = |node: &NodeId| {
+        observation
+            .node(&node.name)
+            .is_some_and(|facts| facts.report.is_some())
+    };
+    let more = if view.complete.iter().any(spoke) {
+        ""
+    } else {
+        "; PERHAPS MORE: no node that had everything can be asked"
+    };
     for report in consent::lacking(observation, memory, view) {
         let name = &report.node.name;
         let entries = highest.0.saturating_sub(report.last.index.0);
@@ -215,7 +256,7 @@ fn with_loss(observation: &Observation, memory: &Memory, view: &View, choices: &
             node: Some(name.clone()),
             cost: format!(
                 "LOSES up to {entries} acknowledged entries, as far as is known: {name} ends at {}, \
-                 and {highest} may have been acknowledged",
+                 and {highest} may have been acknowledged{more}",
                 report.last.index
             ),
             loses_up_to: Some(highest.0),

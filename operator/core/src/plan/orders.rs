@@ -164,7 +164,7 @@ fn switchover(
         return refused(format!("the cluster is not healthy: {}", situation.why));
     };
     let healthy = situation.phase == Phase::Healthy;
-    match handover::readiness(observation, view, primary, &wanted, healthy) {
+    match handover::readiness(observation, memory, view, primary, &wanted, healthy) {
         Readiness::Now | Readiness::Prepare(_) => accepted(wanted.why),
         Readiness::No(why) if healthy => refused(why),
         Readiness::No(why) => refused(format!("{why}: {}", situation.why)),

@@ -2,13 +2,28 @@
 //! called synced (V11). Whoever has the longest log leads, and those who may have a longer one are given time to come.
 //! Never decides whether the primary has failed.
 
-use standby_core::{Micros, NodeId, View};
+use standby_core::{Micros, NodeId, Position, View};
 
 use super::Phase;
-use super::situation::Situation;
+use super::situation::{Failure, Situation};
+use crate::candidate;
 use crate::limits;
 use crate::memory::Memory;
-use crate::observe::Observation;
+use crate::observe::{NodeFacts, Observation};
+
+/// Who could follow a primary that has failed so, the best first.
+pub(super) fn could_lead(
+    observation: &Observation,
+    memory: &Memory,
+    view: &View,
+    failure: &Failure,
+) -> Vec<NodeId> {
+    let mut could = candidate::promotable(observation, memory, view, failure.may_go_on());
+    if failure.may_go_on() {
+        keep_longest(observation, memory, &mut could);
+    }
+    could
+}
 
 /// Keeps those of `nodes` whose log ends last, and those that are known to have gone on. What another one lacks may have
 /// been acknowledged: a standby hears of a commit only after the client.
@@ -18,12 +33,26 @@ pub(super) fn keep_longest(observation: &Observation, memory: &Memory, nodes: &m
         report.is_some_and(|report| memory.whole.get(node) == Some(&report.run))
     };
     let end = |node: &NodeId| observation.live(node).map(|report| report.last);
-    let last = nodes.iter().map(end).max();
-    nodes.retain(|node| whole(node) || Some(end(node)) == last);
+    let last = last_of(observation, nodes);
+    nodes.retain(|node| whole(node) || end(node) == last);
+}
+
+/// Leaves out those of `nodes` that have restarted, and have less than another of them.
+pub(super) fn pass_over_shortened(observation: &Observation, nodes: &mut Vec<NodeId>) {
+    let last = last_of(observation, nodes);
+    nodes.retain(|node| {
+        let report = observation.live(node);
+        report.is_some_and(|report| !report.log_unconfirmed || Some(report.last) == last)
+    });
+}
+
+fn last_of(observation: &Observation, nodes: &[NodeId]) -> Option<Position> {
+    let reports = nodes.iter().filter_map(|node| observation.live(node));
+    reports.map(|report| report.last).max()
 }
 
 /// Nobody of those who `could` lead, of whom there is one at least, is known to have kept what it had, and another
-/// complete node may still come and have more. A log that lacks acknowledged writes would be what the others are cut
+/// complete node has more, or may still come and have more. A log that lacks acknowledged writes would be what the others are cut
 /// back to, so this waits for them, for as long as pods may take to start. Writes need a second node anyway.
 pub(super) fn others_may_have_more(
     observation: &Observation,
@@ -33,26 +62,8 @@ pub(super) fn others_may_have_more(
     now: Micros,
 ) -> Option<Situation> {
     let limit = Micros::from_millis(limits::STARTING_MAX_MS);
-    let kept = |node: &NodeId| {
-        let report = observation.live(node);
-        report.is_some_and(|report| !report.log_unconfirmed)
-    };
-    if memory.promotable.held(now) >= limit || could.iter().any(kept) {
-        return None;
-    }
-    let comes = |node: &&NodeId| {
-        let facts = observation.node(&node.name);
-        let claim = facts.and_then(|facts| facts.claim.as_ref());
-        observation.live(node).is_none()
-            && claim.is_some_and(|claim| !claim.deleting && !claim.lost)
-    };
-    let awaited: Vec<&str> = view
-        .complete
-        .iter()
-        .filter(comes)
-        .map(|node| node.name.as_str())
-        .collect();
-    if awaited.is_empty() {
+    let awaited = awaited(observation, view, could);
+    if memory.copy_missed.held(now) >= limit || awaited.is_empty() {
         return None;
     }
     let why = format!(
@@ -64,4 +75,41 @@ pub(super) fn others_may_have_more(
         wait_until: Some(limit),
         ..Situation::of(Phase::Starting, why)
     })
+}
+
+/// Whether that wait's time runs: not while a promotion waits for something else, as the API server or a person.
+pub(super) fn misses_somebody(
+    observation: &Observation,
+    memory: &Memory,
+    view: &View,
+    failure: &Failure,
+) -> bool {
+    let could = could_lead(observation, memory, view, failure);
+    !could.is_empty() && !awaited(observation, view, &could).is_empty()
+}
+
+fn awaited<'a>(observation: &Observation, view: &'a View, could: &[NodeId]) -> Vec<&'a str> {
+    let mut reports = could.iter().filter_map(|node| observation.live(node));
+    if reports.any(|report| !report.log_unconfirmed) {
+        return Vec::new();
+    }
+    let longest = last_of(observation, could);
+    let has_volume = |facts: &NodeFacts| {
+        // A pod keeps the volume of a claim that is being deleted.
+        let held = facts.pod.as_ref().is_some_and(|pod| !pod.over);
+        facts
+            .claim
+            .as_ref()
+            .is_some_and(|claim| !claim.lost && (held || !claim.deleting))
+    };
+    let comes = |node: &&NodeId| match observation.live(node) {
+        // Cut off, or its disk hangs: either may pass.
+        Some(report) => report.doubt.is_empty() && Some(report.last) > longest,
+        None => observation.node(&node.name).is_some_and(has_volume),
+    };
+    view.complete
+        .iter()
+        .filter(comes)
+        .map(|node| node.name.as_str())
+        .collect()
 }

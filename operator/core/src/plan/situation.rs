@@ -22,6 +22,13 @@ pub struct Failure {
     pub why: String,
 }
 
+impl Failure {
+    /// Whoever only restarted may go on by itself, in a new epoch.
+    pub(super) fn may_go_on(&self) -> bool {
+        self.reason == FailureReason::Restarted
+    }
+}
+
 /// Where a cluster stands, and everything the step needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
@@ -215,10 +222,10 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
     };
     let mut situation = in_role(observation, view, primary);
     let Some(wanted) = handover::wanted(observation, memory, view, now) else {
-        return apart(observation, memory, view, now, situation);
+        return better_standby(observation, memory, view, now, situation);
     };
     let healthy = situation.phase == Phase::Healthy;
-    match handover::readiness(observation, view, primary, &wanted, healthy) {
+    match handover::readiness(observation, memory, view, primary, &wanted, healthy) {
         Readiness::Now => Situation {
             handover: Some(wanted.clone()),
             ..Situation::of(Phase::HandingOver, wanted.why)
@@ -242,7 +249,7 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
         // A wish that can wait is told where it was expressed.
         Readiness::No(_) if wanted.cause >= Cause::Ordered => Situation {
             handover: Some(wanted),
-            ..situation
+            ..better_standby(observation, memory, view, now, situation)
         },
         Readiness::No(why) => {
             let note = format!("{}, but {why}", wanted.why);
@@ -256,7 +263,8 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
 
 /// A healthy pair that is nearer to each other than it must be, as one is after the loss of a host or zone that has come
 /// back, parts once the farther node has kept up for long: one that fails again and again costs writers a moment each time.
-fn apart(
+/// A standby whose disk is full gives way at once.
+fn better_standby(
     observation: &Observation,
     memory: &Memory,
     view: &View,
@@ -264,19 +272,23 @@ fn apart(
     situation: Situation,
 ) -> Situation {
     let lasts = memory.farther.held(now) >= Micros::from_millis(limits::FARTHER_AFTER_MS);
-    if situation.phase != Phase::Healthy || !lasts || observation.cluster.orders.paused {
+    if situation.phase != Phase::Healthy || observation.cluster.orders.paused {
         return situation;
     }
-    let Some((near, far)) = establish::farther(observation, view) else {
+    let ((old, new), better) = if let Some(pair) = establish::roomier(observation, view) {
+        (pair, "has more room".to_owned())
+    } else if lasts && let Some(pair) = establish::farther(observation, view) {
+        (pair, format!("is farther from {}", view.primary.name))
+    } else {
         return situation;
     };
     let why = format!(
-        "{} is farther from {} than {}, and takes its place",
-        far.name, view.primary.name, near.name
+        "{} {better} than {}, and takes its place",
+        new.name, old.name
     );
     Situation {
-        replace: vec![(near, false)],
-        prepare: Some(far),
+        replace: vec![(old, false)],
+        prepare: Some(new),
         ..Situation::of(Phase::ReplacingSynchronous, why)
     }
 }

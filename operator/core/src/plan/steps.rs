@@ -133,7 +133,7 @@ fn step_with_view(
         }
         Phase::Starting => {
             if let Some(limit) = situation.wait_until {
-                plan.look_when(memory.promotable.held(now), limit);
+                plan.look_when(memory.copy_missed.held(now), limit);
             }
         }
         Phase::HeldBack => {

@@ -5,6 +5,7 @@ use standby_core::{Micros, OF_ANOTHER_CLUSTER};
 use super::lost_host::terminating;
 use super::nodes::{delete_claim, delete_pod, in_view};
 use super::{Action, Phase, Plan, Situation, rolling, spare};
+use crate::judge;
 use crate::limits;
 use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts};
 
@@ -43,8 +44,10 @@ pub(super) fn volume_ends(
     // A dead host reports no end of its containers: two such nodes would wait for each other.
     let away = facts.host_away(now) > Micros(0) && facts.live().is_none();
     let spare = away && spare::may_go(observation, situation, name, now, plan).is_ok();
+    // So would two whose disks take nothing.
+    let useless = judge::has_bad_disk(observation, name) && situation.keeps_volumes.is_none();
     match rolling::may_take(observation, name) {
-        Err(why) if !unused && !spare => plan.tell(
+        Err(why) if !unused && !spare && !useless => plan.tell(
             "VolumeEnding",
             true,
             format!("{name}: {what}; waiting for {why}"),

@@ -123,9 +123,22 @@ fn available(observation: &Observation, plan: &Plan) -> Said {
         let text = format!("writes wait: {}", plan.why);
         return said("False", "NoSynchronousNode", text);
     }
-    let failed = matches!(plan.phase, Phase::FailingOver | Phase::HandingOver);
+    let failed = matches!(
+        plan.phase,
+        Phase::FailingOver
+            | Phase::HandingOver
+            | Phase::Confirming
+            | Phase::HeldBack
+            | Phase::Starting
+            | Phase::FailoverBlocked
+            | Phase::AwaitingPerson
+    );
     if failed || !report.serving {
         return said("False", plan.phase, &plan.why);
+    }
+    if judge::disk_hangs(observation, report) {
+        let text = format!("writes wait: the disk of {} hangs", view.primary.name);
+        return said("False", "DiskHangs", text);
     }
     // Every write waits for a moment.
     let lasting = Micros::from_millis(limits::SUSPICION_TOLD_MS);

@@ -14,9 +14,10 @@ mod tests;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::{NodeStatus, StandbyClusterStatus, names};
-use standby_core::{Micros, View};
+use standby_core::Micros;
 
 use crate::candidate::CandidateVerdict;
+use crate::judge;
 use crate::memory::Memory;
 use crate::observe::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
 use crate::plan::{Phase, Plan, Turn};
@@ -241,21 +242,13 @@ fn rows(
         .map(|(name, facts)| {
             let verdict = plan.candidates.iter().find(|verdict| verdict.name == *name);
             let was = before.and_then(|status| status.nodes.iter().find(|row| row.name == *name));
-            row(
-                observation.view(),
-                name,
-                facts,
-                verdict,
-                commit,
-                was,
-                moment,
-            )
+            row(observation, name, facts, verdict, commit, was, moment)
         })
         .collect()
 }
 
 fn row(
-    view: Option<&View>,
+    observation: &Observation,
     name: &str,
     facts: &NodeFacts,
     verdict: Option<&CandidateVerdict>,
@@ -263,7 +256,7 @@ fn row(
     was: Option<&NodeStatus>,
     moment: Moment,
 ) -> NodeStatus {
-    let (healthy, reason) = health(view, facts);
+    let (healthy, reason) = health(observation, facts);
     let since = match was {
         Some(was) if was.healthy == healthy && was.since.is_some() => was.since.clone(),
         _ => Some(Time(moment.wall)),
@@ -273,11 +266,14 @@ fn row(
     NodeStatus {
         name: name.to_owned(),
         volume: report.map(|report| report.node.volume.0.clone()),
-        role: role_in(view, name),
+        role: role_in(observation.view(), name),
         host: pod.and_then(|pod| pod.host.clone()),
         zone: pod.and_then(|pod| pod.zone.clone()),
         applied_index: report.map(|report| small(report.applied.0)),
-        commit_index: report.map(|report| small(report.commit.0)),
+        // That of a silent node stays: the next operator tells by it what may be lost.
+        commit_index: report
+            .map(|report| small(report.commit.0))
+            .or_else(|| was?.commit_index),
         lag: report
             .zip(commit)
             .map(|(report, commit)| small(commit.saturating_sub(report.applied.0))),
@@ -293,7 +289,7 @@ fn row(
 }
 
 /// Whether a node works, and why.
-fn health(view: Option<&View>, facts: &NodeFacts) -> (bool, String) {
+fn health(observation: &Observation, facts: &NodeFacts) -> (bool, String) {
     let Some(pod) = &facts.pod else {
         return (false, "it has no pod".into());
     };
@@ -324,6 +320,9 @@ fn health(view: Option<&View>, facts: &NodeFacts) -> (bool, String) {
             format!("its disk is full: {} bytes free", report.disk_free_bytes),
         );
     }
+    if judge::disk_hangs(observation, report) {
+        return (false, "its disk hangs".into());
+    }
     match report.role {
         NodeRole::Primary if report.quota_reached => (
             false,
@@ -333,7 +332,9 @@ fn health(view: Option<&View>, facts: &NodeFacts) -> (bool, String) {
         NodeRole::Primary => (false, "it is primary and may not serve yet".into()),
         NodeRole::SteppedDown => (false, "it has stepped down".into()),
         NodeRole::Restarted => (false, "it restarted and waits for a new view".into()),
-        NodeRole::Unassigned if view.is_none() => (false, "it waits for the first view".into()),
+        NodeRole::Unassigned if observation.view().is_none() => {
+            (false, "it waits for the first view".into())
+        }
         NodeRole::Unassigned => (false, "it has not adopted a view".into()),
         NodeRole::Follower => match report.link.map(|link| link.state) {
             Some(LinkState::Up) => (true, "it follows the primary".into()),

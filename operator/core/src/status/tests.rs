@@ -329,3 +329,60 @@ fn the_epoch_of_a_view_that_was_lost_is_still_told() {
         assert_eq!((after.epoch, after.primary), (Some(2), None));
     }
 }
+
+#[test]
+fn a_failed_primary_that_waits_for_a_person_is_not_available_and_may_be_restarted() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.automatic = false;
+    observation.said(1).stall = Some(crate::observe::WriteStall {
+        waiting: Micros::from_millis(3_000),
+        local_disk: true,
+        nodes: Vec::new(),
+    });
+    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    assert_eq!(conditions(&status)[1], "Available=False AwaitingPerson");
+    assert!(status.options.iter().any(|one| one.action == "restart"));
+}
+
+#[test]
+fn a_disk_that_hangs_is_told_also_where_nothing_is_failed_over() {
+    let mut observation = observed(Some(healthy_view().go_alone()));
+    for serial in [1, 3] {
+        observation.said(serial).syncing = Micros::from_millis(3_000);
+    }
+    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    assert_eq!(conditions(&status)[1], "Available=False DiskHangs");
+    assert_eq!(status.nodes[2].reason, "its disk hangs");
+    assert!(!crate::readers::may_read(&observation, "db-3"));
+}
+
+#[test]
+fn the_only_copy_that_is_damaged_has_a_way_out() {
+    let mut observation = observed(Some(healthy_view().go_alone()));
+    observation.nodes.retain(|name, _| name == "db-1");
+    observation.said(1).doubt = "its log is damaged".into();
+    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let section = "The only copy is damaged";
+    assert!(status.options[0].cost.contains(section));
+    assert!(include_str!("../../../../docs/not-ready.md").contains(&format!("## {section}")));
+}
+
+#[test]
+fn what_may_be_lost_outlives_the_operators_that_heard_of_it() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.said(1).commit.0 = 500;
+    let mut status = seen(&observation, &mut Memory::default(), None, moment(1));
+    for serial in [1, 2] {
+        observation.lose(serial);
+        observation.facts(serial).report = None;
+        observation.pod_of(serial).over = true;
+    }
+    for second in [100, 200] {
+        let mut memory = Memory::default();
+        memory.recall(&status, moment(second));
+        status = seen(&observation, &mut memory, Some(&status), moment(second));
+        let offer = status.options.last().expect("the last resort");
+        assert_eq!(offer.loses_up_to, Some(500));
+        assert!(offer.cost.contains("PERHAPS MORE"), "{}", offer.cost);
+    }
+}

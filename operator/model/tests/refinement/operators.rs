@@ -116,6 +116,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         disk_full: false,
         quota_reached: false,
         applying: Micros(0),
+        syncing: Micros(0),
         version: String::new(),
     }
 }

@@ -224,6 +224,7 @@ impl World {
             disk_full: full,
             quota_reached: false,
             applying: Micros(0),
+            syncing: Micros(0),
             version: String::new(),
             view: status.view.map(View::without_loss),
         })

@@ -380,3 +380,27 @@ fn an_acknowledgement_of_what_was_never_written_closes_the_connection() {
             .all(|peer| peer.session.is_none())
     );
 }
+
+#[test]
+fn v6_a_primary_that_lacks_committed_writes_does_not_overwrite_them_by_a_snapshot() {
+    let mut node = matched_follower();
+    node.hears(9, Message::Reject(RejectReason::LacksCommitted));
+    node.step(Input::Connected(SessionId(10)));
+    let follows = Message::SnapshotFollows {
+        epoch: Epoch(2),
+        attempt: node.replica.hello_attempt,
+    };
+    assert_eq!(node.hears(10, follows), [Output::Close(SessionId(10))]);
+    assert!(!node.replica.begin_snapshot(SessionId(10)));
+}
+
+#[test]
+fn v11_a_restarted_follower_is_confirmed_only_once_it_has_what_came_before_the_epoch() {
+    let mut node = found("b").log(&[(1, 1)]).settled();
+    node.adopts(&bare(2, "a", &["a", "b"]));
+    node.welcomed(9, 2, at(1, 1));
+    assert!(node.replica.status(node.now).log_unconfirmed);
+    node.appended(9, 2, at(1, 1), 2, 0);
+    node.durable(2, 2);
+    assert!(!node.replica.status(node.now).log_unconfirmed);
+}

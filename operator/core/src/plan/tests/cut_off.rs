@@ -101,3 +101,15 @@ fn a_new_primary_that_nobody_hears_either_goes_on_alone_if_it_may() {
     let next = plan.view_to_record().expect("it goes on").0;
     assert!(next.alone && next.primary == id(1), "{next}");
 }
+
+#[test]
+fn v11_a_longer_log_that_is_cut_off_is_waited_for_like_one_that_is_away() {
+    let mut observation = cut_off(healthy_view().promote(id(1)), 3_000);
+    observation.said(1).last.index.0 += 5;
+    observation.said(2).log_unconfirmed = true;
+    // Not even for an order from before.
+    observation.order(standby_api::names::ANNOTATION_SWITCHOVER, "db-2@3");
+    let plan = planned(&observation);
+    assert_eq!(plan.phase, Phase::Starting, "{plan}");
+    assert_eq!(plan.view_to_record(), None, "{plan}");
+}

@@ -2,6 +2,7 @@
 
 mod consent;
 mod cut_off;
+mod disks;
 mod first_view;
 mod moves;
 mod phases;

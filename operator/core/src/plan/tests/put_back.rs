@@ -24,6 +24,7 @@ fn v11_a_restarted_primary_that_lacks_what_another_knows_to_be_committed_does_no
     assert!(plan.why.contains("its volume was put back"), "{}", plan.why);
     // The other has no more than it either: it goes on.
     observation.said(2).commit = Index(5);
+    observation.said(3).commit = Index(5);
     observation.said(2).last.index = Index(5);
     let plan = planned(&observation);
     let (next, _) = plan.view_to_record().expect("a view");
@@ -36,6 +37,7 @@ fn v11_what_was_committed_is_remembered_while_nobody_can_be_asked() {
     memory.observe(&observed(Some(healthy_view())), NOW);
     let mut observation = restarted_short();
     observation.lose(2);
+    observation.lose(3);
     memory.observe(&observation, NOW);
     let blocked = plan(&observation, &mut memory, NOW);
     assert_eq!(blocked.view_to_record(), None, "{blocked}");
@@ -98,7 +100,7 @@ fn v11_a_volume_that_was_put_back_leads_when_somebody_accepts_what_it_lacks() {
 fn v11_when_everything_restarted_whoever_has_the_longest_log_leads() {
     // A disk of the standby lost its last second, and nobody remembers what was committed.
     let mut observation = restarted_short();
-    for serial in [1, 2] {
+    for serial in 1..=3 {
         let said = observation.said(serial);
         (said.commit, said.applied) = (Index(3), Index(3));
     }
@@ -142,6 +144,7 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
     for (first, other) in [(1, 2), (2, 1)] {
         let mut observation = restarted_short();
         observation.link(2, LinkState::Refused);
+        observation.said(3).commit = Index(3);
         observation.lose(other);
         observation.facts(other).report = None;
         observation.pod_of(other).over = true;
@@ -250,4 +253,69 @@ fn v11_a_restarted_primary_does_not_cut_the_longer_log_of_a_fenced_standby() {
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::FailoverBlocked, "{plan}");
     assert!(plan.options.iter().any(|one| one.action == "unfence"));
+    observation.lose(2);
+    assert_eq!(planned(&observation).phase, Phase::FailoverBlocked);
+}
+
+#[test]
+fn v11_a_replica_is_a_witness_of_what_was_committed() {
+    let mut observation = restarted_short();
+    observation.lose(2);
+    let plan = planned(&observation);
+    assert_eq!(plan.view_to_record(), None, "{plan}");
+    assert!(plan.why.contains("its volume was put back"), "{plan}");
+}
+
+#[test]
+fn v11_a_switchover_does_not_end_on_a_standby_that_came_back_with_less() {
+    let mut observation = observed(Some(healthy_view()));
+    let said = observation.said(1);
+    (said.role, said.drained, said.last.index) = (NodeRole::SteppedDown, true, Index(12));
+    observation.said(2).log_unconfirmed = true;
+    let plan = planned(&observation);
+    assert_eq!(plan.view_to_record().expect("a view").0.primary, id(1));
+}
+
+#[test]
+fn v11_a_primary_that_could_not_be_promoted_again_does_not_step_down_for_a_wish() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.said(3).commit = Index(99);
+    observation.order(names::ANNOTATION_SWITCHOVER, "any@2");
+    assert_eq!(planned(&observation).phase, Phase::Healthy);
+}
+
+#[test]
+fn v11_a_replica_of_a_history_that_was_given_up_is_no_witness() {
+    let mut observation = observed(Some(healthy_view()));
+    let said = observation.said(3);
+    (said.commit, said.last.epoch.0) = (Index(99), 1);
+    assert!(planned(&observation).candidates[1].promotable);
+}
+
+#[test]
+fn v11_the_wait_for_the_other_copy_begins_when_it_is_missed_whatever_becomes_of_its_claim() {
+    let mut observation = restarted_short();
+    observation.said(1).last.index = Index(10);
+    observation.said(1).log_unconfirmed = true;
+    observation.said(2).last.index = Index(11);
+    observation
+        .facts(2)
+        .claim
+        .as_mut()
+        .expect("it has one")
+        .deleting = true;
+    let mut memory = Memory::default();
+    memory.observe(&observation, NOW);
+    assert_eq!(
+        plan(&observation, &mut memory, NOW).phase,
+        Phase::FailingOver
+    );
+    // That could not be recorded.
+    let later = NOW.plus(Micros::from_millis(90_000));
+    observation.lose(2);
+    memory.observe(&observation, later);
+    assert_eq!(
+        plan(&observation, &mut memory, later).phase,
+        Phase::Starting
+    );
 }
