@@ -7,6 +7,7 @@ metadata:
 provisioner: local.standby.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
+allowVolumeExpansion: true
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -1,6 +1,7 @@
 //! The product on the local Kubernetes: the operator by its chart, one `StandbyCluster`, and what a
 //! test wants to know about it. It asks only what a user could ask.
 
+mod alarms;
 mod operators;
 
 use std::collections::BTreeMap;
@@ -139,6 +140,26 @@ impl<'a> Product<'a> {
             },
         )
         .await
+    }
+
+    /// Waits until primary and synchronous standby are other nodes than these.
+    pub async fn relieved(&self, nodes: &[String]) -> Result<()> {
+        self.until("others to have the roles", FAILOVER_TIMEOUT, |now| {
+            let mut pair = now.primary.iter().chain(&now.synchronous);
+            let others = !now.synchronous.is_empty() && !pair.any(|one| nodes.contains(one));
+            others
+                .then_some(())
+                .ok_or_else(|| format!("{:?} and {:?}", now.primary, now.synchronous))
+        })
+        .await
+    }
+
+    /// Cordons a host and evicts this cluster's pods from it, for so long at most. Cluster DNS and the operators stay.
+    pub async fn drain(&self, host: &str, limit: Duration) -> Result<()> {
+        let ours = format!("--pod-selector={}={}", names::LABEL_CLUSTER, self.name);
+        let limit = format!("--timeout={}s", limit.as_secs());
+        let words = ["drain", host, &ours, &limit];
+        self.cluster.api.kubectl(&words).await.map(drop)
     }
 
     /// Waits until another pod has taken the name of this one, and is ready.

@@ -9,7 +9,7 @@ use standby_api::StandbyClusterStatus;
 use crate::audit::{Audit, Record, Verdict, judge};
 use crate::cluster::Cluster;
 use crate::command::until;
-use crate::error::{Error, Result, ensure};
+use crate::error::{Result, ensure};
 use crate::faults::{self, Fault};
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use crate::product::{Product, sample};
@@ -93,7 +93,7 @@ impl<'a> Scene<'a> {
     /// Waits until writes go, and says for how long they did not since the strike.
     pub async fn writes_go(&self, title: &str) -> Result<f64> {
         self.load.more(WRITES).await?;
-        self.gap_ms(title)
+        self.load.tell_gap(title, self.struck_us)
     }
 
     /// Waits until nothing has been acknowledged for so long.
@@ -107,20 +107,12 @@ impl<'a> Scene<'a> {
         .await
     }
 
-    /// The longest wait of the writers since the strike.
-    fn gap_ms(&self, title: &str) -> Result<f64> {
-        let gap = self.load.longest_gap(self.struck_us);
-        let gap = gap.ok_or_else(|| Error::Wrong("nothing was written".to_owned()))?;
-        eprintln!("       {title}: writers waited {:.0} ms", gap.millis());
-        Ok(gap.millis())
-    }
-
     /// Lets the load run for that long since the strike; writers wait at no time for more than `max_ms`.
     pub async fn writes_go_on(&self, title: &str, for_us: i64, max_ms: f64) -> Result<()> {
         while now_us() - self.struck_us < for_us {
             self.load.more(FEW_WRITES).await?;
         }
-        let gap_ms = self.gap_ms(title)?;
+        let gap_ms = self.load.tell_gap(title, self.struck_us)?;
         ensure(gap_ms <= max_ms, || {
             format!("writers waited {gap_ms:.0} ms, more than {max_ms:.0} ms")
         })

@@ -9,21 +9,26 @@ mod stories {
     pub mod bad_resources;
     pub mod bits_flipped;
     pub mod certificates_renewed;
+    pub mod claims_deleted;
     pub mod clients_cut_off;
     pub mod clock_jump;
     pub mod delete;
     pub mod disk_fails;
     pub mod disk_full;
     pub mod drain;
+    pub mod drain_crowded;
     pub mod everything_restarts;
     pub mod eviction_refused;
     pub mod fence;
     pub mod files_removed;
+    pub mod flapping;
+    pub mod frozen_replica;
     pub mod frozen_standby;
     pub mod frozen_volume;
     pub mod hibernate;
     pub mod host_paused;
     pub mod host_set_up_anew;
+    pub mod host_tainted;
     pub mod hosts_gone_for_good;
     pub mod install;
     pub mod jitter_and_pauses;
@@ -31,11 +36,13 @@ mod stories {
     pub mod kubelets_stopped;
     pub mod leader_and_primary_gone;
     pub mod leader_cut_off;
+    pub mod lease_deleted;
     pub mod local_kubernetes;
     pub mod manual_mode;
     pub mod one_after_another;
     pub mod one_way_partition;
     pub mod operator_away;
+    pub mod operator_cut_from_all;
     pub mod operator_cut_from_pair;
     pub mod operator_cut_from_primary;
     pub mod pause;
@@ -50,6 +57,7 @@ mod stories {
     pub mod primary_killed;
     pub mod primary_stopped;
     pub mod promote_with_loss;
+    pub mod replica_cut_off;
     pub mod replica_killed;
     pub mod rolling_restart;
     pub mod scale;
@@ -57,6 +65,7 @@ mod stories {
     pub mod slow_disk;
     pub mod stale_leader;
     pub mod standby_cut_from_primary;
+    pub mod standby_disk_full;
     pub mod standby_host_gone;
     pub mod standby_killed;
     pub mod state_damaged;
@@ -72,6 +81,7 @@ mod stories {
     pub mod volume_foreign;
     pub mod volume_lost;
     pub mod volume_rolled_back;
+    pub mod volumes_grown;
     pub mod writers_and_checker;
     pub mod writes_from_everywhere;
     pub mod wrong_specification;
@@ -147,6 +157,7 @@ const REST: &[(&str, Story)] = stories![
     state_damaged,
     single_node,
     operator_cut_from_pair,
+    operator_cut_from_all,
     clients_cut_off,
     kubelets_stopped,
     api_server_slow,
@@ -156,18 +167,25 @@ const REST: &[(&str, Story)] = stories![
     leader_cut_off,
     two_faults,
     replica_killed,
+    replica_cut_off,
     standby_host_gone,
     slow_disk,
     frozen_standby,
+    frozen_replica,
     disk_full,
+    standby_disk_full,
+    volumes_grown,
     volume_lost,
+    claims_deleted,
     host_set_up_anew,
     volume_rolled_back,
     bits_flipped,
     volume_foreign,
     view_deleted,
+    lease_deleted,
     wrong_specification,
     one_after_another,
+    flapping,
     two_nodes,
     jitter_and_pauses,
     clock_jump,
@@ -179,6 +197,8 @@ const REST: &[(&str, Story)] = stories![
     scale,
     rolling_restart,
     drain,
+    drain_crowded,
+    host_tainted,
     files_removed,
     upgrade,
     eviction_refused,

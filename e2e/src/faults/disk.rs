@@ -173,6 +173,39 @@ pub async fn lose_volume(
     host.power_on().await
 }
 
+/// Does what a storage driver does for a claim that asks for more, one that can enlarge only what is not mounted. The
+/// host is without power meanwhile.
+pub async fn grow_volume(
+    cluster: &Cluster,
+    pod: &Pod,
+    claim: &PersistentVolumeClaim,
+    size: &str,
+) -> Result<()> {
+    let host = host_of(cluster, pod)?;
+    let image = volume_path(host, claim)?.with_extension("img");
+    host.power_off().await?;
+    let shown = image.display();
+    line(&format!(
+        "resize2fs -f {shown} {}",
+        size.trim_end_matches('i')
+    ))
+    .await?;
+    host.power_on().await?;
+    let grown = serde_json::json!({"status": {"capacity": {"storage": size}}}).to_string();
+    let (name, namespace) = (claim.name_any(), claim.namespace().unwrap_or_default());
+    let words = [
+        "patch",
+        "pvc",
+        &name,
+        "-n",
+        &namespace,
+        "--subresource=status",
+        "-p",
+        &grown,
+    ];
+    cluster.api.kubectl(&words).await.map(drop)
+}
+
 /// Removes everything on the volume of a claim, under the process that uses it.
 pub async fn remove_files(
     cluster: &Cluster,

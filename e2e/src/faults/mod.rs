@@ -27,7 +27,7 @@ pub use self::clock::jump_clock;
 pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
     Copied, Part, copy_volume, fail_disk, files_on, fill, flip_bits, forget_volume, freeze,
-    lose_volume, remove_files, thaw, thaw_all, throttle,
+    grow_volume, lose_volume, remove_files, thaw, thaw_all, throttle,
 };
 pub use self::packets::{
     Direction, isolate, lose_packets, next_address, one_way, part_clients, part_hosts, part_pods,

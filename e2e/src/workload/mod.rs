@@ -7,6 +7,7 @@ mod check;
 mod client;
 mod helper;
 mod history;
+pub mod reader;
 mod watch;
 mod writer;
 
@@ -67,6 +68,14 @@ pub trait Load {
 
     /// The longest time without an acknowledgement that ended after `since_us`.
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
+
+    /// Prints that gap, as docs/failures.md quotes it, and returns it in milliseconds.
+    fn tell_gap(&self, title: &str, since_us: i64) -> Result<f64> {
+        let gap = self.longest_gap(since_us);
+        let gap = gap.ok_or_else(|| Error::Wrong("nothing was written".to_owned()))?;
+        eprintln!("       {title}: writers waited {:.0} ms", gap.millis());
+        Ok(gap.millis())
+    }
 
     /// Waits for that many more acknowledged writes.
     fn more(&self, count: usize) -> impl Future<Output = Result<()>> {

@@ -4,6 +4,7 @@
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
+use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::scene::Scene;
 
 use crate::Stage;
@@ -16,10 +17,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let name = scene.primary.name_any();
     let node = host_of(&stage.cluster, &scene.primary)?.node();
     scene.strike();
-    let drain = ["drain", &node, "--ignore-daemonsets", "--timeout=120s"];
-    // Only this cluster's pods: cluster DNS and the operators are not what is drained here.
-    let ours = ["--pod-selector=standby.dev/cluster=db"];
-    let drained = api.kubectl(&[&drain[..], &ours].concat()).await;
+    let drained = scene.product.drain(&node, CLUSTER_READY_TIMEOUT).await;
     let gap_ms = scene.writes_go("a host drained").await;
     api.kubectl(&["uncordon", &node]).await?;
     drained?;

@@ -1,30 +1,33 @@
-//! A primary is fenced by annotation: it hands its role over, gets no other, and is taken back when the
-//! fence is lifted.
+//! A primary is fenced by annotation, then a standby: each gives its role up and gets no other. With all fenced writes
+//! stop, until the fence is lifted.
 
+use kube::ResourceExt;
 use standby_api::names::ANNOTATION_FENCE;
 use standby_e2e::error::Result;
-use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use standby_e2e::scene::Scene;
+use standby_e2e::scene::{SILENCE_US, Scene};
 
 use crate::Stage;
 
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.primary_name();
-    scene.strike();
-    scene.product.order(ANNOTATION_FENCE, &name).await?;
+    fence_one(&scene, scene.primary_name(), "the primary is fenced").await?;
+    scene.look_again().await?;
+    fence_one(&scene, scene.standby.name_any(), "the standby is fenced").await?;
+    scene.look_again().await?;
     scene
         .product
-        .until("a fenced primary to be relieved", FAILOVER_TIMEOUT, |now| {
-            let has_role = now.primary.as_ref() == Some(&name) || now.synchronous.contains(&name);
-            match (has_role, &now.primary) {
-                (false, Some(_)) if !now.synchronous.is_empty() => Ok(()),
-                _ => Err(format!("{:?} and {:?}", now.primary, now.synchronous)),
-            }
-        })
+        .order(ANNOTATION_FENCE, "db-1,db-2,db-3")
         .await?;
-    scene.writes_go("the primary is fenced").await?;
+    scene.product.says("Stalled", "GaveUp").await?;
+    scene.writes_wait(SILENCE_US).await?;
     scene.product.order(ANNOTATION_FENCE, "").await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
+    scene.writes_go("all are fenced for five seconds").await?;
     scene.close().await.map(drop)
+}
+
+async fn fence_one(scene: &Scene<'_>, name: String, title: &str) -> Result<()> {
+    scene.product.order(ANNOTATION_FENCE, &name).await?;
+    scene.product.relieved(&[name]).await?;
+    scene.writes_go(title).await?;
+    scene.product.order(ANNOTATION_FENCE, "").await
 }

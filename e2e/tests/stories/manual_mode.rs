@@ -1,37 +1,54 @@
-//! In manual mode nobody is promoted without a person: the status says what can be done, and the chosen
-//! one is done.
+//! In manual mode nobody is promoted without a person: condition, Event and metric raise the alarm, the status says what
+//! can be done, and the chosen one is done.
 
 use kube::ResourceExt;
-use standby_api::names::ANNOTATION_PROMOTE;
-use standby_e2e::error::Result;
-use standby_e2e::faults::host_of;
-use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::product::sample;
-use standby_e2e::scene::Scene;
+use standby_e2e::error::{Result, ensure};
+use standby_e2e::faults::{self, host_of};
+use standby_e2e::plugin::Plugin;
+use standby_e2e::product::{NODE_CONTAINER, sample};
+use standby_e2e::scene::{SILENCE_US, Scene};
 
 use crate::Stage;
 
 pub async fn run(stage: &Stage) -> Result<()> {
+    let cluster = &stage.cluster;
     let text = sample("db") + "  failover:\n    mode: Manual\n";
-    let mut scene = Scene::open_with(&stage.cluster, &stage.namespace, &text).await?;
-    let standby = scene.standby.name_any();
-    scene.strike();
-    host_of(&stage.cluster, &scene.primary)?.power_off().await?;
-    let epoch = scene
-        .product
-        .until("the options", FAILOVER_TIMEOUT, |now| {
-            let offered = now
-                .options
-                .iter()
-                .find(|one| one.node.as_ref() == Some(&standby));
-            match offered {
-                Some(_) => Ok(now.epoch.unwrap_or(0)),
-                None => Err(format!("{:?}: {:?}", now.phase, now.options)),
-            }
-        })
-        .await?;
-    let order = format!("{standby}@{epoch}");
-    scene.product.order(ANNOTATION_PROMOTE, &order).await?;
-    scene.writes_go("a person's decision").await?;
+    let mut scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
+    let claim = scene.product.claim(&scene.primary).await?;
+    let frozen = faults::freeze(cluster, &scene.primary, &claim).await?;
+    asks_a_person(&scene).await?;
+    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
+    frozen.undo();
+    scene.writes_go("a person restarts the primary").await?;
+
+    scene.look_again().await?;
+    host_of(cluster, &scene.primary)?.power_off().await?;
+    asks_a_person(&scene).await?;
+    let promote = [
+        "promote",
+        "db",
+        &scene.standby.name_any(),
+        "-n",
+        &stage.namespace,
+    ];
+    Plugin::of(cluster)?.text(&promote).await?;
+    scene.writes_go("a person promotes the standby").await?;
     scene.close().await.map(drop)
+}
+
+async fn asks_a_person(scene: &Scene<'_>) -> Result<()> {
+    let product = &scene.product;
+    product.says("Stalled", "AwaitingPerson").await?;
+    product.says("Available", "AwaitingPerson").await?;
+    product.tells("ActionNeeded").await?;
+    product
+        .counts(r#"standby_operator_clusters{condition="Stalled",status="True"}"#)
+        .await?;
+    scene.writes_wait(SILENCE_US).await?;
+    scene.same_primary().await?;
+    let options = product.status().await?.options;
+    let actions: Vec<&str> = options.iter().map(|one| one.action.as_str()).collect();
+    ensure(actions == ["promote", "restart", "acceptDataLoss"], || {
+        format!("it offers {options:?}")
+    })
 }

@@ -28,7 +28,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     workload.more(200).await?;
 
-    let gap = workload.longest_gap(at_us).map_or(0.0, |gap| gap.millis());
+    let gap = workload.tell_gap("no operator", at_us)?;
     ensure(gap < GAP_MAX_MS, || {
         format!("writers waited {gap} ms while no operator ran")
     })?;

@@ -18,6 +18,17 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ensure(figures.from != figures.to, || {
         format!("{} stayed primary", figures.from)
     })?;
+    product.tells("Failover").await?;
+    for step in [
+        "detected",
+        "recorded",
+        "promoted",
+        "announced",
+        "synchronous",
+    ] {
+        let series = format!("standby_operator_failover_step_seconds_count{{step=\"{step}\"}}");
+        product.counts(&series).await?;
+    }
 
     failover::heal(&product, &figures).await?;
     let status = product.status().await?;

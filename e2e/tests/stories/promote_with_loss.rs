@@ -8,16 +8,19 @@ use etcd_client::{ResponseHeader, WatchOptions};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
+use standby_api::DataLoss;
 use standby_api::names::ANNOTATION_ACCEPT_DATA_LOSS;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use standby_e2e::product::{Product, one_operator_on};
-use standby_e2e::workload::{Load, Plan, Workload};
+use standby_e2e::product::{OPERATOR_CONTAINER, Product, leading_operator, one_operator_on};
+use standby_e2e::workload::{Load, Plan, Workload, now_us};
 
 use crate::Stage;
 
 const WRITES: usize = 300;
+/// So many entries the replica lacks at least, by the status.
+const LAG_MIN: i64 = 250;
 /// Kubernetes takes up to a minute to remove the pods of a host that was deleted, and a pod that was made anew counts as
 /// on its way for as long.
 const LAST_RESORT_TIMEOUT: Duration = Duration::from_mins(4);
@@ -34,11 +37,19 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let cut = faults::part_pods_both(cluster, &primary, &replica).await?;
     load.more(WRITES).await?;
     let seen = header(&product).await?;
+    lag_is_recorded(&product).await?;
+    let struck_us = now_us();
     host_of(cluster, &primary)?.power_off().await?;
     host_of(cluster, &standby)?.power_off().await?;
     drop(cut);
 
     let name = replica.name_any();
+    // Who offers the last resort has never heard those that had everything.
+    faults::kill_container(
+        cluster,
+        &leading_operator(cluster).await?,
+        OPERATOR_CONTAINER,
+    )?;
     end_for_certain(&product, &primary).await?;
     take_the_last_resort(&product, &name).await?;
     product
@@ -53,11 +64,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
     // Strict as it is, it waits for a second copy.
     faults::heal(cluster).await?;
     load.more(WRITES).await?;
+    load.tell_gap("both volumes gone", struck_us)?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     let losses = product.status().await?.data_loss;
-    ensure(losses.iter().any(|loss| loss.node == name), || {
+    let told = |loss: &DataLoss| loss.node == name && loss.loses_up_to >= Some(loss.from + LAG_MIN);
+    ensure(losses.iter().any(told), || {
         format!("the status does not tell of the loss: {losses:?}")
     })?;
+    product.tells("DataLossAccepted").await?;
     clients_can_tell(&product, &seen).await?;
     let (_, verdict) = load.finish().await?;
     eprintln!(
@@ -67,6 +81,18 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ensure(verdict.lost_writes > 0, || {
         "nothing was lost: the story proves nothing".to_owned()
     })
+}
+
+async fn lag_is_recorded(product: &Product<'_>) -> Result<()> {
+    product
+        .until("the lag to be told", FAILOVER_TIMEOUT, |now| {
+            match now.nodes.iter().filter_map(|row| row.lag).max() {
+                // Reports are not of one moment, so some lag is seen without a fault.
+                Some(lag) if lag >= 10 * LAG_MIN => Ok(()),
+                lag => Err(format!("{lag:?}")),
+            }
+        })
+        .await
 }
 
 async fn header(product: &Product<'_>) -> Result<ResponseHeader> {

@@ -1,28 +1,48 @@
-//! A replica's process is killed, then its host vanishes: writers notice neither.
+//! The only replica's process is killed, then its host vanishes: writers notice neither, and readers are led elsewhere.
 
-use standby_e2e::error::Result;
+use std::time::Duration;
+
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::product::NODE_CONTAINER;
 use standby_e2e::scene::Scene;
+use standby_e2e::workload::reader;
 
 use crate::Stage;
 
-const FOR_US: i64 = 5_000_000;
+const FOR_US: i64 = 12_000_000;
+/// The host may be that of the leading operator.
+const READ_GAP_MAX: Duration = Duration::from_secs(9);
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+    let readers = scene.product.target_of("ro").await?;
     let replica = scene.product.replica().await?;
     scene.strike();
     faults::kill_container(&stage.cluster, &replica, NODE_CONTAINER)?;
     let title = "a replica killed";
-    scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
+    let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
+    reader::beside(&readers, READ_GAP_MAX, writes).await?;
+    let volumes = |scene: &Scene<'_>| -> Vec<_> {
+        scene
+            .before
+            .nodes
+            .iter()
+            .map(|row| row.volume.clone())
+            .collect()
+    };
+    let before = volumes(&scene);
     scene.look_again().await?;
+    ensure(volumes(&scene) == before, || {
+        "it began anew instead of resuming".to_owned()
+    })?;
     let replica = scene.product.replica().await?;
     scene.strike();
     host_of(&stage.cluster, &replica)?.power_off().await?;
     let title = "a replica's host gone";
-    scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
+    let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
+    reader::beside(&readers, READ_GAP_MAX, writes).await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

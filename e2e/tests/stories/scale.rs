@@ -1,21 +1,34 @@
-//! Nodes are added and taken away under load: from three to four, to two, and back to three. Writes go
-//! on.
+//! Nodes are added and taken away under load: from three to four, to two, and back to three. Writes go on. Then the
+//! primary dies in the middle of such changes, and they are finished all the same.
 
 use serde_json::json;
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::faults;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::product::NODE_CONTAINER;
 use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
+const GAP_MAX_MS: f64 = 5_000.0;
+
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    for instances in [4_usize, 2, 3] {
+    for (instances, dies) in [
+        (4_usize, false),
+        (2, false),
+        (3, false),
+        (5, true),
+        (3, true),
+    ] {
         scene.look_again().await?;
         scene
             .product
             .change(&json!({ "instances": instances }))
             .await?;
+        if dies {
+            faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
+        }
         scene
             .product
             .until("the nodes asked for", CLUSTER_READY_TIMEOUT, |now| {
@@ -27,9 +40,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
                 }
             })
             .await?;
-        let title = format!("{instances} instances");
+        let and = if dies { ", and the primary dies" } else { "" };
+        let title = format!("{instances} instances{and}");
         let gap_ms = scene.writes_go(&title).await?;
-        ensure(gap_ms < 5_000.0, || {
+        ensure(gap_ms < GAP_MAX_MS, || {
             format!("writers waited {gap_ms:.0} ms")
         })?;
     }

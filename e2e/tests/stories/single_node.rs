@@ -1,9 +1,10 @@
 //! The only node of a cluster is killed: Kubernetes starts it again, and it goes on with everything, in a later epoch (V3).
+//! Then its host is drained, which no budget holds up.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::product::{NODE_CONTAINER, Product, sample};
 use standby_e2e::workload::{Load, now_us};
 
@@ -21,8 +22,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (before, struck_us) = (product.status().await?.epoch, now_us());
     faults::kill_container(cluster, &product.primary().await?, NODE_CONTAINER)?;
     load.more(WRITES).await?;
-    let gap_ms = load.longest_gap(struck_us).map_or(0.0, |gap| gap.millis());
-    eprintln!("       the only node is killed: writers waited {gap_ms:.0} ms");
+    load.tell_gap("the only node is killed", struck_us)?;
     product
         .until("a later epoch", CLUSTER_READY_TIMEOUT, |now| {
             let later = now.epoch > before;
@@ -31,6 +31,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
                 .ok_or_else(|| format!("{:?}", now.epoch))
         })
         .await?;
+    product.ready(CLUSTER_READY_TIMEOUT).await?;
+
+    let struck_us = now_us();
+    let host = faults::host_of(cluster, &product.primary().await?)?.node();
+    product.drain(&host, FAILOVER_TIMEOUT).await?;
+    cluster.api.kubectl(&["uncordon", &host]).await?;
+    load.more(WRITES).await?;
+    load.tell_gap("its host is drained", struck_us)?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     load.finish_clean(&stage.namespace).await.map(drop)
 }

@@ -14,6 +14,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     host_of(cluster, &scene.standby)?.power_off().await?;
     scene.writes_wait(SILENCE_US).await?;
+    scene
+        .product
+        .says("Available", "SynchronousNodeFailed")
+        .await?;
     faults::heal(cluster).await?;
     scene.writes_go("two nodes, Strict, standby gone").await?;
     scene.close().await?;
@@ -25,6 +29,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene
         .writes_go("two nodes, Available, standby gone")
         .await?;
+    scene.product.says("Safe", "Degraded").await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

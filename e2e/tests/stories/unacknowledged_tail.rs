@@ -22,6 +22,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     // Without an operator nobody puts another node in the standby's place.
     scale_operator(&stage.cluster, 0).await?;
     let (old, standby) = (product.primary().await?, product.standby().await?);
+    let struck_us = now_us();
     let cut = faults::part_pods(&stage.cluster, &old, &standby).await?;
     until(
         "writes to wait for the standby",
@@ -36,6 +37,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cut.undo();
     scale_up_elsewhere(stage).await?;
     workload.more(200).await?;
+    workload.tell_gap("a cut link, a dead host, no operator", struck_us)?;
 
     faults::heal(&stage.cluster).await?;
     scale_operator(&stage.cluster, 2).await?;

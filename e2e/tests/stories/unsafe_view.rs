@@ -5,12 +5,13 @@ use kube::api::Api;
 use serde_json::{Value, json};
 use standby_api::{NodeStatus, StandbyView};
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::product::Product;
+use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
 pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
+    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+    let product = &scene.product;
     let views: Api<StandbyView> = stage.cluster.api.objects(&stage.namespace);
     let view = views.get("db").await?.spec;
     let replica = product.replica().await?.metadata.name.unwrap_or_default();
@@ -38,7 +39,9 @@ pub async fn run(stage: &Stage) -> Result<()> {
     refused(stage, &other, "clusterId must not change").await?;
 
     let after = views.get("db").await?.spec;
-    ensure(after == view, || format!("the view changed to {after:?}"))
+    ensure(after == view, || format!("the view changed to {after:?}"))?;
+    scene.writes_go("edits of the view").await?;
+    scene.close().await.map(drop)
 }
 
 fn id(node: &NodeStatus) -> Option<String> {

@@ -24,6 +24,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cluster.api.kubectl(&arguments).await?;
     scene.product.replaced(&replica).await?;
     scene.product.says("Stalled", "Invalid").await?;
+    scene.writes_go("a wrong specification").await?;
     let right = json!({ "maintenance": null });
     scene.product.change(&right).await?;
     scene.close().await.map(drop)

@@ -1,0 +1,46 @@
+//! What the operator tells beside the status: Events and metrics. Changes nothing.
+
+use kube::ResourceExt;
+
+use super::{OPERATOR_NAMESPACE, Product, leading_operator};
+use crate::command::until;
+use crate::error::Result;
+use crate::limits::FAILOVER_TIMEOUT;
+
+impl Product<'_> {
+    /// Waits for an Event with that reason.
+    pub async fn tells(&self, reason: &str) -> Result<()> {
+        let which = format!(
+            "--field-selector=reason={reason},involvedObject.name={}",
+            self.name
+        );
+        let words = ["get", "events", "-n", &self.namespace, "-o=name", &which];
+        until(
+            &format!("an Event {reason}"),
+            FAILOVER_TIMEOUT,
+            async || match self.cluster.api.kubectl(&words).await {
+                Ok(found) if !found.trim().is_empty() => Ok(()),
+                other => Err(format!("{other:?}")),
+            },
+        )
+        .await
+    }
+
+    /// Waits until a series of the leading operator, named with its labels, is above zero.
+    pub async fn counts(&self, series: &str) -> Result<()> {
+        until(series, FAILOVER_TIMEOUT, async || {
+            let text = self.metrics().await.map_err(|error| error.to_string())?;
+            match text.lines().find_map(|line| line.strip_prefix(series)) {
+                Some(value) if value.trim() != "0" => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await
+    }
+
+    async fn metrics(&self) -> Result<String> {
+        let pod = leading_operator(self.cluster).await?.name_any();
+        let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{pod}:8080/proxy/metrics");
+        self.cluster.api.kubectl(&["get", "--raw", &path]).await
+    }
+}

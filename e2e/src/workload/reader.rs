@@ -1,0 +1,48 @@
+//! A client of replicas. It connects anew for every read, so that it meets what a Service leads to at that moment.
+//! Never judges what it reads.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::{GetOptions, ResponseHeader};
+
+use super::Target;
+use crate::error::{Result, ensure};
+use crate::limits::POLL_INTERVAL;
+
+/// The revision of one serializable read.
+pub async fn revision(target: &Target) -> Result<i64> {
+    let options = GetOptions::new().with_serializable();
+    let answer = target
+        .quick_client()
+        .await?
+        .get("any", Some(options))
+        .await?;
+    Ok(answer.header().map_or(0, ResponseHeader::revision))
+}
+
+/// Reads while `act` is played; an error if no read was answered for longer than `gap_max`.
+pub async fn beside(
+    target: &Target,
+    gap_max: Duration,
+    act: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let (mut answered, mut longest) = (Instant::now(), Duration::ZERO);
+    let read = async {
+        loop {
+            if revision(target).await.is_ok() {
+                longest = longest.max(answered.elapsed());
+                answered = Instant::now();
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        played = Box::pin(act) => played?,
+        () = Box::pin(read) => {}
+    }
+    let longest = longest.max(answered.elapsed());
+    eprintln!("       readers waited {} ms", longest.as_millis());
+    ensure(longest <= gap_max, || {
+        format!("readers waited {longest:?}, more than {gap_max:?}")
+    })
+}

@@ -1,0 +1,34 @@
+//! Somebody deletes the claims of all nodes at once: one after the other gets a new volume and is filled, and nothing is lost.
+
+use kube::ResourceExt;
+use standby_e2e::error::{Result, ensure};
+use standby_e2e::scene::Scene;
+
+use crate::Stage;
+
+const GAP_MAX_MS: f64 = 5_000.0;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+    let replica = scene.product.replica().await?;
+    let delete = [
+        "-n",
+        &stage.namespace,
+        "delete",
+        "pvc",
+        "--all",
+        "--wait=false",
+    ];
+    stage.cluster.api.kubectl(&delete).await?;
+    for pod in [&replica, &scene.standby, &scene.primary] {
+        scene.product.replaced(pod).await?;
+        let claim = scene.product.claim(pod).await?;
+        ensure(claim.metadata.deletion_timestamp.is_none(), || {
+            format!("{} has its old claim", pod.name_any())
+        })?;
+    }
+    scene
+        .writes_go_on("all claims deleted", 0, GAP_MAX_MS)
+        .await?;
+    scene.close().await.map(drop)
+}

@@ -1,0 +1,51 @@
+//! A host is drained that has two of three nodes, or all, with volumes that cannot leave it: the drain takes one and then
+//! waits, and writes go on with the other two.
+
+use std::time::Duration;
+
+use standby_e2e::cluster::layout::HOSTS;
+use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::product::sample;
+use standby_e2e::scene::Scene;
+
+use crate::Stage;
+
+/// Three attempts of kubectl, which makes one every five seconds.
+const DRAIN_FOR: Duration = Duration::from_secs(12);
+const GAP_MAX_MS: f64 = 5_000.0;
+
+pub async fn run(stage: &Stage) -> Result<()> {
+    drain_one_of(stage, 2).await?;
+    drain_one_of(stage, 1).await
+}
+
+async fn drain_one_of(stage: &Stage, hosts: usize) -> Result<()> {
+    let cluster = &stage.cluster;
+    for closed in &HOSTS[hosts..] {
+        let host = cluster.layout.node_name(*closed);
+        cluster.api.kubectl(&["cordon", &host]).await?;
+    }
+    let text = sample(&format!("on-{hosts}"));
+    let scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
+    let rows = scene.before.nodes.iter();
+    let mut used: Vec<&str> = rows.filter_map(|row| row.host.as_deref()).collect();
+    used.sort_unstable();
+    let [_, crowded, _] = used[..] else {
+        return Err(Error::Wrong(format!("three nodes run on {used:?}")));
+    };
+    let drained = scene.product.drain(crowded, DRAIN_FOR).await;
+    let waits = drained
+        .as_ref()
+        .is_err_and(|error| error.to_string().contains("disruption budget"));
+    ensure(waits, || format!("the drain ended with {drained:?}"))?;
+    let rows = scene.product.status().await?.nodes;
+    let left = rows.iter().filter(|row| row.healthy).count();
+    ensure(left == 2, || format!("the drain left {rows:?}"))?;
+    let gap_ms = scene
+        .writes_go(&format!("one of {hosts} hosts drained"))
+        .await?;
+    ensure(gap_ms < GAP_MAX_MS, || {
+        format!("writers waited {gap_ms:.0} ms")
+    })?;
+    scene.close().await.map(drop)
+}
