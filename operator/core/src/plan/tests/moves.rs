@@ -185,6 +185,7 @@ fn a_switchover_that_would_not_be_safe_is_refused_with_the_reason() {
     refused(&leaving, "db-3 is being deleted");
     let mut behind = ordered("db-3@2");
     behind.said(1).commit = Index(1_000_000);
+    behind.said(1).last.index = Index(1_000_000);
     refused(
         &behind,
         "db-3 has not caught up: it is 999990 entries behind",
