@@ -69,7 +69,7 @@ pub trait Load {
     /// The longest time without an acknowledgement that ended after `since_us`.
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
 
-    /// Prints that gap, as docs/failures.md quotes it, and returns it in milliseconds.
+    /// Prints that gap, and returns it in milliseconds.
     fn tell_gap(&self, title: &str, since_us: i64) -> Result<f64> {
         let gap = self.longest_gap(since_us);
         let gap = gap.ok_or_else(|| Error::Wrong("nothing was written".to_owned()))?;

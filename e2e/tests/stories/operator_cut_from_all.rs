@@ -1,4 +1,4 @@
-//! No operator hears any node, as behind a wrong `NetworkPolicy`: neither writers nor readers notice.
+//! No operator hears any node, as behind a wrong `NetworkPolicy`: writes go on, and so do reads once the status says so.
 
 use std::time::Duration;
 

@@ -24,19 +24,22 @@ impl Committed {
     }
 }
 
+/// Whether somebody has consented to a loss in a later epoch than this.
+fn loss_after(observation: &Observation, epoch: Epoch) -> bool {
+    let mut losses = observation.losses.iter();
+    losses.any(|loss| u64::try_from(loss.epoch).is_ok_and(|loss| loss > epoch.0))
+}
+
 /// Whether what a replica knows to be committed still counts. Not if it may have been given up by consent, of which the record
 /// may have been lost with the API's store: a complete node has entries of a later epoch then.
 fn is_witness(observation: &Observation, view: &View, replica: &NodeReport) -> bool {
     let written = replica.last.epoch;
-    let mut losses = observation.losses.iter();
-    let given_up =
-        losses.any(|loss| u64::try_from(loss.epoch).is_ok_and(|epoch| epoch > written.0));
     let complete = view
         .complete
         .iter()
         .filter_map(|node| observation.live(node));
     let latest = complete.map(|report| report.last.epoch).max();
-    !given_up && latest.is_some_and(|latest| latest <= written)
+    !loss_after(observation, written) && latest.is_some_and(|latest| latest <= written)
 }
 
 impl Memory {
@@ -83,15 +86,8 @@ impl Memory {
     pub(super) fn forget_given_up(&mut self, observation: &Observation, view: &View) {
         let known = self.highest_view.as_ref();
         let another = known.is_some_and(|known| known.cluster_id != view.cluster_id);
-        let since = |known: &Committed| {
-            let mut losses = observation.losses.iter();
-            losses.any(|loss| u64::try_from(loss.epoch).is_ok_and(|epoch| epoch > known.epoch.0))
-        };
-        self.committed = self.committed.filter(|known| !another && !since(known));
-        let given_up = |epoch: Epoch| {
-            let mut losses = observation.losses.iter();
-            another || losses.any(|loss| u64::try_from(loss.epoch).is_ok_and(|loss| loss > epoch.0))
-        };
+        let given_up = |epoch: Epoch| another || loss_after(observation, epoch);
+        self.committed = self.committed.filter(|known| !given_up(known.epoch));
         self.doubting.retain(|_, (_, epoch)| !given_up(*epoch));
     }
 

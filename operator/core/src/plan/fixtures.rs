@@ -243,6 +243,11 @@ impl Observation {
             .expect("a pod of the fixture")
     }
 
+    pub fn claim_of(&mut self, serial: u32) -> &mut ClaimFacts {
+        let claim = self.facts(serial).claim.as_mut();
+        claim.expect("a claim of the fixture")
+    }
+
     pub fn lose(&mut self, serial: u32) {
         self.facts(serial).stream = Stream::Lost(Loss::Refused);
     }

@@ -2,7 +2,7 @@
 //!
 //! A condition's transition time and a node's `since` are kept while nothing changed, so that a
 //! status that says the same is the same. Nothing here decides, and nothing is decided by it but whether there
-//! ever was a view ([`crate::facts`]).
+//! ever was a view ([`crate::facts`]), and what the next operator inherits ([`Memory::recall`]).
 
 mod conditions;
 mod failovers;

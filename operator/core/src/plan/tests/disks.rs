@@ -27,8 +27,7 @@ fn a_deleted_claim_on_a_hung_disk_does_not_wait_for_another_hung_disk() {
     let mut observation = observed(Some(healthy_view().promote(id(1))));
     for serial in [2, 3] {
         observation.said(serial).syncing = Micros::from_millis(3_000);
-        let claim = observation.facts(serial).claim.as_mut();
-        claim.expect("it has one").deleting = true;
+        observation.claim_of(serial).deleting = true;
     }
     let plan = observation.first_plan(NOW).to_string();
     assert!(plan.contains("- delete pod db-3"), "{plan}");

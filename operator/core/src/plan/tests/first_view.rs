@@ -95,12 +95,7 @@ fn v10_a_volume_that_may_hold_data_is_asked_although_its_node_is_wanted_no_more(
 fn a_new_volume_that_a_person_deletes_before_the_first_view_is_let_go() {
     let mut observation = observed(None);
     finds_no_host(observation.facts(2));
-    observation
-        .facts(2)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .deleting = true;
+    observation.claim_of(2).deleting = true;
     let plan = planned(&observation, &mut Memory::default());
     assert_eq!(deleted_pods(&plan), ["db-2"], "{plan}");
     observation.facts(2).made_here = false;

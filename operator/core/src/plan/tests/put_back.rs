@@ -298,12 +298,7 @@ fn v11_the_wait_for_the_other_copy_begins_when_it_is_missed_whatever_becomes_of_
     observation.said(1).last.index = Index(10);
     observation.said(1).log_unconfirmed = true;
     observation.said(2).last.index = Index(11);
-    observation
-        .facts(2)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .deleting = true;
+    observation.claim_of(2).deleting = true;
     let mut memory = Memory::default();
     memory.observe(&observation, NOW);
     assert_eq!(

@@ -117,11 +117,11 @@ fn nobody_waits_for_a_node_that_never_had_a_volume() {
     observation.lose(1);
     let pod = observation.pod_of(1);
     (pod.host, pod.waits) = (None, "no host has room".into());
-    let claim = observation.facts(1).claim.as_mut().expect("it has one");
+    let claim = observation.claim_of(1);
     claim.volume = Some("volume-1".into());
     let blocked = remembers(&observation, &later());
     assert_eq!(blocked.phase, Phase::RecoveryBlocked, "{blocked}");
-    let claim = observation.facts(1).claim.as_mut().expect("it has one");
+    let claim = observation.claim_of(1);
     claim.volume = None;
     let goes_on = remembers(&observation, &later());
     assert_eq!(goes_on.phase, Phase::Recovering, "{goes_on}");

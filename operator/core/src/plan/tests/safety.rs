@@ -147,12 +147,7 @@ fn the_pod_of_a_complete_node_stays_when_its_claim_is_being_deleted() {
 #[test]
 fn a_node_whose_claim_is_being_deleted_does_not_become_synchronous() {
     let mut observation = observed(Some(healthy_view()));
-    observation
-        .facts(2)
-        .claim
-        .as_mut()
-        .expect("a claim")
-        .deleting = true;
+    observation.claim_of(2).deleting = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::ReplacingSynchronous);
     assert!(!deletes_pod(&plan, "db-2"));
@@ -176,7 +171,7 @@ fn a_claim_follows_the_deletion_policy() {
         Action::RetainClaims { .. }
     )));
     observation.cluster.retain_volumes = false;
-    observation.facts(2).claim.as_mut().expect("a claim").owned = false;
+    observation.claim_of(2).owned = false;
     assert!(does(&planned(&observation), |a| *a
         == Action::OwnClaim {
             node: "db-2".into()

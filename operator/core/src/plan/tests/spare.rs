@@ -68,8 +68,7 @@ fn a_deleted_claim_on_a_dead_host_does_not_wait_for_another_dead_host() {
     let mut observation = without_hosts(healthy_view(), &[2, 3]);
     hosts_are(&mut observation, &[2, 3], HostFacts::NotReady(Micros(0)));
     for serial in [2, 3] {
-        let claim = observation.facts(serial).claim.as_mut();
-        claim.expect("it has one").deleting = true;
+        observation.claim_of(serial).deleting = true;
     }
     let plan = planned(&observation).to_string();
     assert!(plan.contains("- delete pod db-3"), "{plan}");
@@ -169,8 +168,7 @@ fn one_volume_is_given_up_at_a_time_until_another_node_has_everything() {
 fn the_claim_of_a_lost_volume_is_deleted_although_the_standby_is_gone() {
     let mut observation = without_hosts(healthy_view(), &[2, 3]);
     for serial in [2, 3] {
-        let claim = observation.facts(serial).claim.as_mut();
-        claim.expect("it has one").lost = true;
+        observation.claim_of(serial).lost = true;
     }
     assert_eq!(given_up(&planned(&observation)), ["db-3"]);
 }

@@ -162,8 +162,7 @@ fn the_standbys_place_does_not_go_to_another_that_has_to_give_it_up_again() {
     // The third has everything already, and is on a host that is being emptied, like the second.
     observation.said(1).peers[1].complete = true;
     for serial in [2, 3] {
-        let claim = observation.facts(serial).claim.as_mut();
-        claim.expect("it has one").bound_to_host = Some(format!("host-{serial}"));
+        observation.claim_of(serial).bound_to_host = Some(format!("host-{serial}"));
         observation.pod_of(serial).cordoned = true;
     }
     let plan = planned(&observation);
@@ -294,12 +293,7 @@ fn a_pod_whose_container_ends_again_and_again_is_made_anew_with_its_volume() {
         deleted_by(&plan(&observation, &mut memory, now)),
         ["delete pod db-2"]
     );
-    observation
-        .facts(2)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .deleting = true;
+    observation.claim_of(2).deleting = true;
     let ending = plan(&observation, &mut memory, now);
     assert!(deleted_by(&ending).is_empty(), "{ending}");
 }
@@ -308,12 +302,7 @@ fn a_pod_whose_container_ends_again_and_again_is_made_anew_with_its_volume() {
 fn a_pod_that_was_made_before_its_volume_and_finds_no_host_is_made_anew() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    observation
-        .facts(3)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .volume = Some("pv-3".into());
+    observation.claim_of(3).volume = Some("pv-3".into());
     let pod = observation.pod_of(3);
     (pod.host, pod.container) = (None, Container::default());
     assert!(deleted(&observation).is_empty(), "it is being looked at");
@@ -321,12 +310,7 @@ fn a_pod_that_was_made_before_its_volume_and_finds_no_host_is_made_anew() {
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
     observation.pod_of(3).follows = Some("pv-3".into());
     assert!(deleted(&observation).is_empty(), "there is no other host");
-    observation
-        .facts(3)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .volume = None;
+    observation.claim_of(3).volume = None;
     assert_eq!(
         deleted(&observation),
         ["delete pod db-3"],
@@ -363,18 +347,13 @@ fn no_second_process_is_started_for_one_that_may_still_acknowledge() {
 #[test]
 fn a_volume_is_not_given_up_before_it_was_looked_up_where_it_can_be_used() {
     let mut observation = away(3);
-    let claim = observation.facts(3).claim.as_mut().expect("it has one");
+    let claim = observation.claim_of(3);
     (claim.bound_to_host, claim.home) = (Some("old".into()), HostFacts::Gone(Micros(0)));
     assert_eq!(
         deleted(&observation),
         ["delete claim db-3", "delete pod db-3 by force"]
     );
-    observation
-        .facts(3)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .looked_up = false;
+    observation.claim_of(3).looked_up = false;
     assert!(deleted(&observation).is_empty());
 }
 
@@ -384,12 +363,7 @@ fn a_pod_whose_container_ends_keeps_its_host_and_volume_from_being_removed() {
     observation.lose(3);
     observation.pod_of(3).container.ended = true;
     observation.pod_of(3).cordoned = true;
-    observation
-        .facts(3)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .bound_to_host = Some("host-3".into());
+    observation.claim_of(3).bound_to_host = Some("host-3".into());
     for built_from in ["earlier", TEMPLATE] {
         observation.pod_of(3).built_from = Some(built_from.into());
         let now = NOW.plus(Micros::from_millis(2 * POD_STUCK_MS));
@@ -407,12 +381,7 @@ fn the_last_copy_that_stays_is_not_removed_with_its_node() {
         deleted(&observation),
         ["delete pod db-2", "delete pod db-3"]
     );
-    observation
-        .facts(1)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .deleting = true;
+    observation.claim_of(1).deleting = true;
     assert!(deleted(&observation).is_empty());
 }
 
@@ -428,12 +397,7 @@ fn a_primary_whose_volume_goes_is_not_left_alone_by_a_smaller_number_of_nodes() 
             .0
             .alone
     );
-    observation
-        .facts(1)
-        .claim
-        .as_mut()
-        .expect("it has one")
-        .deleting = true;
+    observation.claim_of(1).deleting = true;
     let plan = planned(&observation);
     assert!(
         plan.view_to_record().is_none_or(|(next, _)| !next.alone),
