@@ -64,7 +64,7 @@ pub fn run(seed: u64, how: Run) -> Report {
     world.run_until(world.now + CATCH_UP);
     // Leases end at any moment, and what is written then takes its time to places that are far.
     for _ in 0..MOMENTS {
-        if healed::all_applied(&world) {
+        if healed::all_arrived(&world) {
             break;
         }
         world.run_until(world.now + SECOND / 2);

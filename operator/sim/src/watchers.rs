@@ -34,7 +34,8 @@ pub struct Watcher {
     pub at: Option<ProcRef>,
     /// Counts its streams.
     pub stream_number: u64,
-    arrives: Time,
+    /// When the last of what was sent to it arrives.
+    pub arrives: Time,
 }
 
 impl Watcher {

@@ -81,12 +81,13 @@ fn orphan(world: &World) -> Option<&str> {
         .map(|(_, pod)| pod.name.as_str())
 }
 
-/// Whether every node has applied all there is.
+/// Whether every node has applied all there is, and nothing is on its way to a watcher.
 #[must_use]
-pub fn all_applied(world: &World) -> bool {
+pub fn all_arrived(world: &World) -> bool {
     let last = world.history.last();
     let mut running = world.running();
     running.all(|(_, process)| process.state.applied().index == last)
+        && world.watchers.iter().all(|one| one.arrives < world.now)
 }
 
 /// Checked when nobody writes any more and everything has arrived.
