@@ -68,6 +68,8 @@ impl Replica {
         if self.view.as_ref().map(|view| &view.primary) != Some(&next.primary) {
             self.forgive_primary();
         }
+        // Whoever confirmed it so long ago knew nothing of what was acknowledged since (V11).
+        self.log_confirmed &= self.log.last().epoch.next() >= next.epoch;
         self.standing = self.standing_in(&next);
         self.view = Some(next);
         self.view_stored_at = self.now;

@@ -9,7 +9,7 @@ use crate::ids::{Epoch, Index, NodeId};
 use crate::message::{Hello, Message, RejectReason};
 
 use super::primary::Peer;
-use super::{Fault, Output, Replica, Role, SessionId};
+use super::{Doubt, Fault, Output, Replica, Role, SessionId};
 
 impl Replica {
     pub(super) fn on_hello(&mut self, session: SessionId, hello: Hello) {
@@ -64,6 +64,11 @@ impl Replica {
             // A snapshot of this node's state would take the follower back. Had this node all that is
             // committed, the logs would have something in common.
             self.reject(session, RejectReason::LacksCommitted);
+            return;
+        }
+        if self.forgot_own_commits(hello) {
+            self.outputs.push(Output::Close(session));
+            self.give_up_forked_log();
             return;
         }
         let attempt = hello.attempt;
@@ -124,14 +129,41 @@ impl Replica {
         // What this run saw is not all: a complete node has every acknowledged write, in whichever
         // epoch, so everything that is known here to be committed was acknowledged by it. That is
         // known after a restart, and by whoever else was promoted, and nobody has to store it.
-        let complete = self
+        let recorded = self
             .view
             .as_ref()
-            .is_some_and(|view| view.complete.contains(&hello.node))
+            .is_some_and(|view| view.complete.contains(&hello.node));
+        // The view that names it may be recorded already, and on its way.
+        let reported = matches!(&self.role, Role::Primary(it) if it.complete.contains(&hello.node));
+        let complete = (recorded || reported)
             && !self.has(Fault::CompleteTakenOnTrust)
             && !self.has(Fault::AcknowledgedForgotten);
         let committed = self.log.position_at(self.commit).filter(|_| complete);
         seen.is_some_and(lacks) || committed.is_some_and(lacks)
+    }
+
+    /// Whether a follower knows of more commits in this very epoch than its primary: then the machine was put back
+    /// with its memory (V11). What it has written since cannot be told from what it forgot, by epoch and index. Not one that
+    /// is alone: it may have acknowledged since what nobody else has.
+    fn forgot_own_commits(&self, hello: &Hello) -> bool {
+        let view = self.view.as_ref().zip(hello.view.as_ref());
+        view.is_some_and(|(view, theirs)| {
+            view.agrees_with(theirs)
+                && !view.alone
+                && hello.commit > self.commit
+                && hello.log.epoch_at(hello.commit) == Some(view.epoch)
+        })
+    }
+
+    fn give_up_forked_log(&mut self) {
+        self.raise_doubt(Doubt::RolledBack);
+        self.take_role();
+        // First, so that a process that ends in the middle leaves nothing behind that only seems to match.
+        if self.commit < self.log.last().index {
+            self.log.truncate_after(self.commit);
+            self.outputs.push(Output::Truncate(self.commit));
+        }
+        self.outputs.push(Output::Discard);
     }
 
     fn remember_rolled_back(&mut self, node: &NodeId) {

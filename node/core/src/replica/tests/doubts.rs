@@ -404,3 +404,33 @@ fn v11_a_restarted_follower_is_confirmed_only_once_it_has_what_came_before_the_e
     node.durable(2, 2);
     assert!(!node.replica.status(node.now).log_unconfirmed);
 }
+
+#[test]
+fn v11_what_a_deposed_primary_confirmed_does_not_count_in_later_views() {
+    let mut node = found("b").log(&[(1, 1)]).settled();
+    node.adopts(&paired(2, "a", &["c"]));
+    node.welcomed(9, 2, at(1, 1));
+    node.appended(9, 2, at(1, 1), 2, 0);
+    node.durable(2, 2);
+    node.adopts(&paired(4, "c", &["b"]));
+    assert!(node.replica.status(node.now).log_unconfirmed);
+}
+
+#[test]
+fn v11_a_primary_that_was_put_back_with_its_memory_begins_anew_when_a_follower_knows_more() {
+    for name in ["b", "c"] {
+        let mut node = serving_primary();
+        node.proposes("at the place of what it has forgotten");
+        node.durable(2, 3);
+        let mut follower = hello(name, &paired(2, "a", &["b"]), &[(1, 1), (2, 2), (2, 3)]);
+        follower.commit = Index(2);
+        assert!(!node.meets(2, follower.clone()).contains(&Output::Discard));
+        follower.commit = Index(3);
+        let does = node.meets(3, follower);
+        assert!(
+            does.ends_with(&[Output::Truncate(Index(2)), Output::Discard]),
+            "{does:?}"
+        );
+        assert_eq!(node.doubt(), Some(Doubt::RolledBack));
+    }
+}

@@ -114,3 +114,17 @@ fn a_newer_connection_closes_the_one_it_replaces() {
         "{answers:?}"
     );
 }
+
+#[test]
+fn v11_a_node_that_was_reported_complete_is_held_to_it_before_a_view_names_it() {
+    let mut node = serving_primary();
+    let view = paired(2, "a", &["b"]);
+    node.told(&view, &["c"], false);
+    node.meets(2, hello("c", &view, &[(1, 1)]));
+    node.acked(2, 2, 2);
+    let rejected = send(3, Message::Reject(crate::message::RejectReason::RolledBack));
+    assert!(
+        node.meets(3, hello("c", &view, &[(1, 1)]))
+            .contains(&rejected)
+    );
+}
