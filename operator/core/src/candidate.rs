@@ -31,7 +31,7 @@ pub(crate) fn put_back(memory: &Memory, view: &View, report: &NodeReport) -> Opt
 }
 
 /// Why a complete node that reports must not lead all the same.
-fn barred(
+pub(crate) fn barred(
     observation: &Observation,
     memory: &Memory,
     view: &View,
@@ -76,7 +76,7 @@ fn fenced_with_more<'a>(
             .node(&node.name)
             .and_then(|facts| facts.report.as_ref());
         let longer = said.is_some_and(|other| other.node == **node && other.last > report.last);
-        report.log_unconfirmed && longer && observation.cluster.orders.fences(&node.name)
+        report.may_be_shortened(view) && longer && observation.cluster.orders.fences(&node.name)
     };
     view.complete
         .iter()

@@ -170,6 +170,11 @@ impl Memory {
                 self.confirmed = Some(view.epoch);
                 self.saw_committed(observation, view, report);
             }
+            // A report goes with its pod; that there is a later view must not (V10).
+            let later = |it: &&View| it.cluster_id == view.cluster_id && it.epoch > view.epoch;
+            if let Some(later) = report.view.as_ref().filter(later) {
+                self.saw_recorded(&later.clone().without_loss());
+            }
             self.highest = self.highest.max(crate::plan::known(view, report));
         }
         self.saw_whole(observation, view);

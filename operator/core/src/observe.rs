@@ -362,6 +362,13 @@ pub struct NodeReport {
 }
 
 impl NodeReport {
+    /// Whether the log of this node, which is complete in `view`, may have lost entries without anybody having noticed
+    /// (V11). A primary of long before that view does not know what was acknowledged since: its word does not count.
+    #[must_use]
+    pub fn may_be_shortened(&self, view: &View) -> bool {
+        self.log_unconfirmed || self.last.epoch.next() < view.epoch
+    }
+
     /// The epoch of the highest view it has stored; zero without one.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
@@ -554,5 +561,18 @@ impl Observation {
     #[must_use]
     pub fn wanted(&self, name: &str) -> bool {
         self.cluster.wanted.iter().any(|wanted| wanted == name)
+    }
+
+    /// The nodes that are wanted, and those above `spec.instances` that still have a pod: one of them may lead.
+    #[must_use]
+    pub fn wanted_or_running(&self) -> Vec<String> {
+        let nodes = self.nodes.iter();
+        let others =
+            nodes.filter(|(name, facts)| facts.staying_pod().is_some() && !self.wanted(name));
+        let wanted = self.cluster.wanted.iter();
+        wanted
+            .chain(others.map(|(name, _)| name))
+            .cloned()
+            .collect()
     }
 }

@@ -302,8 +302,8 @@ impl Actor {
                 .cloned()
                 .collect(),
             renews: ((plan.withheld.is_some() || self.partial) && background.renewals_are_due())
-                .then(|| observation.cluster.wanted.clone()),
-            objects: (changed && !deleting && !paused).then(|| observation.cluster.wanted.clone()),
+                .then(|| observation.wanted_or_running()),
+            objects: (changed && !deleting && !paused).then(|| observation.wanted_or_running()),
             slices: slices_changed.then_some(slices),
             budget: (!deleting && !paused && (changed || background.budget != Some(budget)))
                 .then_some(budget),

@@ -73,7 +73,7 @@ impl Memory {
         let Some(known) = known else { return };
         for report in observation.nodes.values().filter_map(NodeFacts::live) {
             let has = view.complete.contains(&report.node)
-                && !report.log_unconfirmed
+                && !report.may_be_shortened(view)
                 && report.at >= known.told_at
                 && known.is_held_by(report);
             if has {

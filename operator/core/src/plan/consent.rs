@@ -197,7 +197,7 @@ pub fn check_recovery<'a>(
         let given = consent.loses_up_to;
         return Some(Err(format!(
             "losesUpTo must be at least {at_risk}, the highest entry that may be lost, since no node \
-             with every write acknowledged in epoch {} can go on; it was {}",
+             known to have every write acknowledged in epoch {} can go on; it was {}",
             highest.epoch,
             given.map_or_else(|| "left out".to_owned(), |given| given.to_string())
         )));

@@ -392,7 +392,7 @@ pub fn successor(
     now: Micros,
 ) -> Option<NodeId> {
     let mut could = candidate::promotable(observation, memory, view, true);
-    super::outage::pass_over_shortened(observation, &mut could);
+    super::outage::pass_over_shortened(observation, view, &mut could);
     let named = wanted(observation, memory, view, now).and_then(|wanted| wanted.to);
     let named = named.and_then(|name| could.iter().find(|node| node.name == name).cloned());
     named.or_else(|| could.into_iter().next())

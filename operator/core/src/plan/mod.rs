@@ -15,6 +15,7 @@ mod lost_host;
 mod nodes;
 mod options;
 mod orders;
+mod out_of_turn;
 mod outage;
 mod recovery;
 pub mod rolling;
@@ -269,6 +270,7 @@ pub fn plan(observation: &Observation, memory: &mut Memory, now: Micros) -> Plan
         hearing::hear_first(observation, memory, now, &mut plan);
     }
     nodes::plan(observation, memory, &situation, now, &mut plan);
+    volumes::keep_holders(observation, &situation, &mut plan);
     if observation.cluster.orders.paused && situation.phase != Phase::Deleting {
         withhold(&mut plan);
     }

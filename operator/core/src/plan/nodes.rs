@@ -5,7 +5,7 @@ use standby_core::{Micros, NodeId, View};
 
 use super::lost_host::{lost_host, terminating};
 use super::rolling::{self, Turn};
-use super::{Action, Later, Phase, Plan, Situation, establish, volumes};
+use super::{Action, Later, Phase, Plan, Situation, establish, out_of_turn, volumes};
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts, role_in};
@@ -41,7 +41,7 @@ pub(super) fn plan(
     for name in &observation.cluster.wanted {
         let facts = observation.node(name).cloned().unwrap_or_default();
         keep(observation, situation, name, &facts, now, plan);
-        unheard(observation, memory, (name, &facts), now, plan);
+        out_of_turn::replace(observation, memory, (name, &facts), now, plan);
     }
     for (name, facts) in &observation.nodes {
         if !observation.wanted(name) {
@@ -155,7 +155,7 @@ fn hibernate(observation: &Observation, situation: &Situation, now: Micros, plan
         let ends = facts.volume_ends();
         if pod.deleting_since.is_some() {
             terminating(observation, situation, name, facts, now, plan);
-        } else if ends && in_view(observation, name) {
+        } else if ends && volumes::may_be_needed(observation, situation, name) {
             let text = format!(
                 "{name} does not sleep: its volume claim is being deleted, and its pod is all that \
                  keeps a volume that has every acknowledged write"
@@ -226,6 +226,9 @@ fn surplus(
         Phase::Hibernating | Phase::Hibernated => remove(observation, situation, name, facts, plan),
         _ if in_view(observation, name) => {
             start_needed(name, facts, plan);
+            if let Some(claim) = facts.claim.as_ref().filter(|_| !facts.volume_ends()) {
+                volumes::grow(observation, name, claim, plan);
+            }
             renew(observation, memory, (name, facts), now, plan);
         }
         _ => remove(observation, situation, name, facts, plan),
@@ -245,7 +248,7 @@ fn renew(
         (Some(why), Some(pod)) if !plan.deletes_pods() => {
             plan.act(delete_pod(name, pod, false), why);
         }
-        _ => unheard(observation, memory, (name, facts), now, plan),
+        _ => out_of_turn::replace(observation, memory, (name, facts), now, plan),
     }
 }
 
@@ -315,42 +318,6 @@ fn keep(
     volumes::refused_volume(observation, situation, name, facts, now, plan);
     volumes::not_begun(name, facts, now, plan);
     lost_host(observation, situation, name, facts, now, plan);
-}
-
-/// A pod that does not come to work for long, and for which another one may: it was made from another specification than
-/// the one in force, or its container ends again and again, which a volume that is mounted anew may help. The volume
-/// stays.
-fn unheard(
-    observation: &Observation,
-    memory: &Memory,
-    (name, facts): (&str, &NodeFacts),
-    now: Micros,
-    plan: &mut Plan,
-) {
-    let Some(pod) = facts.staying_pod() else {
-        return;
-    };
-    let newer = "and there is a newer specification";
-    let (since, why) = if let Some(since) = rolling::ends_since(facts) {
-        (
-            since,
-            "its container has ended again and again for long".into(),
-        )
-    } else if let Some(since) = rolling::deaf_since(observation, name) {
-        (
-            since,
-            format!("it has not heard the primary for long, {newer}"),
-        )
-    } else if let Some(since) = rolling::unheard_since(observation, memory, name) {
-        (since, format!("nobody has heard it for long, {newer}"))
-    } else {
-        return;
-    };
-    let (held, limit) = (now.since(since), Micros::from_millis(limits::POD_STUCK_MS));
-    plan.look_when(held, limit);
-    if held >= limit && !plan.deletes_pods() {
-        plan.act(delete_pod(name, pod, false), why);
-    }
 }
 
 /// A node above `spec.instances` goes when no view needs it; its volume only when the nodes live by

@@ -84,23 +84,7 @@ fn without_loss(
     for node in &view.complete {
         let name = &node.name;
         if observation.cluster.orders.fences(name) {
-            let fenced = observation.cluster.orders.fenced.iter();
-            let others: Vec<&str> = fenced
-                .map(String::as_str)
-                .filter(|other| other != name)
-                .collect();
-            choices.push(Choice {
-                action: "unfence",
-                node: Some(name.clone()),
-                cost: "loses nothing; it has every acknowledged write".into(),
-                loses_up_to: None,
-                epoch: None,
-                command: Some(annotate(
-                    observation,
-                    names::ANNOTATION_FENCE,
-                    &others.join(","),
-                )),
-            });
+            choices.push(unfence(observation, name));
         } else if let Some(report) = observation.live(node) {
             let failed = *node == view.primary && situation.failure.is_some();
             if !report.doubt.is_empty() && !report.doubts_view {
@@ -111,6 +95,27 @@ fn without_loss(
         } else {
             choices.push(comes_back(observation, situation, view, name));
         }
+    }
+}
+
+/// Lifts the fence of a node that has everything, and no other.
+fn unfence(observation: &Observation, name: &str) -> Choice {
+    let fenced = observation.cluster.orders.fenced.iter();
+    let others: Vec<&str> = fenced
+        .map(String::as_str)
+        .filter(|other| *other != name)
+        .collect();
+    Choice {
+        action: "unfence",
+        node: Some(name.to_owned()),
+        cost: "loses nothing; it has every acknowledged write".into(),
+        loses_up_to: None,
+        epoch: None,
+        command: Some(annotate(
+            observation,
+            names::ANNOTATION_FENCE,
+            &others.join(","),
+        )),
     }
 }
 
@@ -137,7 +142,12 @@ fn comes_back(observation: &Observation, situation: &Situation, view: &View, nam
     let primary = view.primary.name == name;
     let failed = situation.failure.as_ref().map(|failure| failure.reason);
     let stuck = failed == Some(FailureReason::Unreachable) || failed.is_none();
+    let claim = observation
+        .node(name)
+        .and_then(|facts| facts.claim.as_ref());
+    let held = pod.is_some() && claim.is_some_and(|claim| claim.deleting);
     let cost = match host {
+        _ if held => format!("{}: {volume}", take_back(name)),
         Some(host) if stuck => format!("bring {name} back (host {host}): {volume}"),
         _ => format!("bring {name} back: {volume}"),
     };
@@ -155,6 +165,14 @@ fn comes_back(observation: &Observation, situation: &Situation, view: &View, nam
         epoch: None,
         command: restart(observation, name),
     }
+}
+
+/// For a node that cannot get a new pod, since the old one is all that keeps its volume.
+fn take_back(name: &str) -> String {
+    format!(
+        "DO NOT delete pod {name}, which holds a deleted claim: see \"A deleted claim is still needed\" in \
+         docs/not-ready.md"
+    )
 }
 
 /// How the pod of a node is made anew; none when there is none, or its volume would go with it: its claim is being
@@ -274,12 +292,17 @@ fn with_loss(observation: &Observation, memory: &Memory, view: &View, choices: &
 fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<Choice>) {
     for (name, facts) in &observation.nodes {
         if facts.live().is_none() {
+            let ends = if facts.volume_ends() {
+                "; only if its volume is gone for good, delete its claim and its pod"
+            } else {
+                ""
+            };
             choices.push(Choice {
                 action: "wait",
                 node: Some(name.clone()),
                 cost: format!(
                     "bring {name} back, so that it can be asked: loses nothing; writes go on meanwhile \
-                     where the primary works"
+                     where the primary works{ends}"
                 ),
                 loses_up_to: None,
                 epoch: None,
@@ -290,6 +313,11 @@ fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<
     let Some((highest, recovery)) = &situation.recover else {
         return;
     };
+    for node in &highest.complete {
+        if recovery.loses_up_to.is_some() && observation.cluster.orders.fences(&node.name) {
+            choices.push(unfence(observation, &node.name));
+        }
+    }
     let serving = observation
         .live(&highest.primary)
         .is_some_and(|report| report.role == NodeRole::Primary);
@@ -300,12 +328,6 @@ fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<
         highest.epoch,
         accepted.map_or_else(String::new, |index| format!(r#""losesUpTo":{index},"#)),
     );
-    let silent: Vec<&str> = observation
-        .nodes
-        .iter()
-        .filter(|(_, facts)| NodeFacts::live(facts).is_none())
-        .map(|(name, _)| name.as_str())
-        .collect();
     choices.push(Choice {
         action: "acceptRecovery",
         node: situation.promote.as_ref().map(|node| node.name.clone()),
@@ -313,7 +335,7 @@ fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<
             "{}MAY LOSE what was acknowledged after epoch {} by nodes that cannot be asked ({}){}",
             incomplete(observation, situation, recovery),
             highest.epoch,
-            silent.join(", "),
+            unasked(observation, highest).join(", "),
             if serving {
                 "; the primary that works now goes on"
             } else {
@@ -328,6 +350,19 @@ fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<
             &json,
         )),
     });
+}
+
+/// Nodes that are silent, or have another volume than the one that had everything.
+fn unasked<'a>(observation: &'a Observation, highest: &View) -> Vec<&'a str> {
+    let says_all = |name: &str, facts: &NodeFacts| {
+        let report = facts.live();
+        report.is_some_and(|report| !highest.needs(name) || highest.complete.contains(&report.node))
+    };
+    let nodes = observation.nodes.iter();
+    nodes
+        .filter(|(name, facts)| !says_all(name, facts))
+        .map(|(name, _)| name.as_str())
+        .collect()
 }
 
 /// What goes for certain when nobody who can go on has every acknowledged write.

@@ -38,11 +38,11 @@ pub(super) fn keep_longest(observation: &Observation, memory: &Memory, nodes: &m
 }
 
 /// Leaves out those of `nodes` that have restarted, and have less than another of them.
-pub(super) fn pass_over_shortened(observation: &Observation, nodes: &mut Vec<NodeId>) {
+pub(super) fn pass_over_shortened(observation: &Observation, view: &View, nodes: &mut Vec<NodeId>) {
     let last = last_of(observation, nodes);
     nodes.retain(|node| {
         let report = observation.live(node);
-        report.is_some_and(|report| !report.log_unconfirmed || Some(report.last) == last)
+        report.is_some_and(|report| !report.may_be_shortened(view) || Some(report.last) == last)
     });
 }
 
@@ -85,18 +85,25 @@ pub(super) fn misses_somebody(
     failure: &Failure,
 ) -> bool {
     let could = could_lead(observation, memory, view, failure);
-    !could.is_empty() && !awaited(observation, view, &could).is_empty()
+    !observation.cluster.orders.paused
+        && !could.is_empty()
+        && !awaited(observation, view, &could).is_empty()
 }
 
-fn awaited<'a>(observation: &Observation, view: &'a View, could: &[NodeId]) -> Vec<&'a str> {
+/// Complete nodes that may have acknowledged writes which all who `could` lead have lost.
+pub(super) fn awaited<'a>(
+    observation: &Observation,
+    view: &'a View,
+    could: &[NodeId],
+) -> Vec<&'a str> {
     let mut reports = could.iter().filter_map(|node| observation.live(node));
-    if reports.any(|report| !report.log_unconfirmed) {
+    if reports.any(|report| !report.may_be_shortened(view)) {
         return Vec::new();
     }
     let longest = last_of(observation, could);
     let has_volume = |facts: &NodeFacts| {
         // A pod keeps the volume of a claim that is being deleted.
-        let held = facts.pod.as_ref().is_some_and(|pod| !pod.over);
+        let held = facts.pod.is_some();
         facts
             .claim
             .as_ref()

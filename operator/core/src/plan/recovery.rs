@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use standby_core::{Epoch, NodeId, OF_ANOTHER_CLUSTER, View};
+use standby_core::{Epoch, Micros, NodeId, OF_ANOTHER_CLUSTER, View};
 
 use super::situation::Situation;
-use super::{Phase, Recovery, consent, outage};
+use super::{Phase, Recovery, consent, hearing, outage};
 use crate::candidate;
 use crate::memory::Memory;
 use crate::observe::{ClaimFacts, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
@@ -27,6 +27,14 @@ pub(super) fn ahead_of<'a>(
         .collect();
     ahead.extend(memory.once_recorded(observation, view.epoch));
     (!ahead.is_empty()).then_some(ahead)
+}
+
+/// Whether nodes live by a later view than the recorded one, or may yet say so.
+pub(super) fn view_in_doubt(observation: &Observation, memory: &Memory, now: Micros) -> bool {
+    observation.view().is_none_or(|view| {
+        ahead_of(observation, memory, view).is_some()
+            || !hearing::unheard(observation, memory, view, now).is_empty()
+    })
 }
 
 fn adopted(observation: &Observation) -> impl Iterator<Item = &View> {
@@ -149,12 +157,10 @@ pub(super) fn recovery(
         .map(|report| report.node.clone());
     let mut could = candidate::promotable(observation, memory, highest, true);
     outage::keep_longest(observation, memory, &mut could);
+    let may_lack = in_role.is_none() && !outage::awaited(observation, highest, &could).is_empty();
     let promote = in_role.or_else(|| could.first().cloned());
     if promote.is_none() {
-        missing.push(format!(
-            "no complete node of epoch {} can be reached",
-            highest.epoch
-        ));
+        missing.push(why_nobody_leads(observation, memory, highest));
     }
     let nodes = if adopted(observation).any(|adopted| adopted == highest) {
         format!("{is}, but nodes have adopted epoch {}", highest.epoch)
@@ -181,7 +187,7 @@ pub(super) fn recovery(
     missing.dedup();
     let missing = missing.join("; ");
     // Going on without what is acknowledged is another thing than going on without asking everybody.
-    if promote.is_none() {
+    if promote.is_none() || may_lack {
         recovery.loses_up_to = Some(consent::at_risk(observation, memory, highest));
     }
     let promote = promote.or_else(|| furthest(observation));
@@ -206,6 +212,20 @@ pub(super) fn recovery(
         recover: Some((highest.clone(), recovery)),
         ..Situation::of(phase, why)
     }
+}
+
+fn why_nobody_leads(observation: &Observation, memory: &Memory, highest: &View) -> String {
+    let barred = |node: &NodeId| {
+        let why = candidate::barred(observation, memory, highest, observation.live(node)?)?;
+        Some(format!("{}: {why}", node.name))
+    };
+    let barred: Vec<String> = highest.complete.iter().filter_map(barred).collect();
+    let can = if barred.is_empty() {
+        "be reached".to_owned()
+    } else {
+        format!("lead ({})", barred.join("; "))
+    };
+    format!("no complete node of epoch {} can {can}", highest.epoch)
 }
 
 /// The node whose log reaches furthest among those that can be asked and take part: with consent it goes

@@ -8,15 +8,13 @@
 
 use std::time::Duration;
 
-use standby_core::{Micros, OF_ANOTHER_CLUSTER, View};
+use standby_core::View;
 
 use super::{Phase, Situation};
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
 use crate::observe::{
-    ClaimFacts, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
-    Recorded,
+    ClaimFacts, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts,
 };
 use crate::policy::MayMove;
 
@@ -436,74 +434,13 @@ pub(super) fn dead_and_due(observation: &Observation, name: &str) -> Option<Stri
     Some(due.why())
 }
 
-/// Since when the container of a pod has ended again and again without a word between, if it has. Not that of a node whose
-/// volume is of another cluster: it says so each time. Nor one whose claim is being deleted: the pod is all that keeps it.
-pub(super) fn ends_since(facts: &NodeFacts) -> Option<Micros> {
-    let pod = facts.staying_pod().filter(|_| facts.stays())?;
-    let foreign = pod.container.last_words.contains(OF_ANOTHER_CLUSTER);
-    let claim = facts.claim.as_ref();
-    let bound = claim.is_none_or(|claim| claim.bound_to_host.is_some() || !claim.looked_up);
-    // Its pod keeps that host, and the volume on it, from being removed.
-    let held = pod.cordoned && bound;
-    let ends = pod.container.ended && !foreign && !held && facts.host == HostFacts::Ready;
-    (ends && facts.live().is_none()).then(|| heard_at(facts, pod))
-}
-
-/// When a pod said something last, or else was seen first. While its host was away it could not speak, and has a moment to
-/// start by itself afterwards.
-fn heard_at(facts: &NodeFacts, pod: &PodFacts) -> Micros {
-    let said = facts.report.as_ref();
-    let said = said.filter(|report| report.pod_uid == pod.uid);
-    let said = said.map_or(Micros(0), |report| report.at);
-    said.max(pod.since).max(pod.host_ready_since)
-}
-
-/// Since when neither the operator nor the primary has heard a pod that runs and is due anyway. It acknowledges
-/// nothing, and a newer one may come to work.
-pub(super) fn unheard_since(
-    observation: &Observation,
-    memory: &Memory,
-    name: &str,
-) -> Option<Micros> {
+/// The node and its pod, if that must be replaced sooner or later.
+pub(super) fn due_pod<'a>(
+    observation: &'a Observation,
+    name: &'a str,
+) -> Option<(&'a NodeFacts, &'a PodFacts)> {
     let due = due(observation, name).filter(|due| !due.role_only)?;
-    if due.facts.live().is_some() || due.facts.host != HostFacts::Ready {
-        return None;
-    }
-    let view = observation.view();
-    let last_heard = match view.and_then(|view| observation.live(&view.primary)) {
-        Some(primary) if primary.role != NodeRole::Primary => return None,
-        Some(_) if judge::primary_hears(observation, name) => return None,
-        // For so long at least writes have waited for it.
-        Some(_) if view.is_some_and(|view| view.needs(name)) => {
-            memory.synchronous_missing.since()?
-        }
-        Some(_) => memory.heard.get(name).map_or(Micros(0), |(_, last)| *last),
-        None if observation.recorded == Recorded::Absent && !observation.cluster.had_view => {
-            Micros(0)
-        }
-        // It may be the primary, and lead for others.
-        None => return None,
-    };
-    Some(last_heard.max(heard_at(due.facts, due.pod)))
-}
-
-/// Since when a node that speaks with the operator, and whose pod is due anyway, has heard nothing of the primary, which
-/// leads without it: the way between them, or what they speak, does not work. A newer pod may do better.
-pub(super) fn deaf_since(observation: &Observation, name: &str) -> Option<Micros> {
-    let due = due(observation, name).filter(|due| !due.role_only)?;
-    let report = due.facts.live()?;
-    let view = observation.view()?;
-    let primary = observation.live(&view.primary)?;
-    let filled = |peer: &Peer| peer.node.name == name && peer.connected && peer.in_snapshot;
-    if primary.role != NodeRole::Primary
-        || judge::primary_hears(observation, name)
-        || primary.peers.iter().any(filled)
-    {
-        return None;
-    }
-    let link = report.link.filter(|link| link.state != LinkState::Up)?;
-    let heard = Micros(report.at.0.saturating_sub(link.silent.0));
-    Some(heard.max(due.pod.since))
+    Some((due.facts, due.pod))
 }
 
 /// Whether a pod waits for the only host that its volume can be used on, which takes none.

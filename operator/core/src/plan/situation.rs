@@ -30,6 +30,7 @@ impl Failure {
 }
 
 /// Where a cluster stands, and everything the step needs.
+#[allow(clippy::struct_excessive_bools, reason = "independent findings")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
     /// The state.
@@ -66,6 +67,8 @@ pub struct Situation {
     pub unused: BTreeSet<String>,
     /// Why every volume is kept as things are; none: one that the view does not name may be given up.
     pub keeps_volumes: Option<String>,
+    /// The recorded view was put back, or may have been: it does not say who has acknowledged writes (V10).
+    pub view_in_doubt: bool,
     /// Nodes that the view does not name and the primary heard not long ago.
     pub heard: BTreeSet<String>,
 }
@@ -91,6 +94,7 @@ impl Situation {
             unused: BTreeSet::new(),
             // Until the whole state is known.
             keeps_volumes: Some("it is not known whose are needed".into()),
+            view_in_doubt: true,
             heard: BTreeSet::new(),
         }
     }
@@ -102,6 +106,7 @@ pub fn situation(observation: &Observation, memory: &Memory, now: Micros) -> Sit
     let state = state(observation, memory, now);
     Situation {
         keeps_volumes: spare::why_none(observation, memory, state.phase, now),
+        view_in_doubt: recovery::view_in_doubt(observation, memory, now),
         heard: spare::heard_lately(memory, now),
         ..state
     }

@@ -9,6 +9,35 @@ use crate::judge;
 use crate::limits;
 use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts};
 
+/// Whether a node's volume may hold acknowledged writes that no other has.
+pub(super) fn may_be_needed(observation: &Observation, situation: &Situation, name: &str) -> bool {
+    situation.view_in_doubt || in_view(observation, name)
+}
+
+/// A pod is all that keeps the volume of a deleted claim: while that may be needed, no reason to delete the pod counts.
+pub(super) fn keep_holders(observation: &Observation, situation: &Situation, plan: &mut Plan) {
+    let holds = |name: &str| {
+        let claim = observation
+            .node(name)
+            .and_then(|facts| facts.claim.as_ref());
+        claim.is_some_and(|claim| claim.deleting)
+            && may_be_needed(observation, situation, name)
+            && !situation.unused.contains(name)
+    };
+    for planned in std::mem::take(&mut plan.actions) {
+        match &planned.action {
+            Action::DeletePod { node, .. } if holds(node) => {
+                let text = format!(
+                    "{node}: its volume claim is being deleted, and its pod is all that keeps a volume \
+                     that may be needed"
+                );
+                plan.tell("VolumeEnding", true, text);
+            }
+            _ => plan.actions.push(planned),
+        }
+    }
+}
+
 /// A node whose claim is being deleted, or whose volume is lost. While the view names it, it stays as
 /// it is until others have everything; then a new claim takes the old one's place.
 pub(super) fn volume_ends(
@@ -26,7 +55,7 @@ pub(super) fn volume_ends(
     };
     // One that is lost would have to be deleted first.
     let unused = claim.deleting && situation.unused.contains(name);
-    if in_view(observation, name) && !unused {
+    if may_be_needed(observation, situation, name) && !unused {
         let text = format!("{name}: {what}; its pod stays until others have everything");
         plan.tell("VolumeEnding", true, text);
         return;
@@ -89,7 +118,7 @@ pub(super) fn grow(observation: &Observation, name: &str, claim: &ClaimFacts, pl
             true,
             format!(
                 "the volume of {name} stays at {} bytes: its storage class does not grow volumes \
-                 (allowVolumeExpansion); delete its claim, and once the others have everything the \
+                 (allowVolumeExpansion); with three nodes or more delete its claim, and once the others have everything the \
                  operator replaces its pod, with a volume of {wanted} bytes that they fill",
                 claim.requested_bytes
             ),

@@ -2,8 +2,9 @@
 
 use standby_core::Micros;
 
-use crate::plan::Phase;
+use crate::memory::Memory;
 use crate::plan::fixtures::{healthy_view, id, observed};
+use crate::plan::{Phase, plan};
 
 const NOW: Micros = Micros::from_millis(100_000);
 
@@ -34,4 +35,36 @@ fn a_deleted_claim_on_a_hung_disk_does_not_wait_for_another_hung_disk() {
     assert!(!plan.contains("- delete pod db-2"), "{plan}");
     observation.lose(1);
     assert!(!observation.first_plan(NOW).deletes_pods());
+}
+
+#[test]
+fn a_node_above_the_wanted_ones_gets_room_and_certificates_while_it_is_needed() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.wanted.truncate(1);
+    observation.cluster.upkeep.storage_bytes = 2;
+    let claim = observation.claim_of(2);
+    (claim.requested_bytes, claim.expandable) = (1, Some(true));
+    observation.facts(3).pod = None;
+    let plan = observation.first_plan(NOW).to_string();
+    assert!(plan.contains("storage.size is 2 bytes"), "{plan}");
+    assert_eq!(observation.wanted_or_running(), ["db-1", "db-2"]);
+}
+
+#[test]
+fn a_full_follower_mounts_its_grown_volume_anew_while_a_standby_is_missing() {
+    let bare = healthy_view().promote(id(1));
+    for view in [bare.go_alone(), bare] {
+        let mut observation = observed(Some(view));
+        let long_ago = observation.wall - jiff::SignedDuration::from_hours(1);
+        observation.said(2).disk_full = true;
+        observation.pod_of(2).made = Some(long_ago - jiff::SignedDuration::from_hours(1));
+        let mut memory = Memory::default();
+        for (minutes, grown, goes) in [(0, true, false), (10, false, false), (10, true, true)] {
+            let now = NOW.plus(Micros::from_millis(minutes * 60_000));
+            observation.claim_of(2).grows_when_mounted = grown.then_some(long_ago);
+            memory.observe(&observation, now);
+            let plan = plan(&observation, &mut memory, now);
+            assert_eq!(plan.deletes_pods(), goes, "{plan}");
+        }
+    }
 }

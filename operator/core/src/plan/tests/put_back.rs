@@ -314,3 +314,34 @@ fn v11_the_wait_for_the_other_copy_begins_when_it_is_missed_whatever_becomes_of_
         Phase::Starting
     );
 }
+
+#[test]
+fn v11_what_a_deposed_primary_confirmed_does_not_let_a_standby_lead_at_once() {
+    let view = healthy_view().promote(id(2));
+    let mut observation = observed(Some(view.with_synchronous([id(3)].into())));
+    observation.lose(2);
+    observation.facts(2).report = None;
+    observation.pod_of(2).over = true;
+    observation.pod_of(2).container.ended = true;
+    assert_eq!(planned(&observation).phase, Phase::FailingOver);
+    for serial in [1, 3] {
+        observation.said(serial).last.epoch = healthy_view().epoch;
+    }
+    let plan = planned(&observation);
+    assert_eq!(plan.phase, Phase::Starting, "{plan}");
+}
+
+#[test]
+fn v11_a_pause_does_not_use_up_the_wait_for_a_longer_log() {
+    let mut observation = restarted_short();
+    observation.said(1).last.index = Index(10);
+    observation.said(1).log_unconfirmed = true;
+    observation.lose(2);
+    let mut memory = Memory::default();
+    for (paused, after_ms) in [("true", 0), ("false", 600_000)] {
+        let now = NOW.plus(Micros::from_millis(after_ms));
+        observation.order(names::ANNOTATION_PAUSED, paused);
+        memory.observe(&observation, now);
+        assert_eq!(plan(&observation, &mut memory, now).phase, Phase::Starting);
+    }
+}

@@ -6,9 +6,9 @@ use standby_core::{Epoch, Micros, View};
 use super::moves::NOW;
 use crate::limits;
 use crate::memory::Memory;
-use crate::observe::{NodeRole, Observation, Recorded};
+use crate::observe::{HostFacts, NodeRole, Observation, Recorded};
 use crate::plan::fixtures::{cluster_id, healthy_view, id, observed};
-use crate::plan::{Phase, Plan, plan};
+use crate::plan::{Action, Phase, Plan, Planned, plan};
 
 /// Epoch 4: `db-3` leads with `db-2`.
 fn later() -> View {
@@ -126,4 +126,63 @@ fn nobody_waits_for_a_node_that_never_had_a_volume() {
     let goes_on = remembers(&observation, &later());
     assert_eq!(goes_on.phase, Phase::Recovering, "{goes_on}");
     assert!(goes_on.view_to_record().is_some(), "{goes_on}");
+}
+
+#[test]
+fn a_view_that_was_put_back_does_not_say_whose_volume_may_go() {
+    for (hibernated, host_away) in [(false, false), (true, false), (true, true)] {
+        let mut observation = put_back();
+        observation.cluster.hibernated = hibernated;
+        observation.claim_of(3).deleting = true;
+        observation.pod_of(3).container.ended = true;
+        if host_away {
+            observation.facts(3).host = HostFacts::NotReady(Micros(0));
+            observation.pod_of(3).deleting_since = Some(Micros(0));
+        }
+        let plan = remembers(&observation, &later());
+        let ends_it = |planned: &Planned| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3");
+        assert!(!plan.actions.iter().any(ends_it), "{plan}");
+    }
+}
+
+#[test]
+fn a_recovery_that_fences_hold_up_says_so_and_offers_to_lift_one_of_them() {
+    let mut observation = observed(Some(later()));
+    observation.recorded = Recorded::Absent;
+    observation.said(3).role = NodeRole::SteppedDown;
+    observation.order(names::ANNOTATION_FENCE, "db-2,db-3");
+    let plan = remembers(&observation, &later());
+    assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
+    assert!(plan.why.contains("db-2: it is fenced"), "{plan}");
+    let command = plan.options[0].command.as_deref().unwrap_or_default();
+    assert!(command.ends_with("fence='db-3'"), "{command}");
+    observation.order(names::ANNOTATION_FENCE, "db-3");
+    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
+}
+
+#[test]
+fn a_later_view_is_remembered_when_the_node_that_told_it_has_gone() {
+    let mut told = put_back();
+    told.said(1).view = Some(later());
+    let mut memory = Memory::default();
+    memory.observe(&told, NOW);
+    told.lose(1);
+    told.facts(1).report = None;
+    memory.observe(&told, NOW);
+    assert_eq!(plan(&told, &mut memory, NOW).phase, Phase::RecoveryBlocked);
+}
+
+#[test]
+fn a_consent_without_a_loss_does_not_promote_a_restarted_node_while_the_other_may_have_more() {
+    let mut observation = observed(Some(later()));
+    observation.recorded = Recorded::Absent;
+    observation.lose(3);
+    let text = r#"{"cluster":"shop/db","epoch":6,"by":"ann","why":"a replica burned"}"#;
+    observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
+    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
+    observation.said(2).log_unconfirmed = true;
+    assert_eq!(
+        remembers(&observation, &later()).phase,
+        Phase::RecoveryBlocked
+    );
 }
