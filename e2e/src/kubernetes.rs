@@ -77,6 +77,18 @@ impl Kubernetes {
         command::output(command, COMMAND_TIMEOUT * 5).await
     }
 
+    /// Runs commands as a person would type them, with a `kubectl` that works in `namespace`; ends at the first that fails.
+    pub async fn shell(&self, namespace: &str, commands: &str) -> Result<String> {
+        let script = format!("kubectl() {{ \"$KUBECTL\" -n {namespace} \"$@\"; }}\n{commands}");
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", &script])
+            .env("KUBECTL", &self.kubectl)
+            .env("KUBECONFIG", &self.kubeconfig)
+            .current_dir(self.kubeconfig.with_file_name("."));
+        command::output(command, COMMAND_TIMEOUT * 5).await
+    }
+
     /// How often the status of a `StandbyCluster` was written since the API server started, as it counts.
     pub async fn status_writes(&self) -> Result<u64> {
         let text = self.kubectl(&["get", "--raw", "/metrics"]).await?;

@@ -9,6 +9,7 @@ mod stories {
     pub mod bad_resources;
     pub mod bits_flipped;
     pub mod certificates_renewed;
+    pub mod claim_taken_back;
     pub mod claims_deleted;
     pub mod clients_cut_off;
     pub mod clock_jump;
@@ -177,6 +178,7 @@ const REST: &[(&str, Story)] = stories![
     volumes_grown,
     volume_lost,
     claims_deleted,
+    claim_taken_back,
     host_set_up_anew,
     volume_rolled_back,
     bits_flipped,

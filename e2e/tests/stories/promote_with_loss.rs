@@ -14,7 +14,9 @@ use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::product::{OPERATOR_CONTAINER, Product, leading_operator, one_operator_on};
-use standby_e2e::workload::{Load, Plan, Workload, now_us};
+use standby_e2e::workload::{
+    Load, Plan, Put, Workload, compare, now_us, read_back, read_back_locally,
+};
 
 use crate::Stage;
 
@@ -38,12 +40,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
     load.more(WRITES).await?;
     let seen = header(&product).await?;
     lag_is_recorded(&product).await?;
+    let name = replica.name_any();
+    let held = read_back_locally(&product.targets_of_pods().await?[&name], "w/").await?;
     let struck_us = now_us();
     host_of(cluster, &primary)?.power_off().await?;
     host_of(cluster, &standby)?.power_off().await?;
+    let gone_us = now_us();
     drop(cut);
 
-    let name = replica.name_any();
     // Who offers the last resort has never heard those that had everything.
     faults::kill_container(
         cluster,
@@ -73,7 +77,24 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })?;
     product.tells("DataLossAccepted").await?;
     clients_can_tell(&product, &seen).await?;
-    let (_, verdict) = load.finish().await?;
+    let stays = |put: &Put| held.contains_key(&put.key) || put.begun_us > gone_us;
+    only_the_lag_is_lost(&product, load, stays).await
+}
+
+/// A history with a loss is not linearizable, so porcupine has nothing to say of it. Instead: something is lost, and
+/// nothing of what `stays`.
+async fn only_the_lag_is_lost(
+    product: &Product<'_>,
+    load: Workload,
+    stays: impl Fn(&Put) -> bool,
+) -> Result<()> {
+    let (mut history, verdict) = load.finish().await?;
+    history.puts.retain(stays);
+    let kept = compare(&history, &read_back(&product.target().await?, "w/").await?);
+    ensure(
+        kept.lost_writes == 0 && kept.acknowledged_writes > WRITES,
+        || format!("more is lost than the replica lacked: {kept:?}"),
+    )?;
     eprintln!(
         "       {} acknowledged writes were given up",
         verdict.lost_writes
