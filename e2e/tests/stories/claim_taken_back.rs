@@ -35,7 +35,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         })
         .await?;
     let commands = commands_of_the_guide().expect("the section has a block of commands");
-    api.shell(namespace, &format!("{commands}{SET_BACK}"))
+    api.shell(namespace, &format!("{} && {SET_BACK}", commands.trim()))
         .await?;
     load.more(WRITES).await?;
     load.tell_gap("a claim is taken back", struck_us)?;

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::plugin::Plugin;
-use standby_e2e::product::{NODE_CONTAINER, sample};
+use standby_e2e::product::sample;
 use standby_e2e::scene::{SILENCE_US, Scene};
 
 use crate::Stage;
@@ -17,8 +17,16 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.primary).await?;
     let frozen = faults::freeze(cluster, &scene.primary, &claim).await?;
     asks_a_person(&scene).await?;
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
+    let options = scene.product.status().await?.options;
+    let restart = options.into_iter().find(|one| one.action == "restart");
+    let restart = restart.and_then(|one| one.command).unwrap_or_default();
+    cluster
+        .api
+        .shell(&stage.namespace, &format!("{restart} --wait=false"))
+        .await?;
+    // No process ends while it hangs in its disk.
     frozen.undo();
+    scene.product.replaced(&scene.primary).await?;
     scene.writes_go("a person restarts the primary").await?;
 
     scene.look_again().await?;

@@ -54,7 +54,7 @@ pub(crate) fn barred(
     }
     if let Some(name) = fenced_with_more(observation, view, report) {
         return Some(format!(
-            "it has restarted, and the log of {name}, which is fenced, is longer: lift that fence"
+            "its log is not confirmed, and the log of {name}, which is fenced, is longer: lift that fence"
         ));
     }
     let mut doubters = judge::doubters(observation, view).peekable();

@@ -154,6 +154,7 @@ pub struct Memory {
 impl Memory {
     /// Takes in who is primary. Called with every observation, before planning.
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
+        self.saw_adopted(observation);
         let Some(view) = observation.view() else {
             return;
         };
@@ -169,11 +170,6 @@ impl Memory {
             {
                 self.confirmed = Some(view.epoch);
                 self.saw_committed(observation, view, report);
-            }
-            // A report goes with its pod; that there is a later view must not (V10).
-            let later = |it: &&View| it.cluster_id == view.cluster_id && it.epoch > view.epoch;
-            if let Some(later) = report.view.as_ref().filter(later) {
-                self.saw_recorded(&later.clone().without_loss());
             }
             self.highest = self.highest.max(crate::plan::known(view, report));
         }
@@ -223,6 +219,18 @@ impl Memory {
         let complete = |name: &String| view.complete.iter().any(|node| node.name == *name);
         self.heard
             .retain(|name, _| observation.nodes.contains_key(name) && !complete(name));
+    }
+
+    /// Takes in views above the recorded one: a report goes with its pod, and what it told must not (V10).
+    fn saw_adopted(&mut self, observation: &Observation) {
+        let ours = |view: &View| view.cluster_id == observation.cluster.id;
+        let recorded = observation.view().map(|view| view.epoch);
+        let nodes = observation.nodes.values();
+        for view in nodes.filter_map(|facts| facts.live()?.view.as_ref()) {
+            if Some(view.epoch) > recorded && ours(view) && self.highest_view.iter().all(ours) {
+                self.saw_recorded(&view.clone().without_loss());
+            }
+        }
     }
 
     /// Takes in a view that is recorded, or once was.

@@ -344,7 +344,7 @@ pub struct NodeReport {
     /// The doubt is about its view or that view's primary, which may lack entries it knows to be
     /// committed (V11). The node itself has them, and may lead in a later view.
     pub doubts_view: bool,
-    /// No primary has compared logs with this run of the process yet, and it has not led: what its disk may have lost
+    /// No recent primary has compared logs with this run of the process, nor was it one: what its disk may have lost
     /// nobody has noticed yet (V11).
     pub log_unconfirmed: bool,
     /// A client asked it, the primary, to hand over to this node (etcd's `MoveLeader`).
@@ -464,6 +464,12 @@ impl NodeFacts {
     pub fn volume_ends(&self) -> bool {
         let claim = self.claim.as_ref();
         claim.is_some_and(|claim| claim.deleting || claim.lost)
+    }
+
+    /// Whether its claim is being deleted, and its pod is all that keeps the volume.
+    #[must_use]
+    pub fn holds_deleted_claim(&self) -> bool {
+        self.pod.is_some() && self.claim.as_ref().is_some_and(|claim| claim.deleting)
     }
 
     /// For how long the pod's host, or the only one its volume can be used on, has been away; zero

@@ -236,7 +236,8 @@ pub struct Replica {
     connected: Option<SessionId>,
     /// A snapshot replaces state and log: what the log was is void, what it will be is not known yet.
     restoring: bool,
-    /// A primary has compared logs with this run of the process and brought it into its epoch, or it has led.
+    /// A primary has compared logs with this run of the process and brought it into its epoch, or it has led; and
+    /// its log has not fallen more than one epoch behind since.
     log_confirmed: bool,
     /// The shell reads nothing from the primary for the moment: too much waits for this node's disk.
     reads_nothing: bool,

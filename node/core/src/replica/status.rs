@@ -251,7 +251,7 @@ pub struct Status {
     pub write_stall: Option<WriteStall>,
     /// Why the node does not take part fully.
     pub doubt: Option<Doubt>,
-    /// No primary has compared logs with this run of the process yet, and it has not led: if the disk lost what it had
+    /// No recent primary has compared logs with this run of the process, nor was it one: if the disk lost what it had
     /// called synced, nobody has noticed (V11).
     pub log_unconfirmed: bool,
 }

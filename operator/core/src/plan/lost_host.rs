@@ -4,7 +4,7 @@
 use standby_core::Micros;
 
 use super::nodes::{delete_claim, delete_pod, in_view};
-use super::{Phase, Plan, Situation, spare};
+use super::{Phase, Plan, Situation, spare, volumes};
 use crate::judge;
 use crate::limits;
 use crate::observe::{ClaimFacts, HostFacts, NodeFacts, Observation, PodFacts};
@@ -77,6 +77,11 @@ pub(super) fn terminating(
     };
     if facts.host_away(now) == Micros(0) {
         return tell_of_endless_end(name, pod, now.since(since), plan);
+    }
+    if volumes::is_holder(observation, situation, name) {
+        let text =
+            format!("{name}: its pod is all that keeps a deleted claim, which may be needed");
+        return plan.tell("VolumeEnding", true, text);
     }
     let limit = Micros::from_millis(limits::POD_TERMINATING_MAX_MS);
     if now.since(since) < limit {

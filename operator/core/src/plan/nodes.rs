@@ -158,7 +158,7 @@ fn hibernate(observation: &Observation, situation: &Situation, now: Micros, plan
         } else if ends && volumes::may_be_needed(observation, situation, name) {
             let text = format!(
                 "{name} does not sleep: its volume claim is being deleted, and its pod is all that \
-                 keeps a volume that has every acknowledged write"
+                 keeps a volume that may be needed"
             );
             plan.tell("VolumeEnding", true, text);
         } else if situation.end_pods {

@@ -142,10 +142,9 @@ fn comes_back(observation: &Observation, situation: &Situation, view: &View, nam
     let primary = view.primary.name == name;
     let failed = situation.failure.as_ref().map(|failure| failure.reason);
     let stuck = failed == Some(FailureReason::Unreachable) || failed.is_none();
-    let claim = observation
+    let held = observation
         .node(name)
-        .and_then(|facts| facts.claim.as_ref());
-    let held = pod.is_some() && claim.is_some_and(|claim| claim.deleting);
+        .is_some_and(NodeFacts::holds_deleted_claim);
     let cost = match host {
         _ if held => format!("{}: {volume}", take_back(name)),
         Some(host) if stuck => format!("bring {name} back (host {host}): {volume}"),
@@ -154,7 +153,7 @@ fn comes_back(observation: &Observation, situation: &Situation, view: &View, nam
     Choice {
         action: if primary { "restart" } else { "wait" },
         node: Some(name.to_owned()),
-        cost: match host_away(observation, name) {
+        cost: match host_away(observation, name).filter(|_| !held) {
             Some(host) => format!(
                 "{cost}; the command is for a host {host} that is off for good, and for no other: a volume \
                  that can move is started elsewhere"
@@ -170,8 +169,8 @@ fn comes_back(observation: &Observation, situation: &Situation, view: &View, nam
 /// For a node that cannot get a new pod, since the old one is all that keeps its volume.
 fn take_back(name: &str) -> String {
     format!(
-        "DO NOT delete pod {name}, which holds a deleted claim: see \"A deleted claim is still needed\" in \
-         docs/not-ready.md"
+        "DO NOT delete pod {name} or its Node object: the pod holds a deleted claim; if it does not run \
+         again, see \"A deleted claim is still needed\" in docs/not-ready.md"
     )
 }
 
@@ -292,10 +291,12 @@ fn with_loss(observation: &Observation, memory: &Memory, view: &View, choices: &
 fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<Choice>) {
     for (name, facts) in &observation.nodes {
         if facts.live().is_none() {
-            let ends = if facts.volume_ends() {
-                "; only if its volume is gone for good, delete its claim and its pod"
+            let ends = if facts.holds_deleted_claim() {
+                format!("; unless its volume is gone for good, {}", take_back(name))
+            } else if facts.volume_ends() {
+                "; if its volume is gone for good, delete its claim and its pod".to_owned()
             } else {
-                ""
+                String::new()
             };
             choices.push(Choice {
                 action: "wait",
@@ -374,7 +375,7 @@ fn incomplete(observation: &Observation, situation: &Situation, recovery: &Recov
     let ends = ends.unwrap_or_default();
     format!(
         "LOSES up to {} acknowledged entries, as far as is known: {} ends at {ends}, and {highest} may have \
-         been acknowledged; and ",
+         been acknowledged, PERHAPS MORE; and ",
         highest.0.saturating_sub(ends.0),
         heir.name
     )

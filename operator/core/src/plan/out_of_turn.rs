@@ -13,8 +13,8 @@ use crate::observe::{
 };
 
 /// A pod that does not come to work for long, and for which another one may: it was made from another specification than
-/// the one in force, or its container ends again and again, which a volume that is mounted anew may help. The volume
-/// stays.
+/// the one in force, or its container ends again and again, or its disk is full, which a volume that is mounted anew may
+/// help. The volume stays.
 pub(super) fn replace(
     observation: &Observation,
     memory: &Memory,

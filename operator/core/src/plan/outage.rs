@@ -67,7 +67,7 @@ pub(super) fn others_may_have_more(
         return None;
     }
     let why = format!(
-        "everything has restarted, and {} may have more than {}",
+        "no log is confirmed, and {} may have more than {}",
         awaited.join(", "),
         could[0].name
     );

@@ -14,28 +14,21 @@ pub(super) fn may_be_needed(observation: &Observation, situation: &Situation, na
     situation.view_in_doubt || in_view(observation, name)
 }
 
-/// A pod is all that keeps the volume of a deleted claim: while that may be needed, no reason to delete the pod counts.
+/// Whether a node's pod must not be deleted, whatever the reason: a volume that may be needed would go with it.
+pub(super) fn is_holder(observation: &Observation, situation: &Situation, name: &str) -> bool {
+    observation
+        .node(name)
+        .is_some_and(NodeFacts::holds_deleted_claim)
+        && may_be_needed(observation, situation, name)
+        && !situation.unused.contains(name)
+}
+
+/// The last look at a plan, so that no rule for pods can forget [`is_holder`].
 pub(super) fn keep_holders(observation: &Observation, situation: &Situation, plan: &mut Plan) {
-    let holds = |name: &str| {
-        let claim = observation
-            .node(name)
-            .and_then(|facts| facts.claim.as_ref());
-        claim.is_some_and(|claim| claim.deleting)
-            && may_be_needed(observation, situation, name)
-            && !situation.unused.contains(name)
-    };
-    for planned in std::mem::take(&mut plan.actions) {
-        match &planned.action {
-            Action::DeletePod { node, .. } if holds(node) => {
-                let text = format!(
-                    "{node}: its volume claim is being deleted, and its pod is all that keeps a volume \
-                     that may be needed"
-                );
-                plan.tell("VolumeEnding", true, text);
-            }
-            _ => plan.actions.push(planned),
-        }
-    }
+    plan.actions.retain(|planned| match &planned.action {
+        Action::DeletePod { node, .. } => !is_holder(observation, situation, node),
+        _ => true,
+    });
 }
 
 /// A node whose claim is being deleted, or whose volume is lost. While the view names it, it stays as
@@ -118,7 +111,7 @@ pub(super) fn grow(observation: &Observation, name: &str, claim: &ClaimFacts, pl
             true,
             format!(
                 "the volume of {name} stays at {} bytes: its storage class does not grow volumes \
-                 (allowVolumeExpansion); with three nodes or more delete its claim, and once the others have everything the \
+                 (allowVolumeExpansion); have at least three nodes, delete its claim, and once the others have everything the \
                  operator replaces its pod, with a volume of {wanted} bytes that they fill",
                 claim.requested_bytes
             ),

@@ -164,8 +164,7 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
         let waits = at(100, &observation);
         assert_eq!(waits.phase, Phase::Starting, "{waits}");
         assert_eq!(waits.view_to_record(), None, "{waits}");
-        let words =
-            format!("everything has restarted, and db-{other} may have more than db-{first}");
+        let words = format!("no log is confirmed, and db-{other} may have more than db-{first}");
         assert!(waits.why.contains(&words), "{waits}");
         let goes_on = at(140, &observation);
         let (next, _) = goes_on.view_to_record().expect("a view");

@@ -162,14 +162,17 @@ fn a_recovery_that_fences_hold_up_says_so_and_offers_to_lift_one_of_them() {
 
 #[test]
 fn a_later_view_is_remembered_when_the_node_that_told_it_has_gone() {
-    let mut told = put_back();
-    told.said(1).view = Some(later());
-    let mut memory = Memory::default();
-    memory.observe(&told, NOW);
-    told.lose(1);
-    told.facts(1).report = None;
-    memory.observe(&told, NOW);
-    assert_eq!(plan(&told, &mut memory, NOW).phase, Phase::RecoveryBlocked);
+    for recorded in [Recorded::View(healthy_view()), Recorded::Absent] {
+        let mut told = put_back();
+        told.recorded = recorded;
+        let gone = told.clone();
+        told.facts(3).clone_from(observed(Some(later())).facts(3));
+        let mut memory = Memory::default();
+        memory.observe(&told, NOW);
+        memory.observe(&gone, NOW);
+        let plan = plan(&gone, &mut memory, NOW);
+        assert!(plan.why.contains("epoch 6 was recorded before"), "{plan}");
+    }
 }
 
 #[test]
