@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::log::Log;
-use crate::state::{Epoch, Id, Place, State};
+use crate::state::{Epoch, Id, Node, Place, State};
 use crate::steps::{Rules, time};
 
 /// A rule that was broken.
@@ -30,6 +30,9 @@ pub enum Breach {
     /// V3, V10: two views have the same epoch.
     #[error("V3, V10: another view of epoch {0} is recorded, which nodes have stored already")]
     TwoViews(Epoch),
+    /// V8: a planned move drops a write that the old primary had taken.
+    #[error("V8: db-{} takes over by plan and lacks what the old primary had taken", .0 + 1)]
+    LeftBehind(Id),
 }
 
 /// A breach and what led to it, in words.
@@ -50,6 +53,11 @@ impl fmt::Display for Violation {
     }
 }
 
+/// Whether a node must hold what it acknowledged. One whose log was shortened must again once it leads or is confirmed (V11).
+fn is_relied_on(node: &Node) -> bool {
+    node.place == Place::Here && !node.unconfirmed
+}
+
 /// Whether `other` has found the last entry in common with this primary.
 #[must_use]
 pub fn matched(state: &State, primary: Id, other: Id) -> bool {
@@ -66,7 +74,7 @@ pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Breach> {
     let view = state.view_of(id);
     for other in view.synchronous().iter() {
         let node = state.node(other);
-        if node.place == Place::Here && !committed.is_prefix_of(node.log) {
+        if is_relied_on(node) && !committed.is_prefix_of(node.log) {
             return Err(Breach::NotOnSynchronous(id, other));
         }
     }
@@ -109,7 +117,7 @@ fn complete(state: &State) -> Result<(), Breach> {
     }
     for id in state.view(state.recorded).complete().iter() {
         let node = state.node(id);
-        if node.place == Place::Here && !state.committed.is_prefix_of(node.log) {
+        if is_relied_on(node) && !state.committed.is_prefix_of(node.log) {
             return Err(Breach::CompleteLacks(id, state.recorded));
         }
     }

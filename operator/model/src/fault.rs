@@ -74,11 +74,23 @@ pub enum Fault {
     GrantOfLowerEpoch,
     /// V5: a primary answers reads without any lease.
     ReadWithoutLease,
+    /// V8: a primary that has stepped down still answers reads.
+    ReadAfterStepDown,
+    /// V8: a planned move does not wait until the synchronous node has everything.
+    HandOverUndrained,
+    /// V11: a primary lets in a complete node that lacks what is committed.
+    ShortenedTakenOnTrust,
+    /// V11: the same for a node that it has reported complete, and that its view does not name yet.
+    ReportedTakenOnTrust,
+    /// V11: a node whose log nobody has confirmed is promoted although another has more.
+    ShorterLogPromoted,
+    /// V3, V11: a view that was recorded for one run of a process is led by the next.
+    RunOverlooked,
 }
 
 impl Fault {
     /// Every deliberate fault.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 41] = [
         Self::AppendOfLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
@@ -114,5 +126,11 @@ impl Fault {
         Self::GrantWhileStoring,
         Self::GrantOfLowerEpoch,
         Self::ReadWithoutLease,
+        Self::ReadAfterStepDown,
+        Self::HandOverUndrained,
+        Self::ShortenedTakenOnTrust,
+        Self::ReportedTakenOnTrust,
+        Self::ShorterLogPromoted,
+        Self::RunOverlooked,
     ];
 }

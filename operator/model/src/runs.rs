@@ -14,6 +14,8 @@ const NOTHING: Left = Left {
     restores: 0,
     alone: 0,
     put_back: 0,
+    step_downs: 0,
+    shortenings: 0,
 };
 
 const SMALL: Bounds = Bounds {
@@ -105,8 +107,31 @@ pub const MORE_LEASES: Bounds = Bounds {
     ..READS
 };
 
+/// A planned switchover, with leases and reads (V8).
+pub const SWITCHOVER: Bounds = Bounds {
+    name: "switchover",
+    left: Left {
+        step_downs: 1,
+        ..READS.left
+    },
+    ..READS
+};
+
+/// Any log loses any end, around a failover of a pair (V11).
+pub const SHORTENED: Bounds = Bounds {
+    name: "shortened",
+    left: Left {
+        writes: 1,
+        shortenings: 1,
+        ..NOTHING
+    },
+    ..AGAIN
+};
+
 /// Within two minutes.
-pub const QUICK: [Bounds; 5] = [FAILOVER, FAULTS, AGAIN, PUT_BACK, READS];
+pub const QUICK: [Bounds; 7] = [
+    FAILOVER, FAULTS, AGAIN, PUT_BACK, READS, SWITCHOVER, SHORTENED,
+];
 
 /// A failover from the first view on, with two writes.
 pub const FULL_FAILOVER: Bounds = Bounds {
@@ -218,6 +243,11 @@ fn bounds_for(fault: Fault) -> Bounds {
         | Fault::NameReused => FAULTS,
         Fault::TrustCachedView => AGAIN,
         Fault::LeadUnseenView => PUT_BACK,
+        Fault::ReadAfterStepDown | Fault::HandOverUndrained => SWITCHOVER,
+        Fault::ShortenedTakenOnTrust
+        | Fault::ReportedTakenOnTrust
+        | Fault::ShorterLogPromoted
+        | Fault::RunOverlooked => SHORTENED,
         Fault::AcknowledgementGrantsNothing => OLD_LEASES,
         Fault::LeaseBySynchronousOnly => MORE_LEASES,
         Fault::ServeBeforeLeaseIsOver

@@ -112,6 +112,12 @@ pub struct Node {
     /// Primary that has not committed in its epoch yet: how many entries just before it may not be on its
     /// disk. It took them as the primary before, while it stored the present view.
     pub loose: u8,
+    /// Primary: it serves no more in this epoch (V8).
+    pub stepped_down: bool,
+    /// Its log was shortened, and no primary has compared it with its own since (V11).
+    pub unconfirmed: bool,
+    /// Views up to this epoch name a run from before its log was shortened (V3).
+    pub earlier_run_upto: Epoch,
 }
 
 impl Node {
@@ -133,6 +139,7 @@ impl Node {
         self.awaits = Set::NONE;
         self.acked = 0;
         self.loose = 0;
+        self.stepped_down = false;
     }
 
     /// What this primary has committed, and all before it.
@@ -155,6 +162,10 @@ pub struct Left {
     pub alone: u8,
     /// Times that a primary's volume is put back to what it was before it stored its view.
     pub put_back: u8,
+    /// Times that a primary steps down.
+    pub step_downs: u8,
+    /// Times that a log loses an end that was acknowledged.
+    pub shortenings: u8,
 }
 
 /// One moment of everything.
@@ -225,7 +236,8 @@ impl State {
     /// Forgets what nobody can act on any more, so that moments that differ in nothing else are one.
     pub fn tidy(&mut self) {
         // A replacement begins at nothing, and may be told any view.
-        let birth = self.left.losses > 0;
+        let birth = self.left.losses + self.left.shortenings > 0
+            || self.nodes.iter().any(|node| node.unconfirmed);
         let stored = self.here().map(|id| self.node(id).epoch).min();
         let lowest = stored.filter(|_| !birth).unwrap_or(0);
         for epoch in 1..usize::from(lowest.min(self.recorded)) {
@@ -234,6 +246,9 @@ impl State {
         }
         for id in 0..NODES {
             let node = self.nodes[id];
+            if node.earlier_run_upto <= node.epoch {
+                self.nodes[id].earlier_run_upto = 0;
+            }
             if node.leads {
                 let view = self.view(node.epoch);
                 let waited = Set(node.awaits.0 & !view.synchronous().0);
@@ -253,7 +268,7 @@ impl State {
     /// 2^-64.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        let mut bytes = [0_u8; 5 * NODES + 2 * EPOCHS + 7 + TIMELINE];
+        let mut bytes = [0_u8; 6 * NODES + 2 * EPOCHS + 8 + TIMELINE];
         let mut at = 0;
         let mut put = |byte: u8| {
             bytes[at] = byte;
@@ -271,6 +286,9 @@ impl State {
             put(high);
             put(node.committed | (node.awaits.0 << 2) | (node.loose << 6));
             put(node.acked);
+            put(u8::from(node.stepped_down)
+                | (u8::from(node.unconfirmed) << 1)
+                | (node.earlier_run_upto << 2));
         }
         for view in &self.views {
             let [low, high] = view.0.to_le_bytes();
@@ -285,6 +303,7 @@ impl State {
         put(self.opened);
         put(self.left.writes | (self.left.losses << 2) | (self.left.restores << 4));
         put(self.left.alone | (self.left.put_back << 4));
+        put(self.left.step_downs | (self.left.shortenings << 4));
         for item in self.timeline {
             put(item);
         }

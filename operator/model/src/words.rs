@@ -71,6 +71,7 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
         | Action::Cut(id, _)
         | Action::Append(id, _)
         | Action::Restart(id, _)
+        | Action::Shorten(id)
         | Action::PutBack(id) => {
             format!("{}: its log is {}", plain(action, before), log_of(id))
         }
@@ -127,6 +128,10 @@ fn plain(action: Action, before: &State) -> String {
             "the volume of {} is put back to what it was before it stored its view",
             name(id)
         ),
+        Action::StepDown(id) => format!("{} steps down", name(id)),
+        Action::Shorten(id) => format!("{} restarts without the end of its log", name(id)),
+        Action::Confirm(id, by) => format!("{} confirms the log of {}", name(by), name(id)),
+        Action::Discard(id, by) => format!("{} has {} begin anew", name(by), name(id)),
         Action::Restore(0) => "the view object is lost".into(),
         Action::Restore(to) => {
             format!("the view object is put back to epoch {to} from a backup")

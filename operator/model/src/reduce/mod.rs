@@ -138,7 +138,8 @@ pub(crate) fn applies(state: &State, rules: &Rules) -> bool {
         )
     );
     let bounds = &rules.bounds;
-    state.left.put_back == 0 && !without && !bounds.blind && !bounds.reads
+    let plain = bounds.left.step_downs + bounds.left.shortenings == 0;
+    plain && state.left.put_back == 0 && !without && !bounds.blind && !bounds.reads
 }
 
 /// Whether nothing follows from a step that does not follow without it.

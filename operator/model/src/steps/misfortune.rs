@@ -71,8 +71,8 @@ fn restart(state: &State, id: Id, out: &mut Out) {
 }
 
 /// While its process is down, a primary's volume is put back to what it was just before it stored its
-/// view. Only while nothing was acknowledged in that view: what a volume that was put back may lack is not
-/// part of the model (V11), that it may write the same places twice is (V3).
+/// view. Only while nothing was acknowledged in that view: what a volume that was put back may lack (V11) is
+/// in `shortening`; this is about writing the same places twice (V3).
 fn put_back(state: &State, id: Id, out: &mut Out) {
     let node = *state.node(id);
     if !node.leads || !state.view_of(id).can_acknowledge() || node.committed > 0 {
@@ -97,8 +97,14 @@ fn lose(state: &State, id: Id, out: &mut Out) {
     if !state.here().any(|other| other != id && holds(other)) {
         return;
     }
-    let mut next = *state;
+    let mut next = replaced(state, id, out);
     next.left.losses -= 1;
+    out.step(Action::LoseVolume(id), next);
+}
+
+/// An empty volume has taken the place of that of `id`.
+pub(super) fn replaced(state: &State, id: Id, out: &Out) -> State {
+    let mut next = *state;
     time::resign(&mut next, id);
     time::forget(&mut next, id);
     *next.node_mut(id) = Node {
@@ -111,7 +117,7 @@ fn lose(state: &State, id: Id, out: &mut Out) {
     } else if let Some(replacement) = unborn {
         replacement.place = Place::Here;
     }
-    out.step(Action::LoseVolume(id), next);
+    next
 }
 
 /// The object becomes what it was in an earlier epoch, or is missing. What was recorded since and no

@@ -16,6 +16,8 @@
 pub mod misfortune;
 pub mod node;
 pub mod operator;
+mod shortening;
+mod switchover;
 pub mod time;
 
 use std::fmt;
@@ -62,6 +64,12 @@ impl fmt::Display for Bounds {
         )?;
         if left.put_back > 0 {
             write!(f, ", volumes put back {}", left.put_back)?;
+        }
+        if left.step_downs > 0 {
+            write!(f, ", step-downs {}", left.step_downs)?;
+        }
+        if left.shortenings > 0 {
+            write!(f, ", logs shortened {}", left.shortenings)?;
         }
         if self.reads {
             f.write_str(", leases and reads")?;
@@ -119,6 +127,14 @@ pub enum Action {
     Pass,
     /// A node is told that the primary before it is proven to have ended.
     Proof(Id),
+    /// A primary stops serving, for a planned move.
+    StepDown(Id),
+    /// A process ends, and its log loses an end although that was on its disk.
+    Shorten(Id),
+    /// A primary finds nothing missing in a follower's log.
+    Confirm(Id, Id),
+    /// A primary finds that a follower lacks what is committed: it begins anew, as another node.
+    Discard(Id, Id),
     /// What only a broken rule allows.
     Broken(Id, Id),
 }
@@ -236,6 +252,8 @@ impl Rules {
         operator::steps(state, &mut out);
         node::steps(state, &mut out);
         misfortune::steps(state, &mut out);
+        switchover::steps(state, &mut out);
+        shortening::steps(state, &mut out);
         if self.bounds.reads {
             time::steps(state, &mut out);
         }

@@ -1,6 +1,6 @@
 //! What nodes do: store views, write, find the last common entry, append, acknowledge, commit.
 
-use super::{Action, Out, time};
+use super::{Action, Out, shortening, time};
 use crate::check::{self, Breach};
 use crate::fault::Fault;
 use crate::log::{ENTRIES_MAX, Log};
@@ -58,7 +58,7 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
     let view = state.view(epoch);
     // Whoever did not lead the epoch before begins only where nothing can be acknowledged (V3).
     let may = comes_from_before || !view.can_acknowledge() || out.has(Fault::LeadUnseenView);
-    if view.primary() == id && may {
+    if view.primary() == id && may && epoch > node.earlier_run_upto {
         // Each epoch opens with an entry of its own (V6); it goes to disk like any other.
         let opened = state.opened & (1 << epoch) != 0;
         if opened || node.log.last_epoch() >= epoch {
@@ -66,6 +66,7 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
             return;
         }
         node.leads = true;
+        node.unconfirmed = false;
         node.loose = tail;
         node.log = node.log.with(epoch, 1);
         if out.has(Fault::AcknowledgementOfEarlierEpoch) {
@@ -79,7 +80,7 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
 fn write(state: &State, id: Id, out: &mut Out) {
     let node = state.node(id);
     let count = node.log.count(node.epoch);
-    if state.left.writes == 0 || count >= ENTRIES_MAX {
+    if state.left.writes == 0 || count >= ENTRIES_MAX || node.stepped_down {
         return;
     }
     let mut next = *state;
@@ -142,6 +143,9 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     let (primary, follower) = (*state.node(id), *state.node(other));
     let lower = follower.epoch > primary.epoch && out.has(Fault::AppendOfLowerEpoch);
     if follower.epoch != primary.epoch && !lower {
+        return;
+    }
+    if follower.unconfirmed && !shortening::meet(state, id, other, out) {
         return;
     }
     let common = follower.log.common(primary.log);

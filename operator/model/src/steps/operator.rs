@@ -1,7 +1,7 @@
 //! What operators do, however many there are and however old what they know is: record the next view,
 //! if the recorded one is still the one they decided on.
 
-use super::{Action, Out, unchecked};
+use super::{Action, Out, shortening, unchecked};
 use crate::check::{self, Breach};
 use crate::fault::Fault;
 use crate::state::{Epoch, Id, Set, State};
@@ -25,7 +25,9 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
     let view = state.view(state.recorded);
     for id in view.complete().iter() {
-        wish(state, Wish::Promote(id), out);
+        if shortening::may_lead(state, view, id, out) {
+            wish(state, Wish::Promote(id), out);
+        }
     }
     for parts in 1..16 {
         let set = Set(parts);

@@ -9,7 +9,7 @@
 
 use super::{Action, Out};
 use crate::fault::Fault;
-use crate::state::{Epoch, Id, Set, State, TIMELINE};
+use crate::state::{Epoch, Id, Node, Set, State, TIMELINE};
 
 const LEASE: u8 = 0x80;
 const NOTE: u8 = 0x40;
@@ -87,7 +87,8 @@ pub(crate) fn may_read(state: &State, id: Id, fault: Option<Fault>) -> bool {
         Some(Fault::ReadWithoutLease) => Set::NONE,
         _ => view.synchronous().or(node.awaits),
     };
-    node.leads && view.can_acknowledge() && node.committed > 0 && granters.within(granted)
+    let serves = node.leads && (!node.stepped_down || fault == Some(Fault::ReadAfterStepDown));
+    serves && view.can_acknowledge() && node.committed > 0 && granters.within(granted)
 }
 
 /// Brings the timeline to its shortest form. Notes at its beginning hold up nothing: no lease from
@@ -173,8 +174,8 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
 fn proof(state: &State, id: Id, out: &mut Out) {
     let epoch = state.node(id).epoch;
     let before = epoch - 1;
-    let leads = |other: Id| state.node(other).leads && state.node(other).epoch == before;
-    let proven = !state.here().any(leads);
+    let serves = |node: &Node| node.leads && !node.stepped_down && node.epoch == before;
+    let proven = !state.nodes.iter().any(serves);
     let holds = items(state).any(|item| item == note_of(id, before));
     if !(proven || out.has(Fault::PromotedOnSuspicion)) {
         return;

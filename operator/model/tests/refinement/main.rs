@@ -6,6 +6,7 @@ mod operators;
 
 mod projection;
 mod script;
+mod shortening;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};

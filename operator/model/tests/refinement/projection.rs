@@ -21,6 +21,8 @@ const LEFT: Left = Left {
     restores: 1,
     alone: 1,
     put_back: 0,
+    step_downs: 0,
+    shortenings: 0,
 };
 
 fn small(number: u64) -> u8 {
@@ -30,7 +32,7 @@ fn small(number: u64) -> u8 {
 /// The real world and the model's moment beside it.
 #[derive(Debug)]
 pub struct Pair {
-    rules: Rules,
+    pub rules: Rules,
     pub state: State,
     ids: BTreeMap<NodeId, Id>,
     /// The logs of primaries as they last were, by epoch: what was sent may arrive after their end.
@@ -113,6 +115,7 @@ impl Pair {
             node.log = log_of(&place.disk.log);
             if let Some((process, RoleKind::Primary | RoleKind::SteppedDown)) = role {
                 node.leads = true;
+                node.stepped_down = process.replica.role_kind() == RoleKind::SteppedDown;
                 node.log = log_of(&process.log);
                 let commit = usize::try_from(process.replica.commit().0).expect("small");
                 let committed = process.log.get(..commit).unwrap_or(&process.log);
@@ -218,6 +221,8 @@ impl Pair {
             for state in &edge {
                 let mut free = *state;
                 free.left = LEFT;
+                // Only where one was seen: it would double the ways that are tried.
+                free.left.step_downs = seen.nodes.iter().any(|node| node.stepped_down).into();
                 let steps = self.rules.steps(&free).into_iter();
                 for follows in steps
                     .filter_map(|(_, next)| next.ok())

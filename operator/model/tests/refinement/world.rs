@@ -80,7 +80,7 @@ pub struct World {
     pub served_early: Option<String>,
 }
 
-fn outline(log: &[Entry]) -> LogOutline {
+pub fn outline(log: &[Entry]) -> LogOutline {
     let mut epochs: Vec<(Epoch, Index)> = Vec::new();
     for entry in log {
         if epochs.last().map(|(epoch, _)| *epoch) != Some(entry.position.epoch) {

@@ -1,0 +1,67 @@
+//! A log loses what it had acknowledged (V11), and what primaries and operators do about it. Never the stored epoch, and
+//! never two logs: `docs/concepts.md` says what is lost then.
+
+use super::{Action, Out, misfortune};
+use crate::check;
+use crate::fault::Fault;
+use crate::state::{Id, State};
+use crate::views::Code;
+
+pub(super) fn steps(state: &State, out: &mut Out) {
+    if state.left.shortenings == 0 {
+        return;
+    }
+    for id in state.here() {
+        for length in 0..state.node(id).log.len() {
+            let mut next = *state;
+            next.left.shortenings -= 1;
+            let node = next.node_mut(id);
+            node.resign();
+            node.log = node.log.first(length);
+            node.unconfirmed = true;
+            if !out.has(Fault::RunOverlooked) {
+                node.earlier_run_upto = state.recorded;
+            }
+            out.step(Action::Shorten(id), next);
+        }
+    }
+}
+
+/// The primary `id` meets a follower whose log is not confirmed. Whether that must first be brought into the epoch.
+pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
+    let (primary, follower) = (state.node(id), state.node(other));
+    // Before its first commit it may know of earlier ones, or not.
+    let knows = primary.committed > 0 && !primary.committed_log().is_prefix_of(follower.log);
+    if knows || !state.committed.is_prefix_of(follower.log) {
+        let next = misfortune::replaced(state, other, out);
+        out.step(Action::Discard(other, id), next);
+    }
+    let named = state.view_of(id).complete().has(other) && !out.has(Fault::ShortenedTakenOnTrust);
+    let reported = primary.awaits.has(other)
+        && primary.acked_by(other) >= primary.committed
+        && !out.has(Fault::ReportedTakenOnTrust);
+    if knows && (named || reported) {
+        return false;
+    }
+    if follower.log.last_epoch() < primary.epoch || !check::matched(state, id, other) {
+        return true;
+    }
+    let mut next = *state;
+    next.node_mut(other).unconfirmed = false;
+    next.node_mut(id)
+        .note_ack(other, follower.log.count(primary.epoch));
+    out.step(Action::Confirm(other, id), next);
+    false
+}
+
+/// A log that is not confirmed leads only if no complete node has a longer one. The product waits a minute to hear them;
+/// here it waits for ever.
+pub(super) fn may_lead(state: &State, view: Code, id: Id, out: &Out) -> bool {
+    let end = |id: Id| {
+        let log = state.node(id).log;
+        (log.last_epoch(), log.len())
+    };
+    !state.node(id).unconfirmed
+        || out.has(Fault::ShorterLogPromoted)
+        || view.complete().iter().all(|other| end(other) <= end(id))
+}

@@ -1,0 +1,40 @@
+//! A planned move (V8): the primary steps down, the synchronous node gets everything, and is promoted. The promotion is no
+//! step of its own: operators may promote a complete node at any time.
+
+use super::{Action, Out};
+use crate::check::Breach;
+use crate::fault::Fault;
+use crate::state::{Id, Place, State};
+use crate::views::Wish;
+
+pub(super) fn steps(state: &State, out: &mut Out) {
+    for id in state.here().filter(|id| state.node(*id).leads) {
+        if state.node(id).stepped_down {
+            check_heirs(state, id, out);
+        } else if state.left.step_downs > 0 {
+            let mut next = *state;
+            next.left.step_downs -= 1;
+            next.node_mut(id).stepped_down = true;
+            out.step(Action::StepDown(id), next);
+        }
+    }
+}
+
+/// Once the primary says that it has drained, not even a write that was never acknowledged is dropped.
+fn check_heirs(state: &State, id: Id, out: &mut Out) {
+    let primary = state.node(id);
+    if primary.epoch != state.recorded {
+        return;
+    }
+    for heir in state.view_of(id).synchronous().iter() {
+        let drained = primary.acked_by(heir) >= primary.log.count(primary.epoch);
+        let node = state.node(heir);
+        let lacks = node.place == Place::Here && !primary.log.is_prefix_of(node.log);
+        if lacks && (drained || out.has(Fault::HandOverUndrained)) {
+            out.breach(
+                Action::Record(Wish::Promote(heir)),
+                Breach::LeftBehind(heir),
+            );
+        }
+    }
+}
