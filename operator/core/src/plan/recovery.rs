@@ -157,7 +157,10 @@ pub(super) fn recovery(
         .map(|report| report.node.clone());
     let mut could = candidate::promotable(observation, memory, highest, true);
     outage::keep_longest(observation, memory, &mut could);
-    let may_lack = in_role.is_none() && !outage::awaited(observation, highest, &could).is_empty();
+    // One that speaks from another volume will not come with the old one.
+    let silent = |name: &str| observation.node(name).and_then(NodeFacts::live).is_none();
+    let awaited = outage::awaited(observation, highest, &could);
+    let may_lack = in_role.is_none() && awaited.into_iter().any(silent);
     let promote = in_role.or_else(|| could.first().cloned());
     if promote.is_none() {
         missing.push(why_nobody_leads(observation, memory, highest));

@@ -188,4 +188,7 @@ fn a_consent_without_a_loss_does_not_promote_a_restarted_node_while_the_other_ma
         remembers(&observation, &later()).phase,
         Phase::RecoveryBlocked
     );
+    observation.facts(3).stream = crate::observe::Stream::Alive;
+    observation.said(3).node = standby_core::NodeId::new("db-3", "another");
+    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
 }
