@@ -1,10 +1,6 @@
 //! Every threshold and bound the planner uses, with its unit. What users may change stands in the
 //! resource's `spec.failover`; this module holds the defaults of the rest and never decides.
 
-/// A container is taken for the one that holds a role only after it has been seen running this long
-/// after the role was first reported, in milliseconds. Kubernetes reports containers late; this is
-/// far longer than it needs.
-pub const CONTAINER_SETTLED_MS: u64 = 10_000;
 /// A suspicion that changes nothing is told only when it has lasted so long, in milliseconds: after a
 /// change of view followers connect anew.
 pub const SUSPICION_TOLD_MS: u64 = 1_000;

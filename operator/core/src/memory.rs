@@ -2,16 +2,17 @@
 //! operator takes over: that costs time or detail in the status, never safety.
 
 mod committed;
+mod holders;
 mod recall;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub use self::committed::Committed;
+pub use self::holders::Holder;
 use crate::judge::{self, FailureReason};
 use crate::limits;
 use crate::observe::{NodeFacts, NodeReport, NodeRole, Observation};
@@ -19,23 +20,6 @@ use crate::plan::Phase;
 
 /// The most failovers on suspicion that are remembered: more than any limit counts.
 const SUSPICIONS_MAX: usize = 32;
-
-/// A process that was seen as primary: one run, in one pod.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
-    /// The node.
-    pub node: NodeId,
-    /// The run of its process.
-    pub run: String,
-    /// The pod object it runs in.
-    pub pod_uid: String,
-    /// When it was first seen in the role.
-    pub seen: Micros,
-    /// The container that took the role, once that is beyond doubt.
-    pub container: Option<String>,
-    /// It was seen serving: whatever leases older primaries held had ended by then (V5).
-    pub served: bool,
-}
 
 /// The steps of one failover, each at the operator's monotonic clock.
 #[derive(Clone, Debug, PartialEq)]
@@ -101,8 +85,6 @@ pub struct Memory {
     pub before_unknown: bool,
     /// The epoch of the last view that was looked at.
     pub followed: Option<Epoch>,
-    /// The container of the last process that was seen as primary and has been followed by another.
-    pub past_container: Option<String>,
     /// The view of the highest epoch that was ever seen recorded. Something older that is recorded now
     /// was put back (V10).
     pub highest_view: Option<View>,
@@ -179,10 +161,10 @@ impl Memory {
             && report.role == NodeRole::Primary
             && report.epoch() == view.epoch
         {
-            self.saw_primary(report, now);
-            self.settle_container(observation, now);
+            self.saw_primary(report);
             self.time_failover(view, report, now);
         }
+        self.saw_named(view);
     }
 
     /// Takes in what matters of a volume after its node has gone: whether it holds what the primary lacks, and
@@ -249,71 +231,6 @@ impl Memory {
         (ours && highest.epoch > recorded).then_some(highest)
     }
 
-    /// Views that somebody else recorded meanwhile may have had primaries of which nothing is known
-    /// here: whoever was seen last is not the one before, and proves nothing.
-    fn follow_views(&mut self, epoch: Epoch) {
-        let gap = self
-            .followed
-            .is_some_and(|last| epoch != last && epoch != last.next());
-        if gap {
-            self.holder = None;
-            self.before.clear();
-            self.before_unknown = true;
-        }
-        self.followed = Some(epoch);
-    }
-
-    fn saw_primary(&mut self, report: &NodeReport, now: Micros) {
-        let same = self
-            .holder
-            .as_ref()
-            .is_some_and(|h| h.node == report.node && h.run == report.run);
-        if !same {
-            match self.holder.take() {
-                Some(old) => {
-                    self.past_container.clone_from(&old.container);
-                    if old.served {
-                        self.before.clear();
-                        self.before_unknown = false;
-                    }
-                    self.before.push(old);
-                }
-                None => self.before_unknown = true,
-            }
-            self.holder = Some(Holder {
-                node: report.node.clone(),
-                run: report.run.clone(),
-                pod_uid: report.pod_uid.clone(),
-                seen: now,
-                container: None,
-                served: false,
-            });
-        }
-        if let Some(holder) = &mut self.holder {
-            holder.served |= report.serving;
-        }
-    }
-
-    /// The container is the one that took the role only if it is still seen running long after the
-    /// role was seen: Kubernetes' reports lag, and the container of an earlier run must not be taken
-    /// for this one's.
-    fn settle_container(&mut self, observation: &Observation, now: Micros) {
-        let Some(holder) = &mut self.holder else {
-            return;
-        };
-        let settled = now.since(holder.seen) >= Micros::from_millis(limits::CONTAINER_SETTLED_MS);
-        if holder.container.is_none()
-            && settled
-            && let Some(pod) = observation
-                .node(&holder.node.name)
-                .and_then(|n| n.pod.as_ref())
-            && pod.uid == holder.pod_uid
-            && pod.container.running != self.past_container
-        {
-            holder.container.clone_from(&pod.container.running);
-        }
-    }
-
     fn time_failover(&mut self, view: &View, report: &NodeReport, now: Micros) {
         let Some(failover) = &mut self.failover else {
             return;
@@ -325,40 +242,6 @@ impl Memory {
         if view.can_acknowledge() && report.serving {
             failover.synchronous.get_or_insert(now);
         }
-    }
-
-    /// Whether every process that may hold a read lease from before the primary of `view` is proven
-    /// to have stopped (V5): what allows the new primary not to wait.
-    #[must_use]
-    pub fn previous_stopped(&self, observation: &Observation, view: &View) -> bool {
-        let Some(holder) = &self.holder else {
-            return false;
-        };
-        let live_run = observation
-            .live(&view.primary)
-            .filter(|report| report.role == NodeRole::Primary && report.epoch() == view.epoch)
-            .map(|report| report.run.as_str());
-        let is_current = holder.node == view.primary && live_run == Some(holder.run.as_str());
-        let mut earlier: Vec<&Holder> = Vec::new();
-        if is_current {
-            if self.before_unknown {
-                return false;
-            }
-            earlier.extend(&self.before);
-        } else {
-            // The view's primary has not been seen in its role yet: the last one seen is before it.
-            if !holder.served {
-                if self.before_unknown {
-                    return false;
-                }
-                earlier.extend(&self.before);
-            }
-            earlier.push(holder);
-        }
-        !earlier.is_empty()
-            && earlier
-                .iter()
-                .all(|holder| proven_stopped(holder, observation).is_some())
     }
 
     /// How many failovers on suspicion were recorded within the time that the limit speaks of.
@@ -446,52 +329,4 @@ impl Memory {
             failover.announced.get_or_insert(now);
         }
     }
-}
-
-/// How a process is known to have given up its role for good.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// The same pod runs another process.
-    AnotherRun,
-    /// It said so itself.
-    GaveUp,
-    /// The container that took the role is reported terminated.
-    ContainerTerminated,
-}
-
-impl fmt::Display for Proof {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::AnotherRun => "its pod runs another process",
-            Self::GaveUp => "it reported that it gave up the role",
-            Self::ContainerTerminated => "its container is reported terminated",
-        })
-    }
-}
-
-/// Whether, and how, a process is proven to serve no more.
-#[must_use]
-pub fn proven_stopped(holder: &Holder, observation: &Observation) -> Option<Proof> {
-    let facts = observation.node(&holder.node.name)?;
-    if let Some(report) = &facts.report
-        && report.node == holder.node
-        && report.pod_uid == holder.pod_uid
-    {
-        if report.run != holder.run {
-            return Some(Proof::AnotherRun);
-        }
-        if matches!(report.role, NodeRole::SteppedDown | NodeRole::Follower) {
-            return Some(Proof::GaveUp);
-        }
-    }
-    // What is heard from the process itself outweighs what Kubernetes says of a container: its word may
-    // be late, and of an earlier one.
-    if facts.live().is_some_and(|report| report.run == holder.run) {
-        return None;
-    }
-    let pod = facts.pod.as_ref().filter(|pod| pod.uid == holder.pod_uid)?;
-    let container = holder.container.as_ref()?;
-    // While another container runs, the process may be in that one.
-    let ended = pod.over || pod.container.ended;
-    (ended && pod.container.terminated.contains(container)).then_some(Proof::ContainerTerminated)
 }

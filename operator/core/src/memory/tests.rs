@@ -6,20 +6,19 @@ use standby_core::{Micros, View};
 
 use super::Memory;
 use crate::judge::FailureReason;
-use crate::limits::CONTAINER_SETTLED_MS;
 use crate::observe::{NodeRole, Observation};
 use crate::plan::fixtures::{healthy_view, id, observed};
 use crate::status::Moment;
 
 const NOW: Micros = Micros::from_millis(100_000);
-const SETTLED: Micros = Micros::from_millis(100_000 + CONTAINER_SETTLED_MS);
+const LATER: Micros = Micros::from_millis(200_000);
 
-/// `db-1` was seen serving long enough for its container to be known, after an operator that saw all.
+/// `db-1` was seen serving for long.
 fn remembered() -> Memory {
     let mut memory = Memory::default();
     let observation = observed(Some(healthy_view()));
     memory.observe(&observation, NOW);
-    memory.observe(&observation, SETTLED);
+    memory.observe(&observation, LATER);
     memory
 }
 
@@ -33,46 +32,32 @@ fn lost(view: &View) -> Observation {
     observation
 }
 
-fn terminated(observation: &mut Observation) {
-    let container = &mut observation.pod_of(1).container;
-    container.running = None;
-    container.ended = true;
-    container.terminated = ["c-1".to_owned()].into();
+fn restarted(observation: &mut Observation) {
+    let said = observation.said(1);
+    (said.run, said.role) = ("run-2".into(), NodeRole::Restarted);
 }
 
 #[test]
-fn a_terminated_container_proves_that_its_primary_has_stopped() {
-    let mut memory = remembered();
+fn another_process_in_its_pod_proves_that_a_primary_has_stopped() {
     let next = healthy_view().promote(id(2));
-    let mut observation = lost(&next);
-    memory.observe(&observation, SETTLED);
-    assert!(!memory.previous_stopped(&observation, &next));
-    terminated(&mut observation);
-    assert!(memory.previous_stopped(&observation, &next));
+    assert!(!is_spared_after(&[&next], |_| {}));
+    assert!(is_spared_after(&[&next], restarted));
+    assert!(!is_spared_after(&[&next], |seen| {
+        restarted(seen);
+        seen.said(1).pod_uid = "another".into();
+    }));
 }
 
 #[test]
-fn a_terminated_container_proves_nothing_while_another_runs_in_the_pod() {
-    let mut memory = remembered();
-    let next = healthy_view().promote(id(2));
-    let mut observation = lost(&next);
-    terminated(&mut observation);
-    let container = &mut observation.pod_of(1).container;
-    container.ended = false;
-    container.running = Some("c-9".into());
-    memory.observe(&observation, SETTLED);
-    assert!(!memory.previous_stopped(&observation, &next));
-}
-
-#[test]
-fn a_terminated_container_proves_nothing_while_its_process_is_heard() {
-    let mut memory = remembered();
-    let next = healthy_view().promote(id(2));
-    let mut observation = lost(&next);
-    terminated(&mut observation);
-    observation.facts(1).stream = crate::observe::Stream::Alive;
-    memory.observe(&observation, SETTLED);
-    assert!(!memory.previous_stopped(&observation, &next));
+fn a_terminated_container_proves_nothing_since_it_may_be_an_earlier_one() {
+    assert!(!is_spared_after(
+        &[&healthy_view().promote(id(2))],
+        |seen| {
+            let container = &mut seen.pod_of(1).container;
+            (container.running, container.ended) = (None, true);
+            container.terminated = ["c-1".to_owned()].into();
+        }
+    ));
 }
 
 #[test]
@@ -84,23 +69,8 @@ fn nothing_is_proven_after_views_that_somebody_else_recorded() {
         .promote(id(3));
     let mut observation = lost(&others);
     observation.said(1).role = NodeRole::Follower;
-    memory.observe(&observation, SETTLED);
+    memory.observe(&observation, LATER);
     assert!(!memory.previous_stopped(&observation, &others));
-}
-
-#[test]
-fn the_container_of_an_earlier_run_is_not_taken_for_that_of_the_next() {
-    let mut memory = remembered();
-    let again = healthy_view().promote(id(1));
-    let mut observation = observed(Some(again));
-    observation.said(1).run = "run-2".into();
-    memory.observe(&observation, SETTLED);
-    memory.observe(
-        &observation,
-        SETTLED.plus(Micros::from_millis(CONTAINER_SETTLED_MS)),
-    );
-    let holder = memory.holder.as_ref().expect("seen");
-    assert_eq!((holder.run.as_str(), &holder.container), ("run-2", &None));
 }
 
 #[test]
@@ -136,4 +106,47 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
     assert_eq!(memory.suspicions(&observation, NOW), 2);
     let later = NOW.plus(Micros::from_millis(2_000));
     assert_eq!(memory.suspicions(&observation, later), 1);
+}
+
+/// Whether the primary of the last of these views would be spared its wait, when each is seen so.
+fn is_spared_after(views: &[&View], seen: impl Fn(&mut Observation)) -> bool {
+    let mut memory = remembered();
+    let mut spared = false;
+    for view in views {
+        let mut observation = lost(view);
+        seen(&mut observation);
+        memory.observe(&observation, LATER);
+        spared = memory.previous_stopped(&observation, view);
+    }
+    spared
+}
+
+#[test]
+fn a_step_down_proves_nothing_of_a_later_epoch_that_the_same_run_leads() {
+    let stepped_down = |seen: &mut Observation| seen.said(1).role = NodeRole::SteppedDown;
+    assert!(is_spared_after(
+        &[&healthy_view().promote(id(2))],
+        stepped_down
+    ));
+    // Its write was slow, and landed after the step-down.
+    let again = healthy_view().with_synchronous([id(3)].into());
+    assert!(!is_spared_after(
+        &[&again, &again.promote(id(3))],
+        stepped_down
+    ));
+}
+
+#[test]
+fn nothing_is_proven_after_a_primary_that_may_have_served_unseen() {
+    let bare = healthy_view().promote(id(2));
+    let paired = bare.with_synchronous([id(3)].into());
+    let both_lost = |seen: &mut Observation| {
+        restarted(seen);
+        seen.lose(2);
+    };
+    assert!(is_spared_after(&[&bare], both_lost));
+    assert!(!is_spared_after(
+        &[&bare, &paired, &paired.promote(id(3))],
+        both_lost
+    ));
 }
