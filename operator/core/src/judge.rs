@@ -96,6 +96,18 @@ pub fn doubters<'a>(
         .filter(|report| report.doubts_view && report.epoch() == view.epoch)
 }
 
+/// The nodes that are not complete any more and know of committed entries which the primary of `view` lacks: these are
+/// lost to the cluster (V11).
+pub fn outside_doubters<'a>(
+    observation: &'a Observation,
+    view: &'a View,
+) -> impl Iterator<Item = &'a NodeReport> {
+    let reports = observation.nodes.values().filter_map(NodeFacts::live);
+    reports.filter(|report| {
+        report.doubts_view && report.epoch() == view.epoch && !view.complete.contains(&report.node)
+    })
+}
+
 fn failed(reason: FailureReason, why: impl Into<String>) -> Primary {
     Primary::Failed {
         reason,

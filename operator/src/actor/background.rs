@@ -261,16 +261,14 @@ impl Actor {
         plan: &Plan,
     ) {
         let moment = self.context.clock.moment();
-        let mut now = status(
+        let now = status(
             observation,
             plan,
             &self.memory,
+            self.complaint.as_deref(),
             self.status.as_ref(),
             moment,
         );
-        if let Some(complaint) = &self.complaint {
-            complain(&mut now, complaint);
-        }
         self.status = Some(now.clone());
         let changed = self.background.objects_are_due(cluster);
         if let Some(notice) = self.background.fought_over(cluster) {
@@ -369,21 +367,5 @@ impl Actor {
                 .is_some_and(|facts| matters(facts, wanted))
         });
         claims
-    }
-}
-
-/// A specification that cannot be carried out stalls, whatever the nodes do. What stalls them is said first.
-fn complain(status: &mut StandbyClusterStatus, complaint: &str) {
-    for condition in &mut status.conditions {
-        if condition.type_ != standby_api::names::CONDITION_STALLED {
-            continue;
-        }
-        if condition.status == "True" {
-            condition.message = format!("{}; and {complaint}", condition.message);
-        } else {
-            condition.status = "True".into();
-            condition.reason = "Invalid".into();
-            complaint.clone_into(&mut condition.message);
-        }
     }
 }

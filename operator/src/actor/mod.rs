@@ -276,9 +276,8 @@ impl Actor {
         }
     }
 
-    /// Validate: what is wrong is said, and the last valid specification stays in force, so that a
-    /// mistake in an edit never stops a failover.
-    fn take_specification(&mut self, object: &StandbyCluster) {
+    /// Whose actor this is, and what the operator before knew of it.
+    fn take_identity(&mut self, object: &StandbyCluster) {
         let uid = object.uid().unwrap_or_default();
         if self.uid != uid {
             // Another resource under an old name: nothing known of the old one holds.
@@ -296,6 +295,12 @@ impl Actor {
                 self.memory.recall(status, self.context.clock.moment());
             }
         }
+    }
+
+    /// Validate: what is wrong is said, and the last valid specification stays in force, so that a
+    /// mistake in an edit never stops a failover.
+    fn take_specification(&mut self, object: &StandbyCluster) {
+        self.take_identity(object);
         // An identity once taken does not change under the actor.
         let adopted = match &self.cluster {
             Some(known) => Some(known.id.clone()),
@@ -337,9 +342,7 @@ impl Actor {
     fn take_unread(&mut self, unread: &Unread) -> StandbyCluster {
         let mut object = StandbyCluster::new(&self.key.name, StandbyClusterSpec::for_unread());
         object.metadata = unread.metadata.clone();
-        if self.uid.is_empty() {
-            self.uid = object.uid().unwrap_or_default();
-        }
+        self.take_identity(&object);
         self.unread = true;
         self.go_on_without(&object, &unread.error);
         object

@@ -252,6 +252,13 @@ impl Observation {
         self.facts(serial).stream = Stream::Lost(Loss::Refused);
     }
 
+    /// A node knows of commits in the healthy view that its primary lacks (V11).
+    pub fn knows_more(&mut self, serial: u32) {
+        let said = self.said(serial);
+        said.last.epoch = healthy_view().epoch;
+        (said.doubt, said.doubts_view) = ("the primary's log parts from this one".into(), true);
+    }
+
     pub fn link(&mut self, serial: u32, state: LinkState) {
         self.said(serial).link = Some(PrimaryLink {
             state,

@@ -207,21 +207,44 @@ pub(super) fn unfit(observation: &Observation, view: &View, name: &str) -> Optio
 
 /// A better place for the primary, once the cluster has been healthy for a while and inside a window.
 fn preferred(observation: &Observation, memory: &Memory, view: &View, now: Micros) -> Option<Move> {
-    let settled = memory.healthy.held(now) >= Micros::from_millis(limits::PREFERRED_AFTER_MS);
-    let flapping = memory.suspicions(observation, now) >= observation.cluster.policy.limit.count;
-    if !observation.cluster.policy.prefers() || !settled || flapping {
+    if !observation.cluster.policy.prefers() {
         return None;
     }
     let name = better(observation, view)?;
-    let may = observation.cluster.policy.may_move(observation.wall) == MayMove::Yes
-        && !failed_lately(observation, memory, &name, now);
-    may.then(|| Move {
+    let waits = preferred_waits(observation, memory, &name, now);
+    waits.is_none().then(|| Move {
         cause: Cause::Preferred,
         why: format!(
             "failover.preference puts {name} before {}",
             view.primary.name
         ),
         to: Some(name),
+    })
+}
+
+/// Why the role does not move to the better place `name` yet.
+fn preferred_waits(
+    observation: &Observation,
+    memory: &Memory,
+    name: &str,
+    now: Micros,
+) -> Option<String> {
+    let policy = &observation.cluster.policy;
+    let settled = memory.healthy.held(now) >= Micros::from_millis(limits::PREFERRED_AFTER_MS);
+    Some(match policy.may_move(observation.wall) {
+        MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
+        MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
+        MayMove::Yes if failed_lately(observation, memory, name, now) => {
+            format!("{name} failed as primary not long ago")
+        }
+        MayMove::Yes if memory.suspicions(observation, now) >= policy.limit.count => {
+            "the failovers of late have reached failover.limit".into()
+        }
+        MayMove::Yes if !settled => format!(
+            "the cluster has to be healthy for {} s first",
+            limits::PREFERRED_AFTER_MS / 1_000
+        ),
+        MayMove::Yes => return None,
     })
 }
 
@@ -254,17 +277,7 @@ pub(super) fn later(
         return None;
     }
     let name = better(observation, view)?;
-    let waits = match observation.cluster.policy.may_move(observation.wall) {
-        MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
-        MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
-        MayMove::Yes if failed_lately(observation, memory, &name, now) => {
-            format!("{name} failed as primary not long ago")
-        }
-        MayMove::Yes => format!(
-            "the cluster has to be healthy for {} s first",
-            limits::PREFERRED_AFTER_MS / 1_000
-        ),
-    };
+    let waits = preferred_waits(observation, memory, &name, now)?;
     Some(Later {
         what: format!("switch over to {name}"),
         why: format!(

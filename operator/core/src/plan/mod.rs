@@ -19,6 +19,7 @@ mod out_of_turn;
 mod outage;
 mod recovery;
 pub mod rolling;
+mod room;
 mod situation;
 mod spare;
 mod steps;

@@ -4,16 +4,16 @@
 use standby_api::names;
 use standby_core::{NodeId, View};
 
-use super::{Phase, Recovery, Situation, consent};
+use super::{Phase, Recovery, Situation, consent, establish};
 use crate::candidate;
 use crate::judge::{self, FailureReason};
 use crate::memory::Memory;
-use crate::observe::{HostFacts, NodeFacts, NodeRole, Observation};
+use crate::observe::{ClusterFacts, HostFacts, NodeFacts, NodeRole, Observation};
 
 /// One thing a person can do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// One word: restart, wait, promote, unfence, acceptDataLoss or acceptRecovery.
+    /// One word: restart, wait, promote, unfence, add, refill, acceptDataLoss or acceptRecovery.
     pub action: &'static str,
     /// The pod it is about.
     pub node: Option<String>,
@@ -48,6 +48,9 @@ pub(super) fn options(
             }
         }
         (Phase::Suspected, Some(view)) => out_of_sight(observation, view, &mut choices),
+        (_, Some(view)) if situation.missing_synchronous => {
+            refused(observation, situation, view, &mut choices);
+        }
         _ => {}
     }
     choices.truncate(names::OPTIONS_MAX);
@@ -95,6 +98,51 @@ fn without_loss(
         } else {
             choices.push(comes_back(observation, situation, view, name));
         }
+    }
+}
+
+/// Writes wait, and the only nodes that could stand by refuse the primary, for what it lacks (V11).
+fn refused(
+    observation: &Observation,
+    situation: &Situation,
+    view: &View,
+    choices: &mut Vec<Choice>,
+) {
+    let primary = observation.live(&view.primary);
+    let nobody = |primary| establish::targets(observation, situation, view, primary).is_empty();
+    let doubters = judge::outside_doubters(observation, view);
+    let doubters: Vec<&str> = doubters.map(|report| report.node.name.as_str()).collect();
+    if doubters.is_empty() || !primary.is_some_and(nobody) {
+        return;
+    }
+    let ClusterFacts {
+        name, namespace, ..
+    } = &observation.cluster;
+    let choice = |action, node: Option<&str>, cost, command| Choice {
+        action,
+        node: node.map(str::to_owned),
+        cost,
+        loses_up_to: None,
+        epoch: None,
+        command: Some(command),
+    };
+    // More than there are: one of them is new.
+    let count = observation.nodes.len() + 1;
+    if i32::try_from(count).is_ok_and(|count| count <= names::INSTANCES_MAX) {
+        let cost = "keeps every volume; writes go again once a new node is filled".to_owned();
+        let command =
+            format!("kubectl scale standbycluster {name} -n {namespace} --replicas={count}");
+        choices.push(choice("add", None, cost, command));
+    }
+    // Nobody makes a node anew that is above `spec.instances`.
+    for node in doubters.into_iter().filter(|node| observation.wanted(node)) {
+        let cost = format!(
+            "MAY LOSE the last copy of acknowledged writes that {} lacks: take a snapshot of the volume of {node} \
+             first; writes go again once it is filled anew",
+            view.primary.name
+        );
+        let command = format!("kubectl delete pvc {node} -n {namespace} --wait=false");
+        choices.push(choice("refill", Some(node), cost, command));
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Action, Basis, Phase, Plan, Situation, establish, hearing, hibernati
 use crate::judge;
 use crate::limits;
 use crate::memory::Memory;
-use crate::observe::{NodeFacts, NodeReport, Observation};
+use crate::observe::Observation;
 
 /// Plans the hot part: everything that moves the view.
 pub(super) fn hot(
@@ -41,18 +41,10 @@ pub(super) fn hot(
     }
 }
 
-/// A node that is not complete any more knows of committed entries that the primary lacks: they are
-/// lost to the cluster, and its volume is where they can be found (V11).
+/// What is told of a node that refuses the primary and is not complete: its volume is where lost writes can be found.
 fn doubted_from_outside(observation: &Observation) -> Option<String> {
     let view = observation.view()?;
-    let outside = |report: &&NodeReport| {
-        report.doubts_view && report.epoch() == view.epoch && !view.complete.contains(&report.node)
-    };
-    let report = observation
-        .nodes
-        .values()
-        .filter_map(NodeFacts::live)
-        .find(outside)?;
+    let report = judge::outside_doubters(observation, view).next()?;
     Some(format!(
         "{} refuses {}: {}; acknowledged writes may be lost, keep the volume of {}",
         report.node.name, view.primary.name, report.doubt, report.node.name

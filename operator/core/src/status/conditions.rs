@@ -35,6 +35,7 @@ pub(super) fn conditions(
     plan: &Plan,
     memory: &Memory,
     healthy: usize,
+    complaint: Option<&str>,
     before: Option<&StandbyClusterStatus>,
     moment: Moment,
 ) -> Vec<Condition> {
@@ -44,6 +45,7 @@ pub(super) fn conditions(
     let stalled = stalled(plan, memory, moment);
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     let ready = paused(plan, ready);
+    let stalled = invalid(complaint, stalled);
     [
         (names::CONDITION_READY, ready),
         (names::CONDITION_AVAILABLE, available),
@@ -243,12 +245,31 @@ fn stalled(plan: &Plan, memory: &Memory, moment: Moment) -> Said {
         let text = format!("{}: see .status.options", plan.why);
         return said("True", OUT_OF_SIGHT, text);
     }
+    if plan.phase.is_led() && !plan.options.is_empty() {
+        let text = format!(
+            "{}; who could stand by refuses the primary: see .status.options",
+            plan.why
+        );
+        return said("True", "PrimaryLacksCommitted", text);
+    }
     let adopting = memory.adopting.held(moment.now);
     if adopting >= Micros::from_millis(limits::ADOPT_MAX_MS) {
         let text = format!("{} (for {} ms)", plan.why, adopting.as_millis());
         return said("True", "NotAdopted", text);
     }
     said("False", "Progressing", "nothing waits for a person")
+}
+
+/// A specification that cannot be carried out stalls, whatever the nodes do. What stalls them is said first.
+fn invalid(complaint: Option<&str>, stalled: Said) -> Said {
+    match complaint {
+        None => stalled,
+        Some(complaint) if stalled.status == "True" => {
+            let text = format!("{}; and {complaint}", stalled.message);
+            said("True", stalled.reason, text)
+        }
+        Some(complaint) => said("True", "Invalid", complaint),
+    }
 }
 
 /// A paused cluster is what it is, and nobody does anything about it.

@@ -54,12 +54,13 @@ impl Moment {
     }
 }
 
-/// The status now. `before` is the one that is recorded.
+/// The status now. `before` is the one that is recorded; `complaint` what is wrong with the specification.
 #[must_use]
 pub fn status(
     observation: &Observation,
     plan: &Plan,
     memory: &Memory,
+    complaint: Option<&str>,
     before: Option<&StandbyClusterStatus>,
     moment: Moment,
 ) -> StandbyClusterStatus {
@@ -87,7 +88,15 @@ pub fn status(
                 .collect()
         })
         .unwrap_or_default();
-    let conditions = conditions::conditions(observation, plan, memory, healthy, before, moment);
+    let conditions = conditions::conditions(
+        observation,
+        plan,
+        memory,
+        healthy,
+        complaint,
+        before,
+        moment,
+    );
     let headline = match conditions::out_of_space(observation) {
         Some(_) if plan.phase == Phase::Healthy && plan.withheld.is_none() => {
             "Writes are refused for want of space".to_owned()

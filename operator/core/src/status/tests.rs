@@ -26,7 +26,7 @@ fn seen(
 ) -> StandbyClusterStatus {
     memory.observe(observation, at.now);
     let plan = plan(observation, memory, at.now);
-    status(observation, &plan, memory, before, at)
+    status(observation, &plan, memory, None, before, at)
 }
 
 fn conditions(status: &StandbyClusterStatus) -> Vec<String> {
@@ -55,6 +55,34 @@ fn a_state_at_its_quota_is_said_and_nothing_is_being_changed() {
     let phase = status.phase.as_deref();
     assert_eq!(phase, Some("Writes are refused for want of space"));
     assert!(status.nodes[0].reason.contains("quota"));
+}
+
+#[test]
+fn a_wrong_specification_stalls_once_and_is_no_reason_to_write_again() {
+    let observation = observed(Some(healthy_view()));
+    let mut memory = Memory::default();
+    memory.observe(&observation, moment(1).now);
+    let plan = plan(&observation, &mut memory, moment(1).now);
+    let look = |before, at| {
+        let complaint = Some("no such time zone");
+        status(&observation, &plan, &memory, complaint, before, moment(at))
+    };
+    let first = look(None, 1);
+    assert_eq!(conditions(&first)[4], "Stalled=True Invalid");
+    assert_eq!(first.conditions[4].message, "no such time zone");
+    assert_eq!(look(Some(&first), 2).conditions, first.conditions);
+    assert!(!differs(&first, &look(Some(&first), 2)));
+}
+
+#[test]
+fn writes_that_wait_for_a_node_which_refuses_need_a_person() {
+    let mut observation = observed(Some(healthy_view().promote(id(1))));
+    observation.lose(2);
+    observation.said(1).peers.clear();
+    observation.knows_more(3);
+    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    assert_eq!(conditions(&status)[4], "Stalled=True PrimaryLacksCommitted");
+    assert_eq!(status.options[0].action, "add");
 }
 
 #[test]

@@ -246,6 +246,43 @@ fn lose_host(sim: &mut Sim, name: &str) {
 }
 
 #[test]
+fn a_node_that_nobody_needs_makes_room_for_one_that_is_wanted() {
+    let mut sim = Sim::new(5);
+    lose_host(&mut sim, "db-2");
+    lose_host(&mut sim, "db-3");
+    sim.settle();
+    sim.pass(60_000);
+    settled(&mut sim, Phase::Healthy);
+    sim.say("kubectl scale --replicas=3, for the three hosts that are left");
+    sim.scale(3);
+    settled(&mut sim, Phase::ReplacingSynchronous);
+    assert!(sim.pods.contains_key("db-5"), "{}", sim.text);
+    sim.pass(crate::limits::POD_STUCK_MS);
+    settled(&mut sim, Phase::Healthy);
+    assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
+}
+
+#[test]
+fn room_is_made_also_for_the_nodes_that_have_everything() {
+    let mut sim = Sim::new(5);
+    lose_host(&mut sim, "db-1");
+    lose_host(&mut sim, "db-2");
+    // Their pods are given up after a minute, and the new ones get another to start.
+    for _ in 0..2 {
+        sim.settle();
+        sim.pass(60_000);
+    }
+    sim.scale(3);
+    settled(&mut sim, Phase::FailoverBlocked);
+    for wait_ms in [crate::limits::POD_STUCK_MS, 60_000] {
+        sim.pass(wait_ms);
+        sim.settle();
+    }
+    settled(&mut sim, Phase::Healthy);
+    assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
+}
+
+#[test]
 fn a_primary_that_lost_all_other_hosts_gets_the_replica_back_first_and_then_the_standby() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);

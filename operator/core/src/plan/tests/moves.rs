@@ -379,6 +379,19 @@ fn the_role_does_not_go_back_to_a_node_that_lately_failed_as_primary() {
 }
 
 #[test]
+fn a_move_to_a_better_place_that_waits_for_flapping_to_end_says_so() {
+    let observation = preferring("db-2");
+    let mut memory = Memory::default();
+    memory.observe(&observation, Micros(0));
+    let _ = plan(&observation, &mut memory, Micros(0));
+    memory.suspected = vec![NOW; observation.cluster.policy.limit.count];
+    let soon = NOW.plus(Micros::from_millis(limits::PREFERRED_AFTER_MS));
+    let waits = plan(&observation, &mut memory, soon);
+    assert!(!steps_down(&waits), "{waits}");
+    assert!(waits.later[0].why.contains("failover.limit"), "{waits}");
+}
+
+#[test]
 fn the_primary_is_moved_to_a_better_place_only_inside_a_window() {
     let mut observation = preferring("db-2");
     let window = Window::new("0 3 * * *", "UTC", 60).expect("a window");

@@ -249,7 +249,7 @@ fn v11_a_doubted_primary_is_not_safe_and_waits_for_a_person_in_manual_mode() {
         now: NOW,
         wall: jiff::Timestamp::UNIX_EPOCH,
     };
-    let seen = status(&observation, &plan, &Memory::default(), None, moment);
+    let seen = status(&observation, &plan, &Memory::default(), None, None, moment);
     let safe = seen
         .conditions
         .iter()

@@ -460,3 +460,48 @@ fn who_acknowledges_alone_keeps_what_may_stand_by_and_takes_it() {
     let plan = planned(&observation);
     assert_eq!(plan.view_to_record(), None, "one copy is enough: {plan}");
 }
+
+#[test]
+fn a_replica_that_refuses_while_writes_wait_for_it_is_refilled_when_a_person_says_so() {
+    let mut observation = observed(Some(healthy_view().promote(id(1))));
+    observation.lose(2);
+    observation.said(1).peers.clear();
+    assert!(planned(&observation).options.is_empty());
+    observation.knows_more(3);
+    let waits = planned(&observation);
+    assert_eq!(waits.phase, Phase::Establishing);
+    assert!(deleted_by(&waits).is_empty());
+    let commands = |plan: Plan| -> Vec<String> {
+        let options = plan.options.into_iter();
+        options.filter_map(|one| one.command).collect()
+    };
+    let add = "kubectl scale standbycluster db -n shop --replicas=4";
+    let refill = "kubectl delete pvc db-3 -n shop --wait=false";
+    assert_eq!(commands(waits), [add, refill]);
+    let mut surplus = observation.clone();
+    surplus.cluster.wanted.truncate(2);
+    assert_eq!(commands(planned(&surplus)), [add]);
+    observation.claim_of(3).deleting = true;
+    assert_eq!(deleted(&observation), ["delete pod db-3"]);
+}
+
+#[test]
+fn a_node_that_is_wanted_no_more_makes_room_unless_writes_wait_for_it() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.wanted.truncate(2);
+    observation.lose(2);
+    observation.said(1).peers.retain(|peer| peer.node != id(2));
+    let pod = observation.pod_of(2);
+    (pod.host, pod.container, pod.since) = (None, Container::default(), NOW);
+    let stuck = |observation: &Observation| {
+        let mut memory = Memory::default();
+        assert!(deleted_after(observation, &mut memory, 0).is_empty());
+        deleted_after(observation, &mut memory, POD_STUCK_MS)
+    };
+    assert!(stuck(&observation).is_empty(), "it could stand by");
+    observation.lose(3);
+    observation.said(1).peers.clear();
+    assert_eq!(stuck(&observation), ["delete pod db-3"]);
+    observation.claim_of(2).home = HostFacts::NotReady(Micros(0));
+    assert!(stuck(&observation).is_empty(), "room would not help");
+}
