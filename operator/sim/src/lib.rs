@@ -23,6 +23,7 @@ pub mod faults;
 pub mod history;
 pub mod invariants;
 pub mod kube;
+mod mutant;
 pub mod net;
 pub mod operator;
 mod people;
@@ -36,5 +37,6 @@ pub mod watchers;
 pub mod world;
 
 pub use acts::Act;
+pub use mutant::{AnyMutant, OperatorMutant};
 pub use report::Report;
 pub use run::{Run, catches, run, run_many};

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use standby_core::replica::Mutant;
-use standby_system_sim::{Report, Run, run_many};
+use standby_system_sim::{AnyMutant, Report, Run, run_many};
 
 /// A quarter of the time goes into memory with the system's own allocator.
 #[global_allocator]
@@ -37,9 +36,9 @@ struct Arguments {
     /// Threads; each runs seeds of its own.
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Let every node break this rule on purpose; the first seed that notices ends the run.
+    /// Let every node, or every operator, break this rule on purpose; the first seed that notices ends the run.
     #[arg(long, value_name = "NAME")]
-    mutant: Option<String>,
+    mutant: Option<AnyMutant>,
     /// Print everything that happens.
     #[arg(long)]
     verbose: bool,
@@ -137,19 +136,10 @@ fn run(arguments: &Arguments) -> Result<bool> {
     Ok(total.failed.is_empty())
 }
 
-/// The mutant of this name.
-fn mutant(name: Option<&str>) -> Option<Mutant> {
-    let name = name?;
-    let found = Mutant::ALL
-        .into_iter()
-        .find(|mutant| format!("{mutant:?}") == name);
-    Some(found.unwrap_or_else(|| panic!("--mutant {name}: it must be one of {:?}", Mutant::ALL)))
-}
-
 fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
     const FAILURES_MAX: usize = 20;
     let how = Run {
-        mutant: mutant(arguments.mutant.as_deref()),
+        mutant: arguments.mutant,
         act: None,
         verbose: arguments.verbose,
     };

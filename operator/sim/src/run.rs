@@ -2,10 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use standby_core::replica::Mutant;
-
 use crate::acts::Act;
 use crate::invariants::healed;
+use crate::mutant::AnyMutant;
 use crate::report::Report;
 use crate::time::{SECOND, Time};
 use crate::world::{Event, World};
@@ -26,8 +25,8 @@ const MOMENTS: u32 = 10;
 /// How to run a seed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Run {
-    /// A rule that every node breaks on purpose.
-    pub mutant: Option<Mutant>,
+    /// A rule that is broken on purpose.
+    pub mutant: Option<AnyMutant>,
     /// The act that is played, whichever would be drawn.
     pub act: Option<Act>,
     /// Print what happens.
@@ -103,7 +102,7 @@ fn heal(world: &mut World) {
     loop {
         world.run_until(world.now + SECOND / 2);
         world.look_at_spoiled();
-        let missing = healed::missing(world);
+        let missing = healed::not_ready(world).or_else(|| healed::missing(world));
         let writes = world.report.acknowledged >= written + WRITES_AFTER;
         if missing.is_none() && writes {
             break;
@@ -133,10 +132,11 @@ pub fn run_many(seed: u64, how: Run) -> Result<Report, String> {
     })
 }
 
-/// Whether one of the first `seeds` seeds, with this act or the one that is drawn, notices that every node
-/// breaks a rule.
+/// Whether one of the first `seeds` seeds, with this act or the one that is drawn, notices that a rule is
+/// broken on purpose.
 #[must_use]
-pub fn catches(mutant: Mutant, act: Option<Act>, seeds: u64) -> bool {
+pub fn catches(mutant: impl Into<AnyMutant>, act: Option<Act>, seeds: u64) -> bool {
+    let mutant = mutant.into();
     (0..seeds).any(|seed| {
         let how = Run {
             mutant: Some(mutant),

@@ -1,8 +1,8 @@
-//! The simulation's teeth: a rule is broken on purpose in every node, and some seed must notice. Those
+//! The simulation's teeth: a rule is broken on purpose in every node or operator, and some seed must notice. Those
 //! that need a moment which chance meets too rarely are left to the scripts of `node/sim`.
 
 use standby_core::replica::Mutant;
-use standby_system_sim::{Act, Run, catches, run};
+use standby_system_sim::{Act, OperatorMutant, Run, catches, run};
 
 #[test]
 fn an_acknowledgement_by_the_primary_alone_is_noticed() {
@@ -60,6 +60,28 @@ fn acknowledgements_that_are_forgotten_are_noticed() {
 fn a_new_primary_that_does_not_wait_for_leases_is_noticed() {
     let act = Some(Act::OldPrimaryLives);
     assert!(catches(Mutant::ServeBeforeLeaseIsOver, act, 20));
+}
+
+#[test]
+fn a_node_that_is_recorded_before_it_has_everything_is_noticed() {
+    assert!(catches(OperatorMutant::ConnectedIsComplete, None, 20));
+}
+
+#[test]
+fn a_new_volume_that_is_taken_for_the_old_one_is_noticed() {
+    assert!(catches(OperatorMutant::NameIsNode, None, 20));
+}
+
+#[test]
+fn an_operator_that_trusts_a_view_that_was_put_back_is_noticed() {
+    let act = Some(Act::OlderView);
+    assert!(catches(OperatorMutant::NobodyHeardFirst, act, 40));
+}
+
+#[test]
+fn an_end_that_is_told_without_a_proof_is_noticed() {
+    let act = Some(Act::OldPrimaryLives);
+    assert!(catches(OperatorMutant::EndUnproven, act, 20));
 }
 
 /// Without a broken rule the acts end well.

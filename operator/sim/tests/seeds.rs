@@ -15,7 +15,7 @@ const HOURS_MAX: u64 = 600;
 const MINUTES_PER_SEED_MAX: u64 = 40;
 
 /// The faults that a run of [`HOURS`] meets: all of them.
-const FAULTS: [&str; 45] = [
+const FAULTS: [&str; 54] = [
     "API server hangs",
     "API server refuses",
     "API server restarts",
@@ -48,7 +48,13 @@ const FAULTS: [&str; 45] = [
     "operator pause",
     "order: accept data loss",
     "order: accept recovery",
+    "order: fence",
     "order: hibernate",
+    "order: pause",
+    "order: restart",
+    "order: scale down",
+    "order: scale up",
+    "order: switchover",
     "pause",
     "pod deleted",
     "pod removed by force",
@@ -59,8 +65,11 @@ const FAULTS: [&str; 45] = [
     "two in a transition",
     "view object lost",
     "volume lost",
+    "volume rolled back",
     "watch event overtaken",
     "watch event twice",
+    "watches stuck",
+    "zone dies",
 ];
 
 fn number_from(variable: &str) -> Option<u64> {

@@ -1,13 +1,30 @@
-//! After the faults: writes go, the planner calls the cluster healthy (or alone, where that is all that
-//! was asked for), and every node has come to the same state.
+//! After the faults: the status says Ready, and until then why not; writes go; the planner calls the cluster
+//! healthy (or alone, where that is all that was asked for); and every node has come to the same state.
 
+use standby_api::names::CONDITION_READY;
 use standby_interface::StateMachine;
 use standby_operator_core::plan::Phase;
 
 use crate::time::SECOND;
 use crate::world::World;
 
-/// Why the cluster is not healed; none when it is.
+/// Why the status does not say Ready, in its own words; none when it does. It must have some.
+#[must_use]
+pub fn not_ready(world: &World) -> Option<String> {
+    let leader = world.operators.iter().find(|operator| operator.leading);
+    let Some(status) = leader.and_then(|operator| operator.actor.as_ref()?.status()) else {
+        return Some("no operator leads and has made a status".into());
+    };
+    let mut conditions = status.conditions.iter();
+    let ready = conditions.find(|condition| condition.type_ == CONDITION_READY);
+    let ready = ready.expect("every status has every condition");
+    if ready.reason.is_empty() || ready.message.is_empty() {
+        world.broken("reason", format!("without a reason: {ready:?}"));
+    }
+    (ready.status != "True").then(|| format!("{}: {}", ready.reason, ready.message))
+}
+
+/// What else the cluster lacks to be healed; none when nothing.
 #[must_use]
 pub fn missing(world: &World) -> Option<String> {
     let Some(operator) = world.operators.iter().find(|operator| operator.leading) else {

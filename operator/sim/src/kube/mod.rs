@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use standby_core::NodeId;
 
 use crate::disk::Volume;
+use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{Clock, MS, SECOND, Time};
@@ -371,7 +372,7 @@ impl World {
         let run = self.runs;
         let clock = self.hosts.all[host].clock;
         let cluster_id = self.profile.cluster_id.clone();
-        let (now, mutant) = (self.now, self.mutant);
+        let (now, mutant) = (self.now, self.mutant.and_then(AnyMutant::of_nodes));
         let pod = self.hosts.all[host]
             .pods
             .get_mut(uid)

@@ -12,14 +12,13 @@ mod streams;
 pub use event::{Event, NodeEvent, Order, Packet, Push};
 pub use process::{Place, Process, Stream};
 
-use standby_core::replica::Mutant;
-
 use crate::api::{Api, Response};
 use crate::clients::Clients;
 use crate::disk::Volume;
 use crate::faults::Faults;
 use crate::history::History;
 use crate::kube::Hosts;
+use crate::mutant::AnyMutant;
 use crate::net::{End, Network};
 use crate::operator::Operator;
 use crate::profile::Profile;
@@ -69,8 +68,8 @@ pub struct World {
     pub history: History,
     /// Faults in force.
     pub faults: Faults,
-    /// The rule that every node breaks on purpose.
-    pub mutant: Option<Mutant>,
+    /// The rule that is broken on purpose.
+    pub mutant: Option<AnyMutant>,
     /// An act is played: people do only what stands in it.
     pub acting: bool,
     /// Figures.
@@ -87,7 +86,7 @@ pub struct World {
 impl World {
     /// A world in which nothing has happened.
     #[must_use]
-    pub fn new(seed: u64, mutant: Option<Mutant>) -> Self {
+    pub fn new(seed: u64, mutant: Option<AnyMutant>) -> Self {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(seed, &mut rng);
         let hosts = Hosts::new(&profile, &mut rng);

@@ -8,18 +8,20 @@ mod tell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use standby_api::StandbyCluster;
+use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::facts::cluster_facts;
 use standby_operator_core::memory::Memory;
 use standby_operator_core::observe::{ClusterFacts, Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_operator_core::status::{Moment, status};
 use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
 
 use super::OperatorEvent;
 use super::observe::FirstSeen;
 use super::stream::NodeStream;
 use crate::api::{Ask, Purpose, Response, Target};
+use crate::mutant::AnyMutant;
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
 
@@ -113,6 +115,8 @@ pub struct Actor {
     stamp: u64,
     /// The last plan's phase and reason, and since when it stands there.
     pub phase: Option<(Phase, String, Time)>,
+    /// What the last turn ended with, and when: the product makes its status of that.
+    last_turn: Option<(Observation, Plan, Micros)>,
     announced: Option<(Target, Micros)>,
     announcing: Option<Target>,
     announce_retry: Retry,
@@ -148,6 +152,7 @@ impl Actor {
             woken: false,
             stamp: 0,
             phase: None,
+            last_turn: None,
             announced: None,
             announcing: None,
             announce_retry: Retry::default(),
@@ -166,6 +171,15 @@ impl Actor {
             "{:?}, waits {:?}, work {:?}",
             self.phase, self.wait, self.work
         )
+    }
+
+    /// The status as people would read it; none before a turn has ended.
+    #[must_use]
+    pub fn status(&self) -> Option<StandbyClusterStatus> {
+        let (observation, plan, now) = self.last_turn.as_ref()?;
+        let (now, wall) = (*now, observation.wall);
+        let moment = Moment { now, wall };
+        Some(status(observation, plan, &self.memory, None, None, moment))
     }
 
     fn epoch(&self) -> Epoch {
@@ -290,13 +304,20 @@ impl World {
             return;
         };
         actor.rounds += 1;
-        let Some(observation) = self.observe(which, &mut actor) else {
+        let Some(mut observation) = self.observe(which, &mut actor) else {
             self.operators[which].actor = Some(actor);
             self.plan_turn(which, SECOND);
             return;
         };
+        let mutant = self.mutant.and_then(AnyMutant::of_operators);
+        if let Some(mutant) = mutant {
+            mutant.mislead(&mut observation, &mut actor.memory);
+        }
         actor.memory.observe(&observation, now);
-        let plan = plan(&observation, &mut actor.memory, now);
+        let mut plan = plan(&observation, &mut actor.memory, now);
+        if let Some(mutant) = mutant {
+            mutant.distort(&mut plan);
+        }
         self.report.plans += 1;
         self.saw_phase(which, &mut actor, &plan);
         let new = std::mem::take(&mut actor.new_streams);
@@ -322,6 +343,9 @@ impl World {
             return;
         }
         self.turn_ends(which, &observation, &plan, failed);
+        if let Some(actor) = &mut self.operators[which].actor {
+            actor.last_turn = Some((observation, plan, now));
+        }
     }
 
     fn saw_phase(&mut self, which: usize, actor: &mut Actor, plan: &Plan) {
