@@ -19,8 +19,7 @@ use etcd_client::{Client, ConnectOptions};
 use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
-use certificates::Certificates;
-
+pub use certificates::Certificates;
 pub use process::NodeProcess;
 pub use session::Session;
 
@@ -192,6 +191,12 @@ impl LoopbackCluster {
     #[must_use]
     pub fn node(&self, at: usize) -> &NodeProcess {
         &self.nodes[at]
+    }
+
+    /// The CA of a cluster that was started with TLS.
+    #[must_use]
+    pub fn certificates(&self) -> Option<&Certificates> {
+        self.certificates.as_ref()
     }
 
     /// Waits until a process that was launched says `text` in its log, or opens its control port.

@@ -1,0 +1,113 @@
+//! Whom a node lets in, and whom it takes for the one it dialled: addresses are used again, so only the names in
+//! certificates decide.
+
+use std::path::Path;
+use std::time::Duration;
+
+use standby_core::log_index::LogOutline;
+use standby_core::message::{Hello, Message};
+use standby_core::{Index, NodeId};
+use standby_node::peers::wire;
+use standby_node::tls::{ClientTls, Tls, TlsError};
+use standby_testkit::{Certificates, LoopbackCluster};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// Longer than any machine takes to answer.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+async fn pair() -> LoopbackCluster {
+    let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
+    let started = LoopbackCluster::start_with_tls(binary, &["mutual"; 2]).await;
+    started.expect("it starts")
+}
+
+fn ours(cluster: &LoopbackCluster) -> &Certificates {
+    cluster.certificates().expect("it speaks TLS")
+}
+
+fn node_of(certificates: &Certificates, name: &str) -> Tls {
+    let dir = certificates.for_node(name).expect("it is issued");
+    Tls::load(&dir, ClientTls::Mutual).expect("it is read")
+}
+
+async fn dial(tls: &Tls, address: String, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {
+    let stream = TcpStream::connect(address).await.expect("it listens");
+    tls.connect(stream, name, PATIENCE).await
+}
+
+async fn dial_as_operator(cluster: &LoopbackCluster, address: String) -> TlsStream<TcpStream> {
+    let stream = TcpStream::connect(address).await.expect("it listens");
+    let connector = TlsConnector::from(ours(cluster).operator().expect("it is issued"));
+    let name = "node-0".try_into().expect("a name");
+    connector.connect(name, stream).await.expect("our own CA")
+}
+
+/// Whether the other end says something before it hangs up.
+async fn is_answered(mut stream: impl AsyncRead + Unpin) -> bool {
+    let heard = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
+    heard.expect("it answers or hangs up").is_ok()
+}
+
+/// Presents itself as the follower `name`; whether the primary answers.
+async fn is_followed(
+    cluster: &LoopbackCluster,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    name: &str,
+) -> bool {
+    let view = cluster.view().expect("it has one").clone();
+    let hello = wire::encode(&Message::Hello(Hello {
+        cluster_id: view.cluster_id.clone(),
+        node: NodeId::new(name, "1"),
+        view: Some(view),
+        log: LogOutline::EMPTY,
+        commit: Index(0),
+        damaged: false,
+        attempt: 1,
+    }));
+    let length = u32::try_from(hello.len()).expect("it is short");
+    let frame = [&length.to_be_bytes()[..], &hello].concat();
+    stream.write_all(&frame).await.is_ok() && is_answered(stream).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_does_not_take_whoever_has_the_address_for_its_primary() {
+    let cluster = pair().await;
+    let address = || cluster.node(0).peer_address();
+    let follower = node_of(ours(&cluster), "node-7");
+    assert!(dial(&follower, address(), "node-0").await.is_ok());
+    assert!(dial(&follower, address(), "node-1").await.is_err());
+    // Another cluster's primary had this address, and even this name.
+    let foreign = node_of(&Certificates::make().expect("a CA"), "node-7");
+    assert!(dial(&foreign, address(), "node-0").await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_speaks_only_for_the_node_that_its_certificate_names() {
+    let cluster = pair().await;
+    let follower = node_of(ours(&cluster), "node-7");
+    for (claimed, followed) in [("node-7", true), ("node-8", false)] {
+        let stream = dial(&follower, cluster.node(0).peer_address(), "node-0").await;
+        let stream = stream.expect("a node is let in");
+        assert_eq!(is_followed(&cluster, stream, claimed).await, followed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_is_not_given_to_a_certificate_that_is_no_nodes() {
+    let cluster = pair().await;
+    let stream = dial_as_operator(&cluster, cluster.node(0).peer_address()).await;
+    let name = standby_control::OPERATOR_IDENTITY;
+    assert!(!is_followed(&cluster, stream, name).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_operator_gets_a_control_session() {
+    let cluster = pair().await;
+    let address = || cluster.node(0).control_address();
+    assert!(is_answered(dial_as_operator(&cluster, address()).await).await);
+    let node = dial(&node_of(ours(&cluster), "node-7"), address(), "node-0").await;
+    assert!(!is_answered(node.expect("our own CA")).await);
+}
