@@ -52,6 +52,8 @@ pub const READ_PAGE_KEYS: i64 = 2_000;
 pub const LOG_TAIL_LINES: usize = 60;
 /// How long one story may take before it counts as failed.
 pub const STORY_TIMEOUT: Duration = Duration::from_mins(5);
+/// One round of `soak`: several faults, each of which may take as long to heal as a cluster to become Ready.
+pub const SOAK_ROUND_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// Over how many keys the judged load is spread: few, so that its requests meet.
 pub const AUDIT_KEYS: u32 = 10;

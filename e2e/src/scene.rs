@@ -140,6 +140,29 @@ impl<'a> Scene<'a> {
         })
     }
 
+    /// Waits until that node is primary; with none, any other than at the last look.
+    pub async fn led_by(&self, node: Option<&str>) -> Result<()> {
+        let leads = |now: &StandbyClusterStatus| {
+            let wanted = match node {
+                Some(name) => now.primary.as_deref() == Some(name),
+                None => now.primary.is_some() && now.primary != self.before.primary,
+            };
+            let seen = || format!("{:?}; orders: {:?}", now.primary, now.orders);
+            wanted.then_some(()).ok_or_else(seen)
+        };
+        self.product
+            .until("another primary", FAILOVER_TIMEOUT, leads)
+            .await
+    }
+
+    /// Waits until the role has moved since the last look, and did so by plan (V8): nobody had to find a failure.
+    pub async fn switched_over(&self) -> Result<()> {
+        let moved = self.product.failover_after(self.epoch()).await?;
+        ensure(moved.fault == "Handover" && moved.from != moved.to, || {
+            format!("it was no switchover: {moved:?}")
+        })
+    }
+
     /// Waits until every pod since the last look is replaced: the replica's first, the primary's last.
     pub async fn rolled(&self, replica: &Pod) -> Result<()> {
         let mut made = Vec::new();

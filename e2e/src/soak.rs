@@ -13,10 +13,10 @@ use serde::Serialize;
 use crate::audit::Verdict;
 use crate::bench::save;
 use crate::cluster::Cluster;
-use crate::error::{Result, ensure};
+use crate::error::{Error, Result, ensure};
 use crate::faults;
 use crate::harm::{ALL, Harm};
-use crate::limits::CLUSTER_READY_TIMEOUT;
+use crate::limits::{CLUSTER_READY_TIMEOUT, SOAK_ROUND_TIMEOUT};
 use crate::product;
 use crate::progress::Progress;
 use crate::scene::Scene;
@@ -42,6 +42,8 @@ struct Figures {
     minutes: f64,
     rounds: usize,
     faults: BTreeMap<String, usize>,
+    /// Faults that were drawn and found nobody to strike.
+    faults_not_done: usize,
     /// The longest time writers waited after each fault, in milliseconds.
     longest_gap_ms: BTreeMap<String, f64>,
     failovers: usize,
@@ -79,7 +81,10 @@ pub async fn run(options: &Options) -> Result<()> {
         figures.rounds += 1;
         let name = format!("soak-{}", figures.rounds);
         let namespace = cluster.api.namespace(&name).await?;
-        if let Err(error) = Box::pin(round(&cluster, &name, &mut random, &mut figures)).await {
+        let played = Box::pin(round(&cluster, &name, &mut random, &mut figures));
+        let played = tokio::time::timeout(SOAK_ROUND_TIMEOUT, played).await;
+        let endless = |_| Err(Error::Wrong("the round did not end".into()));
+        if let Err(error) = played.unwrap_or_else(endless) {
             figures.stuck += 1;
             progress.say(&cluster.api.story_of(&name).await);
             figures.problems.push(format!("{name}: {error}"));
@@ -131,6 +136,7 @@ async fn round(
             // Whoever it was meant for may have no process or role just now, or the API server be away.
             Err(error) if number > 0 => {
                 eprintln!("       {} could not be done: {error}", harm.name());
+                figures.faults_not_done += 1;
                 false
             }
             Err(error) => return Err(error),

@@ -1,7 +1,9 @@
 //! The wall clocks of the primary, of the standby and of the leading operator jump by hours, in both
 //! directions: nobody notices. With the clocks as they then are, a failover works as ever.
 
-use standby_e2e::error::Result;
+use jiff::Timestamp;
+use kube::ResourceExt;
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::product::{NODE_CONTAINER, OPERATOR_CONTAINER, leading_operator};
 use standby_e2e::scene::Scene;
@@ -29,6 +31,20 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
     scene.writes_go("a failover with wrong clocks").await?;
+    logs_in_the_past(&scene).await?;
     drop(jumps);
     scene.close().await.map(drop)
+}
+
+/// The jump is real: the standby, which has just been promoted, says so with a time of hours ago.
+async fn logs_in_the_past(scene: &Scene<'_>) -> Result<()> {
+    let (product, pod) = (&scene.product, scene.standby.name_any());
+    let last = ["logs", &pod, "--tail=1", "-n", &product.namespace];
+    let line = product.cluster.api.kubectl(&last).await?;
+    let said: Option<serde_json::Value> = serde_json::from_str(&line).ok();
+    let at = said.and_then(|said| said["timestamp"].as_str()?.parse::<Timestamp>().ok());
+    let behind = at.map(|at| Timestamp::now().duration_since(at).as_hours());
+    ensure(behind == Some(7), || {
+        format!("{pod} is not seven hours behind: {line}")
+    })
 }

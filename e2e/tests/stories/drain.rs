@@ -25,10 +25,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writers waited {gap_ms:.0} ms")
     })?;
-    let now = scene.product.status().await?.primary;
-    ensure(now.as_deref() != Some(name.as_str()), || {
-        format!("{now:?} is primary on a drained host")
-    })?;
+    scene.switched_over().await?;
     scene.product.healthy(&name).await?;
     scene.close().await.map(drop)
 }

@@ -56,7 +56,11 @@ async fn asks_a_person(scene: &Scene<'_>) -> Result<()> {
     scene.same_primary().await?;
     let options = product.status().await?.options;
     let actions: Vec<&str> = options.iter().map(|one| one.action.as_str()).collect();
-    ensure(actions == ["promote", "restart", "acceptDataLoss"], || {
-        format!("it offers {options:?}")
-    })
+    let priced = options.iter().all(|one| {
+        !one.cost.is_empty() && one.loses_up_to.is_some() == (one.action == "acceptDataLoss")
+    });
+    ensure(
+        priced && actions == ["promote", "restart", "acceptDataLoss"],
+        || format!("it offers {options:?}"),
+    )
 }

@@ -19,6 +19,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     let title = "operators cut from the primary";
     scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
+    let product = &scene.product;
+    product.says("Available", "OnlyOperatorLostPrimary").await?;
     scene.same_primary().await?;
     drop(cuts);
     scene.close().await.map(drop)

@@ -21,6 +21,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ];
     api.kubectl(&delete).await?;
     scene.writes_go("the primary's pod deleted").await?;
+    scene.switched_over().await?;
     scene.product.healthy(&name).await?;
     scene.look_again().await?;
 

@@ -22,5 +22,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writers waited {gap_ms:.0} ms")
     })?;
+    scene.switched_over().await?;
     scene.close().await.map(drop)
 }

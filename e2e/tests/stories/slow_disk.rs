@@ -1,10 +1,11 @@
 //! The disk of the standby, then of the primary, becomes so slow that every write takes long. A slow
 //! node lives: nobody is failed over, and writes go on.
 
-use standby_e2e::error::Result;
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::product::NODE_CONTAINER;
 use standby_e2e::scene::Scene;
+use standby_e2e::workload::{Load, now_us};
 
 use crate::Stage;
 
@@ -23,6 +24,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
             &scene.standby
         };
         let claim = scene.product.claim(pod).await?;
+        let before = writes_a_second(&scene).await?;
         let slow = faults::throttle(
             &stage.cluster,
             (pod, NODE_CONTAINER),
@@ -31,9 +33,20 @@ pub async fn run(stage: &Stage) -> Result<()> {
         )?;
         let title = format!("slow disk of the {who}");
         scene.writes_go_on(&title, FOR_US, GAP_MAX_MS).await?;
+        let slowed = writes_a_second(&scene).await?;
+        ensure(slowed < before, || {
+            format!("{slowed} writes a second on the slow disk, {before} before")
+        })?;
         scene.same_primary().await?;
         slow.undo();
         scene.look_again().await?;
     }
     scene.close().await.map(drop)
+}
+
+async fn writes_a_second(scene: &Scene<'_>) -> Result<i64> {
+    const WRITES: u16 = 200;
+    let begun = now_us();
+    scene.load.more(WRITES.into()).await?;
+    Ok(i64::from(WRITES) * 1_000_000 / (now_us() - begun))
 }

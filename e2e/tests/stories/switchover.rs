@@ -4,7 +4,6 @@
 use kube::ResourceExt;
 use standby_api::names::SWITCHOVER_ANY;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_e2e::scene::Scene;
 use standby_e2e::workload::Load;
 
@@ -21,7 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .product
         .order_switchover(SWITCHOVER_ANY, first)
         .await?;
-    handed_over(&scene, None).await?;
+    scene.led_by(None).await?;
     let gap_ms = scene.writes_go("switchover to the best node").await?;
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writers waited {gap_ms:.0} ms")
@@ -33,7 +32,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .product
         .order_switchover(&target, scene.epoch())
         .await?;
-    handed_over(&scene, Some(&target)).await?;
+    scene.led_by(Some(&target)).await?;
     scene.writes_go("switchover to a named node").await?;
 
     scene.look_again().await?;
@@ -44,21 +43,4 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.load.more(400).await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
-}
-
-async fn handed_over(scene: &Scene<'_>, to: Option<&str>) -> Result<()> {
-    scene
-        .product
-        .until("the switchover", FAILOVER_TIMEOUT, |now| {
-            let wanted = match to {
-                Some(name) => now.primary.as_deref() == Some(name),
-                None => now.primary.is_some() && now.primary != scene.before.primary,
-            };
-            if wanted {
-                Ok(())
-            } else {
-                Err(format!("{:?}; orders: {:?}", now.primary, now.orders))
-            }
-        })
-        .await
 }

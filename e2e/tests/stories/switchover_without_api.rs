@@ -1,6 +1,7 @@
 //! The API server dies in the middle of a switchover, after the primary has stepped down. Writes wait for as long as it is
 //! away, nothing is lost, and the switchover is finished by itself.
 
+use kube::ResourceExt;
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::error::Result;
 use standby_e2e::scene::{SILENCE_US, Scene};
@@ -19,5 +20,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene
         .writes_go("the API server away in a switchover")
         .await?;
+    scene.led_by(Some(&scene.standby.name_any())).await?;
     scene.close().await.map(drop)
 }

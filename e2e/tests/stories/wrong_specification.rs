@@ -3,11 +3,14 @@
 
 use kube::ResourceExt;
 use serde_json::json;
-use standby_e2e::error::Result;
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::product::scale_operator;
 use standby_e2e::scene::Scene;
 
 use crate::Stage;
+
+/// While a hundred writes go: a few rows change when a node has just come back.
+const STATUS_WRITES_MAX: u64 = 10;
 
 pub async fn run(stage: &Stage) -> Result<()> {
     let cluster = &stage.cluster;
@@ -24,7 +27,13 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cluster.api.kubectl(&arguments).await?;
     scene.product.replaced(&replica).await?;
     scene.product.says("Stalled", "Invalid").await?;
+    scene.product.healthy(&replica.name_any()).await?;
+    let before = cluster.api.status_writes().await?;
     scene.writes_go("a wrong specification").await?;
+    let written = cluster.api.status_writes().await? - before;
+    ensure(written <= STATUS_WRITES_MAX, || {
+        format!("the complaint was written {written} times")
+    })?;
     let right = json!({ "maintenance": null });
     scene.product.change(&right).await?;
     scene.close().await.map(drop)
