@@ -179,7 +179,7 @@ pub struct NextStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OptionStatus {
-    /// What it is, as one word: restart, wait, promote, unfence, add, refill, acceptDataLoss or acceptRecovery.
+    /// What it is, as one word: restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.
     #[schemars(length(max = 64))]
     pub action: String,
     /// The pod it is about.

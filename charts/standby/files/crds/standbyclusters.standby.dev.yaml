@@ -755,7 +755,7 @@ spec:
                   description: One thing a person can do now.
                   properties:
                     action:
-                      description: 'What it is, as one word: restart, wait, promote, unfence, add, refill, acceptDataLoss or acceptRecovery.'
+                      description: 'What it is, as one word: restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.'
                       maxLength: 64
                       type: string
                     command:

@@ -278,7 +278,7 @@ pub fn plan(observation: &Observation, memory: &mut Memory, now: Micros) -> Plan
     tell_actions(&mut plan);
     plan.orders = orders::verdicts(observation, memory, &situation);
     tell_orders(&mut plan);
-    plan.options = options::options(observation, memory, &situation);
+    plan.options = options::options(observation, memory, &situation, now);
     plan.later
         .extend(handover::later(observation, memory, &situation, now));
     if observation.cluster.policy.prefers() {

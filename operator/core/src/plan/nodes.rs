@@ -5,7 +5,7 @@ use standby_core::{Micros, NodeId, View};
 
 use super::lost_host::{lost_host, terminating};
 use super::rolling::{self, Turn};
-use super::{Action, Later, Phase, Plan, Situation, establish, out_of_turn, room, volumes};
+use super::{Action, Later, Phase, Plan, Situation, establish, out_of_turn, volumes};
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts, role_in};
@@ -231,10 +231,7 @@ fn surplus(
             }
             renew(observation, memory, (name, facts), now, plan);
         }
-        _ => {
-            remove(observation, situation, name, facts, plan);
-            room::make(observation, situation, (name, facts), now, plan);
-        }
+        _ => remove(observation, situation, name, facts, plan),
     }
 }
 

@@ -2,9 +2,9 @@
 //! words: nothing is decided here.
 
 use standby_api::names;
-use standby_core::{NodeId, View};
+use standby_core::{Micros, NodeId, View};
 
-use super::{Phase, Recovery, Situation, consent, establish};
+use super::{Phase, Recovery, Situation, consent, establish, room};
 use crate::candidate;
 use crate::judge::{self, FailureReason};
 use crate::memory::Memory;
@@ -13,7 +13,7 @@ use crate::observe::{ClusterFacts, HostFacts, NodeFacts, NodeRole, Observation};
 /// One thing a person can do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// One word: restart, wait, promote, unfence, add, refill, acceptDataLoss or acceptRecovery.
+    /// One word: restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.
     pub action: &'static str,
     /// The pod it is about.
     pub node: Option<String>,
@@ -27,13 +27,19 @@ pub struct Choice {
     pub command: Option<String>,
 }
 
+impl Choice {
+    /// The action that ends a pod so that another finds a host.
+    pub const MAKE_ROOM: &'static str = "makeRoom";
+}
+
 /// What can be done now; empty while nobody is needed.
 pub(super) fn options(
     observation: &Observation,
     memory: &Memory,
     situation: &Situation,
+    now: Micros,
 ) -> Vec<Choice> {
-    let mut choices = Vec::new();
+    let mut choices = room::choices(observation, situation, now);
     match (situation.phase, observation.view()) {
         (Phase::RecoveryBlocked, _) => recovery(observation, situation, &mut choices),
         (Phase::AwaitingPerson | Phase::FailoverBlocked | Phase::GaveUp, Some(view)) => {
@@ -134,8 +140,9 @@ fn refused(
             format!("kubectl scale standbycluster {name} -n {namespace} --replicas={count}");
         choices.push(choice("add", None, cost, command));
     }
-    // Nobody makes a node anew that is above `spec.instances`.
-    for node in doubters.into_iter().filter(|node| observation.wanted(node)) {
+    // Nobody makes a node anew that is above `spec.instances`, or whose name the view holds on to.
+    let is_made_anew = |node: &&str| observation.wanted(node) && !view.needs(node);
+    for node in doubters.into_iter().filter(is_made_anew) {
         let cost = format!(
             "MAY LOSE the last copy of acknowledged writes that {} lacks: take a snapshot of the volume of {node} \
              first; writes go again once it is filled anew",

@@ -1,52 +1,55 @@
 //! A node above `spec.instances` leaves when the cluster is healthy. But the cluster may not get there while that node
-//! takes the room which another waits for: then its pod goes first. Never its volume.
+//! takes the room which another waits for. Only a person can tell whether room is what is lacking, and the node that
+//! goes may be the one that writes need a moment later: so this is offered, and never done.
 
 use standby_core::Micros;
 
-use super::nodes::{delete_pod, in_view};
-use super::{Phase, Plan, Situation, establish, volumes};
+use super::nodes::in_view;
+use super::{Choice, Phase, Situation, establish, volumes};
 use crate::limits;
 use crate::observe::{NodeFacts, Observation};
 
-/// Deletes the pod of a node that is wanted no more, if a needed one has long found no host.
-pub(super) fn make(
+/// The pods that could make room for a node that has long found no host.
+pub(super) fn choices(
     observation: &Observation,
     situation: &Situation,
-    (name, facts): (&str, &NodeFacts),
     now: Micros,
-    plan: &mut Plan,
-) {
-    let pod = facts.staying_pod().filter(|pod| pod.host.is_some());
-    let (Some(pod), Some((held, waiting))) = (pod, longest_unplaced(observation, now)) else {
-        return;
+) -> Vec<Choice> {
+    let Some(waiting) = unplaced(observation, now) else {
+        return Vec::new();
     };
-    if !is_dispensable(observation, situation, name, facts) {
-        return;
-    }
-    let limit = Micros::from_millis(limits::POD_STUCK_MS);
-    plan.look_when(held, limit);
-    // The room of one may do. A pod on a dead host ends late, and makes none.
-    let ends = |facts: &NodeFacts| facts.live().is_some() && facts.staying_pod().is_none();
-    if held >= limit && !plan.deletes_pods() && !observation.nodes.values().any(ends) {
-        let why = format!("it is above spec.instances, and {waiting} finds no host");
-        plan.act(delete_pod(name, pod, false), why);
-    }
-}
-
-/// For how long a node that is wanted, or needed, has waited for any host; not for the one that its volume is bound to.
-fn longest_unplaced(observation: &Observation, now: Micros) -> Option<(Micros, &String)> {
+    let namespace = &observation.cluster.namespace;
     let nodes = observation.nodes.iter();
     nodes
-        .filter(|(name, _)| observation.wanted(name) || in_view(observation, name))
-        .filter(|(_, facts)| facts.host_away(now) == Micros(0))
-        .filter_map(|(name, facts)| {
-            let pod = facts.staying_pod().filter(|pod| pod.host.is_none())?;
-            Some((now.since(pod.since), name))
+        .filter(|(name, facts)| is_dispensable(observation, situation, name, facts))
+        .map(|(name, _)| Choice {
+            action: Choice::MAKE_ROOM,
+            node: Some(name.clone()),
+            cost: format!(
+                "only if {waiting} finds no host for want of room (kubectl describe pod {waiting}): {name} is above \
+                 spec.instances; its volume stays until the cluster is healthy, and scaling up starts it again"
+            ),
+            loses_up_to: None,
+            epoch: None,
+            command: Some(format!("kubectl delete pod {name} -n {namespace}")),
         })
-        .max()
+        .collect()
 }
 
-/// Whether the cluster waits for a node, and this one is of no help.
+/// A node that is wanted, or needed, and has long waited for any host; not for the one that its volume is bound to.
+fn unplaced(observation: &Observation, now: Micros) -> Option<&String> {
+    let limit = Micros::from_millis(limits::POD_STUCK_MS);
+    let waits = |facts: &NodeFacts| {
+        let pod = facts.staying_pod().filter(|pod| pod.host.is_none());
+        pod.is_some_and(|pod| now.since(pod.since) >= limit) && facts.host_away(now) == Micros(0)
+    };
+    let mut nodes = observation.nodes.iter();
+    let counts = |name: &str| observation.wanted(name) || in_view(observation, name);
+    let (name, _) = nodes.find(|(name, facts)| waits(facts) && counts(name))?;
+    Some(name)
+}
+
+/// Whether the cluster waits for a node, and this one takes a host without being wanted or of help.
 fn is_dispensable(
     observation: &Observation,
     situation: &Situation,
@@ -60,11 +63,14 @@ fn is_dispensable(
     let Some(view) = observation.view().filter(|_| waits) else {
         return false;
     };
+    let placed = facts.staying_pod().is_some_and(|pod| pod.host.is_some());
     let stands_by = observation.live(&view.primary).is_some_and(|primary| {
         let targets = establish::targets(observation, situation, view, primary);
         targets.iter().any(|node| node.name == name)
     });
-    // A deleted claim would go with the pod.
-    let holds_volume = facts.volume_ends() && situation.keeps_volumes.is_some();
-    !stands_by && !holds_volume && !volumes::may_be_needed(observation, situation, name)
+    // Only its pod tells that its volume must stay (V11), or keeps one whose claim is deleted.
+    let knows_more = facts.report.as_ref().is_some_and(|it| it.doubts_view);
+    let guards_volume = knows_more || facts.volume_ends();
+    let needed = observation.wanted(name) || volumes::may_be_needed(observation, situation, name);
+    placed && !needed && !stands_by && !guards_volume
 }

@@ -9,7 +9,7 @@ use crate::judge;
 use crate::limits;
 use crate::memory::Memory;
 use crate::observe::Observation;
-use crate::plan::{Phase, Plan, Turn};
+use crate::plan::{Choice, Phase, Plan, Turn};
 
 /// What a condition says.
 struct Said {
@@ -245,12 +245,19 @@ fn stalled(plan: &Plan, memory: &Memory, moment: Moment) -> Said {
         let text = format!("{}: see .status.options", plan.why);
         return said("True", OUT_OF_SIGHT, text);
     }
-    if plan.phase.is_led() && !plan.options.is_empty() {
-        let text = format!(
-            "{}; who could stand by refuses the primary: see .status.options",
-            plan.why
+    if let Some(option) = plan.options.first().filter(|_| plan.phase.is_led()) {
+        let (reason, text) = match option.action {
+            Choice::MAKE_ROOM => ("NoRoom", "a node finds no host"),
+            _ => (
+                "PrimaryLacksCommitted",
+                "who could stand by refuses the primary",
+            ),
+        };
+        return said(
+            "True",
+            reason,
+            format!("{}; {text}: see .status.options", plan.why),
         );
-        return said("True", "PrimaryLacksCommitted", text);
     }
     let adopting = memory.adopting.held(moment.now);
     if adopting >= Micros::from_millis(limits::ADOPT_MAX_MS) {

@@ -245,6 +245,23 @@ fn lose_host(sim: &mut Sim, name: &str) {
     sim.host(&host, Host::Gone);
 }
 
+/// After a while these pods are offered to make room, and a person who deletes them gets three healthy nodes.
+fn heals_when_room_is_made(sim: &mut Sim, pods: &[&str]) {
+    sim.pass(crate::limits::POD_STUCK_MS);
+    sim.settle();
+    let options = crate::plan::plan(&sim.observe(), &mut sim.memory, sim.now).options;
+    let offered = options.iter().filter(|one| one.action == "makeRoom");
+    let offered: Vec<&String> = offered.flat_map(|one| &one.node).collect();
+    assert_eq!(offered, pods, "{}", sim.text);
+    for pod in pods {
+        sim.delete_pod(pod);
+    }
+    sim.settle();
+    sim.pass(60_000);
+    settled(sim, Phase::Healthy);
+    assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
+}
+
 #[test]
 fn a_node_that_nobody_needs_makes_room_for_one_that_is_wanted() {
     let mut sim = Sim::new(5);
@@ -256,10 +273,7 @@ fn a_node_that_nobody_needs_makes_room_for_one_that_is_wanted() {
     sim.say("kubectl scale --replicas=3, for the three hosts that are left");
     sim.scale(3);
     settled(&mut sim, Phase::ReplacingSynchronous);
-    assert!(sim.pods.contains_key("db-5"), "{}", sim.text);
-    sim.pass(crate::limits::POD_STUCK_MS);
-    settled(&mut sim, Phase::Healthy);
-    assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
+    heals_when_room_is_made(&mut sim, &["db-5"]);
 }
 
 #[test]
@@ -274,12 +288,7 @@ fn room_is_made_also_for_the_nodes_that_have_everything() {
     }
     sim.scale(3);
     settled(&mut sim, Phase::FailoverBlocked);
-    for wait_ms in [crate::limits::POD_STUCK_MS, 60_000] {
-        sim.pass(wait_ms);
-        sim.settle();
-    }
-    settled(&mut sim, Phase::Healthy);
-    assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
+    heals_when_room_is_made(&mut sim, &["db-4", "db-5"]);
 }
 
 #[test]

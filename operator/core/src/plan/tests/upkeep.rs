@@ -486,22 +486,29 @@ fn a_replica_that_refuses_while_writes_wait_for_it_is_refilled_when_a_person_say
 }
 
 #[test]
-fn a_node_that_is_wanted_no_more_makes_room_unless_writes_wait_for_it() {
+fn only_a_node_that_is_of_no_help_is_offered_to_make_room_and_none_is_made_to() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.wanted.truncate(2);
     observation.lose(2);
     observation.said(1).peers.retain(|peer| peer.node != id(2));
     let pod = observation.pod_of(2);
     (pod.host, pod.container, pod.since) = (None, Container::default(), NOW);
-    let stuck = |observation: &Observation| {
-        let mut memory = Memory::default();
-        assert!(deleted_after(observation, &mut memory, 0).is_empty());
-        deleted_after(observation, &mut memory, POD_STUCK_MS)
+    let offered_after = |observation: &Observation, millis| {
+        let plan = observation.first_plan(NOW.plus(Micros::from_millis(millis)));
+        assert!(deleted_by(&plan).is_empty(), "{plan}");
+        plan.options.iter().any(|one| one.action == "makeRoom")
     };
-    assert!(stuck(&observation).is_empty(), "it could stand by");
+    assert!(!offered_after(&observation, POD_STUCK_MS), "it stands by");
     observation.lose(3);
     observation.said(1).peers.clear();
-    assert_eq!(stuck(&observation), ["delete pod db-3"]);
+    assert!(!offered_after(&observation, POD_STUCK_MS - 1));
+    assert!(offered_after(&observation, POD_STUCK_MS));
+    let mut witness = observation.clone();
+    witness.knows_more(3);
+    assert!(!offered_after(&witness, POD_STUCK_MS), "V11");
     observation.claim_of(2).home = HostFacts::NotReady(Micros(0));
-    assert!(stuck(&observation).is_empty(), "room would not help");
+    assert!(
+        !offered_after(&observation, POD_STUCK_MS),
+        "room would not help"
+    );
 }
