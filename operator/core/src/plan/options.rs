@@ -148,7 +148,8 @@ fn refused(
              first; writes go again once it is filled anew",
             view.primary.name
         );
-        let command = format!("kubectl delete pvc {node} -n {namespace} --wait=false");
+        // The pod too: the operator ends none that holds such a volume.
+        let command = format!("kubectl delete pvc/{node} pod/{node} -n {namespace} --wait=false");
         choices.push(choice("refill", Some(node), cost, command));
     }
 }

@@ -9,31 +9,44 @@ use super::{Choice, Phase, Situation, establish, volumes};
 use crate::limits;
 use crate::observe::{NodeFacts, Observation};
 
-/// The pods that could make room for a node that has long found no host.
+/// The pods that could make room for a node that has long found no host; with none, that it needs some.
 pub(super) fn choices(
     observation: &Observation,
     situation: &Situation,
     now: Micros,
 ) -> Vec<Choice> {
-    let Some(waiting) = unplaced(observation, now) else {
+    let waits = matches!(
+        situation.phase,
+        Phase::Establishing | Phase::ReplacingSynchronous | Phase::Alone | Phase::FailoverBlocked
+    );
+    let Some(waiting) = unplaced(observation, now).filter(|_| waits) else {
         return Vec::new();
     };
+    let choice = |node, cost: &str, command| Choice {
+        action: Choice::MAKE_ROOM,
+        node,
+        cost: format!("{waiting} finds no host (kubectl describe pod {waiting} says why): {cost}"),
+        loses_up_to: None,
+        epoch: None,
+        command,
+    };
     let namespace = &observation.cluster.namespace;
-    let nodes = observation.nodes.iter();
-    nodes
-        .filter(|(name, facts)| is_dispensable(observation, situation, name, facts))
-        .map(|(name, _)| Choice {
-            action: Choice::MAKE_ROOM,
-            node: Some(name.clone()),
-            cost: format!(
-                "only if {waiting} finds no host for want of room (kubectl describe pod {waiting}): {name} is above \
-                 spec.instances; its volume stays until the cluster is healthy, and scaling up starts it again"
-            ),
-            loses_up_to: None,
-            epoch: None,
-            command: Some(format!("kubectl delete pod {name} -n {namespace}")),
-        })
-        .collect()
+    let mut choices = Vec::new();
+    for (name, facts) in &observation.nodes {
+        if is_dispensable(observation, situation, name, facts) {
+            let cost = format!(
+                "only if it is for want of room, {name} can go, which is above spec.instances; its volume stays \
+                 until the cluster is healthy, and scaling up starts it again"
+            );
+            let command = format!("kubectl delete pod {name} -n {namespace}");
+            choices.push(choice(Some(name.clone()), &cost, Some(command)));
+        }
+    }
+    if choices.is_empty() {
+        let cost = "add a host that fits it, or free one; loses nothing";
+        choices.push(choice(None, cost, None));
+    }
+    choices
 }
 
 /// A node that is wanted, or needed, and has long waited for any host; not for the one that its volume is bound to.
@@ -49,18 +62,14 @@ fn unplaced(observation: &Observation, now: Micros) -> Option<&String> {
     Some(name)
 }
 
-/// Whether the cluster waits for a node, and this one takes a host without being wanted or of help.
+/// Whether a node takes a host without being wanted or of help.
 fn is_dispensable(
     observation: &Observation,
     situation: &Situation,
     name: &str,
     facts: &NodeFacts,
 ) -> bool {
-    let waits = matches!(
-        situation.phase,
-        Phase::Establishing | Phase::ReplacingSynchronous | Phase::Alone | Phase::FailoverBlocked
-    );
-    let Some(view) = observation.view().filter(|_| waits) else {
+    let Some(view) = observation.view() else {
         return false;
     };
     let placed = facts.staying_pod().is_some_and(|pod| pod.host.is_some());

@@ -68,11 +68,8 @@ pub(super) fn volume_ends(
     let spare = away && spare::may_go(observation, situation, name, now, plan).is_ok();
     // So would two whose disks take nothing.
     let useless = judge::has_bad_disk(observation, name) && situation.keeps_volumes.is_none();
-    // One that refuses helps nobody, and writes may wait for its place. Whoever deleted its claim has given up what it knows.
-    let refuses = facts.live().is_some_and(|report| !report.doubt.is_empty());
-    let given_up = refuses && claim.deleting && situation.phase.is_led();
     match rolling::may_take(observation, name) {
-        Err(why) if !unused && !spare && !useless && !given_up => plan.tell(
+        Err(why) if !unused && !spare && !useless => plan.tell(
             "VolumeEnding",
             true,
             format!("{name}: {what}; waiting for {why}"),

@@ -462,7 +462,7 @@ fn who_acknowledges_alone_keeps_what_may_stand_by_and_takes_it() {
 }
 
 #[test]
-fn a_replica_that_refuses_while_writes_wait_for_it_is_refilled_when_a_person_says_so() {
+fn a_replica_that_refuses_while_writes_wait_for_it_is_given_up_by_a_person_only() {
     let mut observation = observed(Some(healthy_view().promote(id(1))));
     observation.lose(2);
     observation.said(1).peers.clear();
@@ -476,13 +476,29 @@ fn a_replica_that_refuses_while_writes_wait_for_it_is_refilled_when_a_person_say
         options.filter_map(|one| one.command).collect()
     };
     let add = "kubectl scale standbycluster db -n shop --replicas=4";
-    let refill = "kubectl delete pvc db-3 -n shop --wait=false";
+    let refill = "kubectl delete pvc/db-3 pod/db-3 -n shop --wait=false";
     assert_eq!(commands(waits), [add, refill]);
     let mut surplus = observation.clone();
     surplus.cluster.wanted.truncate(2);
     assert_eq!(commands(planned(&surplus)), [add]);
+    // It may have been deleted before anybody knew what is on it.
     observation.claim_of(3).deleting = true;
-    assert_eq!(deleted(&observation), ["delete pod db-3"]);
+    assert!(deleted(&observation).is_empty());
+}
+
+#[test]
+fn the_last_copy_can_be_promoted_by_consent_although_it_refused_the_lost_primary() {
+    let mut observation = observed(Some(healthy_view().promote(id(1))));
+    observation.knows_more(3);
+    observation.lose(1);
+    observation.lose(2);
+    let plan = planned(&observation);
+    assert_eq!(plan.phase, Phase::FailoverBlocked);
+    let last = plan.options.last().expect("a way out");
+    assert_eq!(
+        (last.action, last.node.as_deref()),
+        ("acceptDataLoss", Some("db-3"))
+    );
 }
 
 #[test]
@@ -496,19 +512,25 @@ fn only_a_node_that_is_of_no_help_is_offered_to_make_room_and_none_is_made_to() 
     let offered_after = |observation: &Observation, millis| {
         let plan = observation.first_plan(NOW.plus(Micros::from_millis(millis)));
         assert!(deleted_by(&plan).is_empty(), "{plan}");
-        plan.options.iter().any(|one| one.action == "makeRoom")
+        let mut room = plan
+            .options
+            .into_iter()
+            .filter(|it| it.action == "makeRoom");
+        room.next().map(|it| it.node.unwrap_or("a host".into()))
     };
-    assert!(!offered_after(&observation, POD_STUCK_MS), "it stands by");
+    let offered = |observation: &Observation| offered_after(observation, POD_STUCK_MS);
+    assert_eq!(
+        offered(&observation).as_deref(),
+        Some("a host"),
+        "db-3 stands by"
+    );
     observation.lose(3);
     observation.said(1).peers.clear();
-    assert!(!offered_after(&observation, POD_STUCK_MS - 1));
-    assert!(offered_after(&observation, POD_STUCK_MS));
+    assert_eq!(offered_after(&observation, POD_STUCK_MS - 1), None);
+    assert_eq!(offered(&observation).as_deref(), Some("db-3"));
     let mut witness = observation.clone();
     witness.knows_more(3);
-    assert!(!offered_after(&witness, POD_STUCK_MS), "V11");
+    assert_eq!(offered(&witness).as_deref(), Some("a host"), "V11");
     observation.claim_of(2).home = HostFacts::NotReady(Micros(0));
-    assert!(
-        !offered_after(&observation, POD_STUCK_MS),
-        "room would not help"
-    );
+    assert_eq!(offered(&observation), None, "room would not help");
 }
