@@ -76,7 +76,7 @@ pub fn lacking<'a>(
         .values()
         .filter_map(NodeFacts::live)
         .filter(|report| !is_whole(memory, view, report))
-        .filter(|report| handover::unfit_to_lead(observation, view, &report.node.name).is_none())
+        .filter(|report| handover::unfit(observation, view, &report.node.name).is_none())
         .collect();
     nodes.sort_by_key(|report| (std::cmp::Reverse(report.last), report.node.clone()));
     nodes
@@ -128,7 +128,7 @@ pub fn check_loss(
             view.epoch
         ));
     }
-    if let Some(why) = handover::unfit_to_lead(observation, view, &consent.node) {
+    if let Some(why) = handover::unfit(observation, view, &consent.node) {
         return Err(why);
     }
     let report = observation.node(&consent.node).and_then(NodeFacts::live);

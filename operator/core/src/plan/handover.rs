@@ -178,18 +178,7 @@ fn asked_by_client(observation: &Observation, view: &View) -> Option<Move> {
 }
 
 /// Why a node cannot become primary by a planned move.
-fn unfit(observation: &Observation, view: &View, name: &str) -> Option<String> {
-    unfit_to_lead(observation, view, name).or_else(|| refuses(observation.node(name)?.live()?))
-}
-
-fn refuses(report: &NodeReport) -> Option<String> {
-    let (name, doubt) = (&report.node.name, &report.doubt);
-    (!doubt.is_empty()).then(|| format!("{name} refuses: {doubt}"))
-}
-
-/// Why a node cannot become primary even by a consent to loss. That it refuses the last primary is no reason: that ends
-/// with the next view, and it may have the best copy there is (V11).
-pub(super) fn unfit_to_lead(observation: &Observation, view: &View, name: &str) -> Option<String> {
+pub(super) fn unfit(observation: &Observation, view: &View, name: &str) -> Option<String> {
     let Some(facts) = observation.node(name) else {
         return Some(format!("there is no node {name}"));
     };
@@ -207,8 +196,8 @@ pub(super) fn unfit_to_lead(observation: &Observation, view: &View, name: &str) 
         let gone = gone.unwrap_or_else(|| "it has not reported yet".into());
         return Some(format!("{name} cannot be reached: {gone}"));
     };
-    if let Some(why) = refuses(report).filter(|_| !report.doubts_view) {
-        return Some(why);
+    if !report.doubt.is_empty() {
+        return Some(format!("{name} refuses: {}", report.doubt));
     }
     if report.wants_handover {
         return Some(format!("{name} is told to end"));

@@ -40,6 +40,7 @@ pub(super) fn options(
     now: Micros,
 ) -> Vec<Choice> {
     let mut choices = room::choices(observation, situation, now);
+    parted(observation, situation, &mut choices);
     match (situation.phase, observation.view()) {
         (Phase::RecoveryBlocked, _) => recovery(observation, situation, &mut choices),
         (Phase::AwaitingPerson | Phase::FailoverBlocked | Phase::GaveUp, Some(view)) => {
@@ -151,6 +152,34 @@ fn refused(
         // The pod too: the operator ends none that holds such a volume.
         let command = format!("kubectl delete pvc/{node} pod/{node} -n {namespace} --wait=false");
         choices.push(choice("refill", Some(node), cost, command));
+    }
+}
+
+/// Nobody can lead, and a node that may have the best copy still refuses the primary that is gone (V11). No consent
+/// promotes a node that refuses; its doubt ends with its process.
+fn parted(observation: &Observation, situation: &Situation, choices: &mut Vec<Choice>) {
+    let view = match situation.phase {
+        Phase::FailoverBlocked => observation.view(),
+        Phase::RecoveryBlocked => situation.recover.as_ref().map(|(highest, _)| highest),
+        _ => None,
+    };
+    let Some(view) = view.filter(|view| observation.live(&view.primary).is_none()) else {
+        return;
+    };
+    for report in judge::outside_doubters(observation, view) {
+        let (name, primary) = (&report.node.name, &view.primary.name);
+        choices.push(Choice {
+            action: "restart",
+            node: Some(name.clone()),
+            cost: format!(
+                "only if no node with everything comes back: {name} has writes that {primary} lacked, and can be \
+                 promoted by consent once it has restarted. That LOSES all that {primary} acknowledged since their \
+                 logs parted, however few entries the consent counts; restart the clients then"
+            ),
+            loses_up_to: None,
+            epoch: None,
+            command: restart(observation, name),
+        });
     }
 }
 

@@ -487,18 +487,20 @@ fn a_replica_that_refuses_while_writes_wait_for_it_is_given_up_by_a_person_only(
 }
 
 #[test]
-fn the_last_copy_can_be_promoted_by_consent_although_it_refused_the_lost_primary() {
+fn the_last_copy_that_refuses_a_lost_primary_is_offered_a_restart_and_then_a_consent() {
+    let offered = |observation: &Observation| -> Vec<&str> {
+        let options = planned(observation).options.into_iter();
+        let of_last = options.filter(|one| one.node.as_deref() == Some("db-3"));
+        of_last.map(|one| one.action).collect()
+    };
     let mut observation = observed(Some(healthy_view().promote(id(1))));
-    observation.knows_more(3);
     observation.lose(1);
     observation.lose(2);
-    let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::FailoverBlocked);
-    let last = plan.options.last().expect("a way out");
-    assert_eq!(
-        (last.action, last.node.as_deref()),
-        ("acceptDataLoss", Some("db-3"))
-    );
+    assert_eq!(offered(&observation), ["acceptDataLoss"]);
+    observation.knows_more(3);
+    assert_eq!(offered(&observation), ["restart"]);
+    observation.recorded = crate::observe::Recorded::Absent;
+    assert!(offered(&observation).contains(&"restart"));
 }
 
 #[test]
