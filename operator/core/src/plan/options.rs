@@ -155,7 +155,7 @@ fn refused(
     }
 }
 
-/// Nobody can lead, and a node that may have the best copy still refuses the primary that is gone (V11). No consent
+/// Nobody can lead, and a node that may have the best copy still refuses the primary that is lost (V11). No consent
 /// promotes a node that refuses; its doubt ends with its process.
 fn parted(observation: &Observation, situation: &Situation, choices: &mut Vec<Choice>) {
     let view = match situation.phase {
@@ -163,16 +163,29 @@ fn parted(observation: &Observation, situation: &Situation, choices: &mut Vec<Ch
         Phase::RecoveryBlocked => situation.recover.as_ref().map(|(highest, _)| highest),
         _ => None,
     };
-    let Some(view) = view.filter(|view| observation.live(&view.primary).is_none()) else {
+    // One that refuses its own volume runs, and never leads.
+    let is_lost = |view: &&View| {
+        let primary = observation.live(&view.primary);
+        primary.is_none_or(|it| !it.doubt.is_empty() && !it.doubts_view)
+    };
+    let Some(view) = view.filter(is_lost) else {
         return;
     };
     for report in judge::outside_doubters(observation, view) {
         let (name, primary) = (&report.node.name, &view.primary.name);
+        let held = observation
+            .node(name)
+            .is_some_and(NodeFacts::holds_deleted_claim);
+        let first = if held {
+            take_back(name) + "; "
+        } else {
+            String::new()
+        };
         choices.push(Choice {
             action: "restart",
             node: Some(name.clone()),
             cost: format!(
-                "only if no node with everything comes back: {name} has writes that {primary} lacked, and can be \
+                "{first}only if no node with everything comes back: {name} has writes that {primary} lacked, and can be \
                  promoted by consent once it has restarted. That LOSES all that {primary} acknowledged since their \
                  logs parted, however few entries the consent counts; restart the clients then"
             ),

@@ -53,6 +53,17 @@ pub(super) fn volume_ends(
         plan.tell("VolumeEnding", true, text);
         return;
     }
+    let knows_more = facts.report.as_ref().is_some_and(|it| it.doubts_view);
+    if knows_more
+        && !claim.lost
+        && situation.phase != Phase::Healthy
+        && facts.staying_pod().is_some()
+    {
+        let text = format!(
+            "{name}: {what}; its pod stays, for it has writes that the primary lacks (V11)"
+        );
+        return plan.tell("VolumeEnding", true, text);
+    }
     if claim.lost && !claim.deleting && situation.keeps_volumes.is_none() {
         plan.act(
             delete_claim(name, claim),

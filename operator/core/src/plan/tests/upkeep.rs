@@ -504,6 +504,31 @@ fn the_last_copy_that_refuses_a_lost_primary_is_offered_a_restart_and_then_a_con
 }
 
 #[test]
+fn a_damaged_primary_is_as_good_as_lost_and_the_pod_that_keeps_the_last_copy_stays() {
+    let mut observation = observed(Some(healthy_view().promote(id(1))));
+    observation.lose(2);
+    observation.knows_more(3);
+    let said = observation.said(1);
+    said.role = crate::observe::NodeRole::Restarted;
+    said.doubt = "the commit log is damaged".into();
+    said.peers.clear();
+    observation.claim_of(3).deleting = true;
+    let blocked = planned(&observation);
+    let first = &blocked.options[0];
+    assert_eq!((first.action, &first.command), ("restart", &None));
+    assert!(
+        first.cost.starts_with("DO NOT delete pod db-3"),
+        "{blocked}"
+    );
+    observation.lose(3);
+    observation.pod_of(3).container = Container {
+        ended: true,
+        ..Container::default()
+    };
+    assert!(deleted(&observation).is_empty());
+}
+
+#[test]
 fn only_a_node_that_is_of_no_help_is_offered_to_make_room_and_none_is_made_to() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.wanted.truncate(2);
