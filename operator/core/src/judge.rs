@@ -387,6 +387,17 @@ fn stuck(observation: &Observation, view: &View, report: &NodeReport) -> Option<
             stall.waiting.as_millis()
         ));
     }
+    // Before it has a standby writes wait anyway, and say nothing of its disk. But nobody can be filled from one that hangs.
+    let could_lead = |node: &NodeId| {
+        let other = observation.live(node);
+        other.is_some_and(|other| other.doubt.is_empty() && !disk_hangs(observation, other))
+    };
+    if !view.can_acknowledge() && report.syncing >= limit && view.complete.iter().any(could_lead) {
+        let hung_ms = report.syncing.as_millis();
+        return Some(format!(
+            "the log of {name} has stood still for {hung_ms} ms"
+        ));
+    }
     // An entry that takes long, as the deletion of very many keys, does so everywhere, if not equally long.
     let limit = state_stuck(observation);
     let is_ahead = |node: &&NodeId| {

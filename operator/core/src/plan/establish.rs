@@ -50,6 +50,10 @@ pub(super) fn establish(
     if view.alone || !lonely || !observation.cluster.may_go_alone {
         return false;
     }
+    // It could acknowledge nothing, and the node that is away could no longer take over from it.
+    if judge::disk_hangs(observation, primary) {
+        return false;
+    }
     let held = memory.synchronous_missing.held(now);
     let limit = Micros::from_millis(limits::ALONE_AFTER_MS);
     if held < limit && !targets.is_empty() {

@@ -1,4 +1,4 @@
-//! Followers whose disks hang or are full, while their processes go on reporting.
+//! Nodes whose disks hang or are full, while their processes go on reporting.
 
 use standby_core::Micros;
 
@@ -67,4 +67,28 @@ fn a_full_follower_mounts_its_grown_volume_anew_while_a_standby_is_missing() {
             assert_eq!(plan.deletes_pods(), goes, "{plan}");
         }
     }
+}
+
+#[test]
+fn a_primary_whose_disk_hangs_before_it_has_a_standby_is_followed_by_one_whose_disk_works() {
+    let mut observation = observed(Some(healthy_view().promote(id(1))));
+    let hung = observation.cluster.write_stuck;
+    observation.said(1).syncing = hung;
+    let plan = observation.first_plan(NOW);
+    assert_eq!(plan.view_to_record().expect("a view").0.primary, id(2));
+    observation.said(2).syncing = hung;
+    assert_eq!(observation.first_plan(NOW).phase, Phase::Establishing);
+}
+
+#[test]
+fn a_primary_whose_disk_hangs_does_not_become_the_only_complete_node() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.may_go_alone = true;
+    observation.lose(2);
+    observation.lose(3);
+    observation.said(1).peers.clear();
+    let plan = observation.first_plan(NOW);
+    assert!(plan.view_to_record().expect("a view").0.alone);
+    observation.said(1).syncing = observation.cluster.write_stuck;
+    assert_eq!(observation.first_plan(NOW).view_to_record(), None);
 }
