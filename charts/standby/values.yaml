@@ -57,7 +57,7 @@ rbac:
   # Whether the roles view, edit and admin of Kubernetes include StandbyClusters.
   aggregate: true
 
-# CPU and memory of each operator. The limit is for up to 500 clusters: 40 MiB were measured with 50, 329 with
+# CPU and memory of each operator. The limit is for up to 500 clusters: 216 MiB were measured at the peak with
 # 1,000 (docs/performance.md). For 1,000 take 512Mi: an operator above its limit is killed.
 resources:
   requests:
