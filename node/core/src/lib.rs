@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod backoff;
 pub mod detect;
 pub mod entry;
 pub mod ids;
@@ -17,6 +18,7 @@ pub mod message;
 pub mod replica;
 pub mod view;
 
+pub use backoff::Backoff;
 pub use entry::{Entry, EntryKind, NewHistory, Position};
 pub use ids::{
     ClusterId, Epoch, Index, Micros, NodeId, OF_ANOTHER_CLUSTER, ParseNodeIdError, VolumeId,

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_core::NodeId;
 use standby_core::replica::Input;
+use standby_core::{Backoff, NodeId};
 use standby_store::volume::PeerAddress;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
     mut follow: watch::Receiver<Option<NodeId>>,
     mut addresses: Addresses,
 ) {
-    let mut pause_ms = REDIAL_FIRST_MS;
+    let mut backoff = Backoff::from_millis(REDIAL_FIRST_MS, REDIAL_LONGEST_MS);
     let mut trouble = Trouble::default();
     loop {
         let target = follow.borrow_and_update().clone();
@@ -63,7 +63,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
             }
         };
         let Some(outcome) = outcome else {
-            pause_ms = REDIAL_FIRST_MS;
+            backoff.reset();
             continue;
         };
         if outcome == Err(Refused(true)) {
@@ -71,13 +71,13 @@ pub async fn run<O: Send + 'static, D: Dial>(
             let _ = context.driver.send(Command::Input(Input::ConnectRefused));
         }
         let stood = Duration::from_millis(CONNECTION_STOOD_MS);
-        pause_ms = if outcome.is_ok_and(|stands| stands >= stood) {
-            REDIAL_FIRST_MS
+        if outcome.is_ok_and(|stands| stands >= stood) {
+            backoff.reset();
         } else {
-            (pause_ms * 2).min(REDIAL_LONGEST_MS)
-        };
+            backoff.record_failure();
+        }
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
+            () = tokio::time::sleep(Duration::from_micros(backoff.delay().0)) => {}
             changed = follow.changed() => if changed.is_err() { return },
         }
     }
