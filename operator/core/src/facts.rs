@@ -2,11 +2,11 @@
 
 use standby_api::{Deletion, Durability, FailoverMode, StandbyCluster};
 
-use crate::build::{meta, pod};
 use crate::detect::Thresholds;
 use crate::observe::{ClusterFacts, Upkeep};
 use crate::orders::Orders;
-use crate::validate::ValidatedCluster;
+use crate::resources::{meta, pod};
+use crate::spec::validate::ValidatedCluster;
 
 /// The names of the pods there should be, in order of their serials.
 #[must_use]
@@ -63,7 +63,7 @@ mod tests {
     use standby_api::{StandbyClusterSpec, StandbyClusterStatus};
 
     use super::*;
-    use crate::validate::{Settings, validate};
+    use crate::spec::validate::{Settings, validate};
 
     /// A cluster with this policy and as many nodes.
     fn object(policy: &str, instances: i32) -> StandbyCluster {

@@ -8,7 +8,7 @@
 //! - [`readers`]: which nodes the read Services may lead to;
 //! - [`status`]: what people see of it;
 //! - [`detect`], [`lease`]: failure detection of one stream, leader election;
-//! - [`build`], [`validate`]: the Kubernetes objects of a cluster, and its checked specification;
+//! - [`resources`], [`spec`]: the Kubernetes objects of a cluster, and its checked specification;
 //! - [`words`]: when two sentences say the same.
 //!
 //! This crate never talks to an API server or a node, never reads a clock and never draws a random
@@ -16,7 +16,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod build;
 pub mod candidate;
 pub mod detect;
 pub mod facts;
@@ -29,6 +28,10 @@ pub mod orders;
 pub mod plan;
 pub mod policy;
 pub mod readers;
+pub mod resources;
+pub mod spec;
 pub mod status;
-pub mod validate;
 pub mod words;
+
+pub use resources as build; // COMPAT
+pub use spec::validate; // COMPAT

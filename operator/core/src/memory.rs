@@ -4,8 +4,6 @@
 mod committed;
 mod holders;
 mod recall;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 

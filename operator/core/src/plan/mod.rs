@@ -26,15 +26,6 @@ mod steps;
 mod table;
 mod volumes;
 
-#[cfg(test)]
-pub(crate) mod fixtures;
-#[cfg(test)]
-mod replay;
-#[cfg(test)]
-mod tests;
-#[cfg(test)]
-mod world;
-
 use std::fmt;
 
 use standby_core::{Epoch, Index, Micros, View, ViewChange};

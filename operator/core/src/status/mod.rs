@@ -8,9 +8,6 @@ mod conditions;
 mod failovers;
 mod orders;
 
-#[cfg(test)]
-mod tests;
-
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::{NodeStatus, StandbyClusterStatus, names};

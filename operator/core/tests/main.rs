@@ -1,0 +1,11 @@
+//! Integration tests of the operator core, built as one binary to keep link time low.
+
+mod chart;
+mod docs;
+mod planner;
+mod readers;
+mod replay;
+mod resources;
+mod status;
+mod support;
+mod tracker;

@@ -1,0 +1,4 @@
+//! Tests of the Kubernetes objects that the operator builds for a cluster.
+
+mod objects;
+mod pki;
