@@ -11,6 +11,7 @@ pub mod crds;
 pub mod names;
 pub mod orders;
 pub mod placement;
+pub mod reasons;
 mod schemas;
 pub mod status;
 pub mod view;

@@ -1,0 +1,59 @@
+//! Condition reasons, Event reasons and `fault` values.
+//!
+//! The strings are released API and never change; the variant names are independent of them. The CRD fields that
+//! carry them are plain strings, so a client can read a status written by a newer operator.
+
+/// Defines a fieldless enum with an explicit string per variant, plus `ALL`, `as_str`, `Display` and `FromStr`.
+macro_rules! string_enum {
+    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ }) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum $name {
+            $($(#[$doc])* $variant,)+
+        }
+
+        impl $name {
+            /// Every variant, in declaration order.
+            pub const ALL: [Self; [$($text),+].len()] = [$(Self::$variant),+];
+
+            /// The released string.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)+
+                }
+            }
+        }
+
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+
+        impl std::str::FromStr for $name {
+            type Err = $crate::reasons::UnknownReason;
+
+            fn from_str(text: &str) -> Result<Self, Self::Err> {
+                let found = Self::ALL.into_iter().find(|variant| variant.as_str() == text);
+                found.ok_or_else(|| $crate::reasons::UnknownReason(text.to_owned()))
+            }
+        }
+    };
+}
+
+mod condition;
+mod event;
+mod fault;
+
+pub use condition::{ConditionReason, Phase};
+pub use event::{EventReason, EventType};
+pub use fault::Fault;
+
+/// A string that matches no variant of the enum it was parsed as.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown reason {0:?}")]
+pub struct UnknownReason(pub String);
+
+#[cfg(test)]
+mod tests;

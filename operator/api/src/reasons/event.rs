@@ -1,0 +1,135 @@
+//! The Events that the operator emits on a `StandbyCluster`.
+
+string_enum! {
+    /// The `type` of an Event.
+    EventType {
+        /// Expected operation.
+        Normal = "Normal",
+        /// A failure, a risk, or something that needs attention.
+        Warning = "Warning",
+    }
+}
+
+string_enum! {
+    /// The `reason` of an Event.
+    EventReason {
+        /// The first primary was chosen.
+        FirstView = "FirstView",
+        /// A node became the synchronous standby.
+        Synchronous = "Synchronous",
+        /// A switchover started or completed.
+        Switchover = "Switchover",
+        /// A standby was promoted after the primary failed.
+        Failover = "Failover",
+        /// A node is unreachable from one side only, which does not count as a failure.
+        Suspicion = "Suspicion",
+        /// The primary acknowledges writes without a synchronous standby.
+        Alone = "Alone",
+        /// A pending standby did not keep up and was dropped.
+        PendingStandbyDropped = "PromiseEnded",
+        /// The cluster is blocked until the administrator acts or a node returns.
+        ActionNeeded = "ActionNeeded",
+        /// A node is waiting for a host that is unreachable or gone.
+        WaitingForHost = "WaitsForHost",
+        /// An API call that may be blocking writes timed out.
+        ApiServerSlow = "ApiServerSlow",
+        /// A lost view was recovered from the nodes.
+        ViewRecovered = "ViewRecovered",
+        /// A node that may be missing acknowledged writes was promoted with a data-loss approval.
+        DataLossAccepted = "DataLossAccepted",
+        /// A failover is delayed because too many recent ones were based on suspicion.
+        FailoverThrottled = "FailoverHeldBack",
+        /// A request is malformed or unsafe.
+        RequestRefused = "OrderRefused",
+        /// The cluster is paused, so the operator changes nothing.
+        Paused = "Paused",
+        /// A node outside the complete set knows of committed entries that the primary is missing.
+        PrimaryRefused = "PrimaryDoubted",
+        /// A PVC is being deleted, or its volume is lost, while its node is still needed.
+        VolumeTerminating = "VolumeEnding",
+        /// A PVC was created.
+        PvcCreated = "ClaimCreated",
+        /// A pod was created.
+        PodCreated = "PodCreated",
+        /// A pod was deleted.
+        PodDeleted = "PodDeleted",
+        /// A PVC was deleted.
+        PvcDeleted = "ClaimDeleted",
+        /// A PVC's request was raised to `spec.storage.size`.
+        PvcExpanded = "ClaimGrown",
+        /// The storage class does not allow volume expansion.
+        CannotExpand = "CannotGrow",
+        /// A pod or PVC that does not belong to the cluster has a name that a node needs.
+        NameTaken = "NameTaken",
+        /// A Secret of an earlier cluster with the same name still exists.
+        SecretLeftOver = "SecretLeftOver",
+        /// Another client keeps modifying one of the cluster's Services.
+        ServiceChanged = "ServiceChanged",
+        /// The API server rejects an object, for example because of a quota or a webhook.
+        ObjectRefused = "ObjectRefused",
+        /// A rolling update stopped because an updated pod did not become healthy.
+        RolloutStopped = "RolloutStopped",
+        /// A pod has not started for five minutes although its host is ready.
+        PodStuckStarting = "PodDoesNotStart",
+        /// A pod has been terminating for five minutes although its host is ready.
+        PodStuckTerminating = "PodDoesNotEnd",
+        /// A node found another cluster's data on its volume and does not start.
+        ForeignVolume = "ForeignVolume",
+        /// The cluster is preparing to hibernate.
+        Hibernating = "Hibernating",
+        /// The spec is invalid.
+        Invalid = "Invalid",
+    }
+}
+
+impl EventReason {
+    /// The types with which this reason is emitted; the first is the usual one.
+    ///
+    /// Two reasons have both: `Alone` is `Normal` in a single-node cluster, and `PodDeleted` is a `Warning` when the
+    /// deletion is forced.
+    #[must_use]
+    pub const fn types(self) -> &'static [EventType] {
+        use EventType::{Normal, Warning};
+        match self {
+            Self::Alone => &[Warning, Normal],
+            Self::PodDeleted => &[Normal, Warning],
+            Self::FirstView
+            | Self::Synchronous
+            | Self::Switchover
+            | Self::PvcCreated
+            | Self::PodCreated
+            | Self::PvcExpanded
+            | Self::Hibernating => &[Normal],
+            Self::Failover
+            | Self::Suspicion
+            | Self::PendingStandbyDropped
+            | Self::ActionNeeded
+            | Self::WaitingForHost
+            | Self::ApiServerSlow
+            | Self::ViewRecovered
+            | Self::DataLossAccepted
+            | Self::FailoverThrottled
+            | Self::RequestRefused
+            | Self::Paused
+            | Self::PrimaryRefused
+            | Self::VolumeTerminating
+            | Self::PvcDeleted
+            | Self::CannotExpand
+            | Self::NameTaken
+            | Self::SecretLeftOver
+            | Self::ServiceChanged
+            | Self::ObjectRefused
+            | Self::RolloutStopped
+            | Self::PodStuckStarting
+            | Self::PodStuckTerminating
+            | Self::ForeignVolume
+            | Self::Invalid => &[Warning],
+        }
+    }
+
+    /// The usual type of an Event with this reason. See [`Self::types`] for the exceptions.
+    #[must_use]
+    pub const fn default_type(self) -> EventType {
+        self.types()[0]
+    }
+}
