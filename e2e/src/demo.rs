@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use kube::ResourceExt;
 use serde::Serialize;
 
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::cluster::host::Host;
 use crate::error::{Error, Result, ensure};
@@ -15,7 +16,7 @@ use crate::limits::CLUSTER_READY_TIMEOUT;
 use crate::product::{self, Product, leading_operator};
 use crate::progress::Progress;
 use crate::workload::{Load, Plan, Verdict, Workload};
-use crate::{faults, images, plugin};
+use crate::{faults, plugin};
 
 /// How the demo runs.
 #[derive(Clone, Debug)]
@@ -57,7 +58,7 @@ pub async fn run(options: &Options) -> Result<()> {
     } else {
         Cluster::up(options.number, &progress).await?
     };
-    product::install(&cluster, 2, &progress).await?;
+    product::install(&cluster, 2, Profile::Fast, &progress).await?;
 
     let sample = sample(options);
     progress.say(&format!("$ kubectl apply -f - <<YAML\n{sample}YAML"));
@@ -216,6 +217,6 @@ fn look_around(cluster: &Cluster, progress: &Progress) {
          To remove everything: cargo xtask down",
         cluster.layout.kubeconfig().display(),
         cluster.layout.bin().display(),
-        images::compiled(plugin::BINARY).display(),
+        Profile::Fast.binary(plugin::BINARY).display(),
     ));
 }

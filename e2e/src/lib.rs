@@ -5,6 +5,7 @@
 
 pub mod audit;
 pub mod bench;
+pub mod cargo;
 pub mod cluster;
 pub mod command;
 pub mod demo;
@@ -20,6 +21,7 @@ pub mod parts;
 pub mod plugin;
 pub mod product;
 pub mod progress;
+pub mod released;
 pub mod scene;
 pub mod soak;
 pub mod workload;

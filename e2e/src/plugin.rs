@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use serde::de::DeserializeOwned;
 use tokio::process::Command;
 
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::command::{ended, shown};
 use crate::error::{Error, Result};
-use crate::images;
 use crate::limits::PLUGIN_TIMEOUT;
 
 /// The name of the binary.
@@ -35,10 +35,10 @@ pub struct Ended {
 impl Plugin {
     /// The plugin that was compiled together with the images.
     pub fn of(cluster: &Cluster) -> Result<Self> {
-        let binary = images::compiled(BINARY);
+        let binary = Profile::Fast.binary(BINARY);
         if !binary.exists() {
             let text = format!(
-                "{} is missing: `cargo xtask images` compiles it",
+                "{} is missing: `cargo xtask demo` compiles it",
                 binary.display()
             );
             return Err(Error::Wrong(text));

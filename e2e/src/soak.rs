@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::audit::Verdict;
 use crate::bench::save;
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result, ensure};
 use crate::faults;
@@ -69,7 +70,7 @@ const TOGETHER: f64 = 0.3;
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
-    product::install(&cluster, 2, &progress).await?;
+    product::install(&cluster, 2, Profile::Fast, &progress).await?;
     let mut random = StdRng::seed_from_u64(options.seed);
     let begun = Instant::now();
     let end = begun + Duration::from_secs(options.minutes * 60);

@@ -93,6 +93,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use futures::future::BoxFuture;
+use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::error::Result;
 use standby_e2e::kubernetes::TestNamespace;
@@ -299,7 +300,7 @@ async fn run_all(arguments: &Arguments, tally: &mut Tally) -> Result<()> {
         .filter(|(name, _)| wanted(name))
         .collect();
     if !after.is_empty() && goes_on(tally) {
-        product::install(&stage.cluster, OPERATORS, &progress).await?;
+        product::install(&stage.cluster, OPERATORS, Profile::Fast, &progress).await?;
         stage.installed = true;
     }
     for (name, story) in after {

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::hardship::{self, Borne};
 use super::{Case, figure, save};
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result, ensure};
 use crate::failover::{self, Fault};
@@ -56,7 +57,7 @@ struct Figures {
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
-    product::install(&cluster, 2, &progress).await?;
+    product::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-detection").await?;
     let outcome = measure(&cluster, &namespace.name, options, &progress).await;
     faults::heal(&cluster).await?;

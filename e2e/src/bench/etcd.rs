@@ -9,10 +9,10 @@ use standby_testkit::LoopbackCluster;
 use tokio::process::Command;
 
 use super::{Case, chosen, percentile, save};
+use crate::cargo::{self, Profile};
 use crate::command;
 use crate::error::{Error, Result};
 use crate::etcd;
-use crate::images;
 use crate::limits::COMMAND_TIMEOUT;
 use crate::parts::{self, Programs, cache_folder};
 use crate::progress::Progress;
@@ -80,7 +80,13 @@ pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<
     let loads = chosen(LOADS, |(name, _)| *name, only)?;
     let progress = Progress::new();
     let programs = parts::build_benchmark(&progress)?;
-    images::compile(&["standby-node"], &["standby-node"], &progress).await?;
+    cargo::compile(
+        Profile::Release,
+        &["standby-node"],
+        &["standby-node"],
+        &progress,
+    )
+    .await?;
     let folder = cache_folder().join(format!("bench-{}", std::process::id()));
     std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
     let outcome = measure(&programs, &folder, (&loads, rounds), &progress).await;
@@ -101,7 +107,7 @@ async fn measure(
     let members = etcd::start(programs, folder, 3).await?;
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
-    let pair = LoopbackCluster::start(&images::compiled("standby-node"), 2, Some(folder))
+    let pair = LoopbackCluster::start(&Profile::Release.binary("standby-node"), 2, Some(folder))
         .await
         .map_err(|error| Error::Wrong(format!("a pair on loopback: {error:#}")))?;
     let ours = pair.client_url(0);

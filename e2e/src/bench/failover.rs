@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{Case, chosen, save};
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::error::{Result, ensure};
 use crate::failover::{self, Fault};
@@ -54,7 +55,7 @@ pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>)
     let faults = chosen(&FAULTS, |fault| fault.name(), only)?;
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
-    product::install(&cluster, 2, &progress).await?;
+    product::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-failover").await?;
     let mut runs = Vec::new();
     let outcome = measure(

@@ -12,10 +12,10 @@ use tokio::time::sleep;
 
 use super::processes::{Taken, Watched};
 use super::save;
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::faults::container_processes;
-use crate::images;
 use crate::product::{self, NODE_CONTAINER, OPERATOR_NAMESPACE, Product};
 use crate::progress::Progress;
 
@@ -49,7 +49,7 @@ struct Process {
 pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
-    product::install(&cluster, 2, &progress).await?;
+    product::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-footprint").await?;
     let outcome = measure(&cluster, &namespace.name, &progress).await;
     namespace.remove().await?;
@@ -75,7 +75,7 @@ pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
 }
 
 fn size(name: &'static str) -> Result<Size> {
-    let path = images::compiled(name);
+    let path = Profile::Release.binary(name);
     let bytes = std::fs::metadata(&path)
         .map_err(Error::file("look at", path))?
         .len();

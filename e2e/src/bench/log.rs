@@ -6,8 +6,8 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
+use crate::cargo;
 use crate::error::{Error, Result};
-use crate::images::cargo;
 use crate::parts::cache_folder;
 
 /// Runs it; its own words say what came out.
@@ -15,7 +15,7 @@ pub async fn run(json: Option<&Path>) -> Result<()> {
     // Next to the cache: on a disk, and none of the clone's folders.
     let folder = cache_folder();
     std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let mut command = Command::from(cargo());
+    let mut command = Command::from(cargo::command());
     command
         .args(["run", "--quiet", "--release", "--package", "standby-store"])
         .args(["--example", "log_bench", "--", "--dir"])

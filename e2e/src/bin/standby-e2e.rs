@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
+use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::progress::Progress;
 use standby_e2e::{bench, demo, images, parts, soak};
@@ -174,7 +175,7 @@ async fn run(arguments: Arguments) -> Result<()> {
         }
         Task::Crds { check } => crds(check)?,
         Task::Images => {
-            let archives = images::build(&progress).await?;
+            let archives = images::build(Profile::Release, &progress).await?;
             if let Ok(cluster) = Cluster::attach(number).await {
                 cluster.load(&archives).await?;
             }

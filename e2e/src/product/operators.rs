@@ -7,6 +7,7 @@ use kube::api::{Api, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::{OPERATOR_NAMESPACE, RELEASE};
+use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::cluster::layout::HostName;
 use crate::command::until;
@@ -17,8 +18,13 @@ use crate::parts::repository;
 use crate::progress::Progress;
 
 /// Builds and loads the images and installs the chart with that many operators.
-pub async fn install(cluster: &Cluster, operators: u8, progress: &Progress) -> Result<()> {
-    let archives = images::build(progress).await?;
+pub async fn install(
+    cluster: &Cluster,
+    operators: u8,
+    profile: Profile,
+    progress: &Progress,
+) -> Result<()> {
+    let archives = images::build(profile, progress).await?;
     let step = progress.step("loading the images on every host");
     cluster.load(&archives).await?;
     step.done();

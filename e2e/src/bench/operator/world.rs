@@ -16,11 +16,11 @@ use tokio::time::Duration;
 
 use super::fleet::Fleet;
 use super::kubelet::{HOSTS, Kubelet, host};
+use crate::cargo::{self, Profile};
 use crate::cluster::alone::ControlPlane;
 use crate::cluster::control_plane::Program;
 use crate::command::until;
 use crate::error::{Error, Result};
-use crate::images;
 use crate::kubernetes::tail;
 use crate::parts::repository;
 use crate::product::{OPERATOR_NAMESPACE, RELEASE, sample};
@@ -84,7 +84,7 @@ impl World {
     /// Makes all of it; there is no cluster yet.
     pub async fn make(number: u8, progress: &Progress) -> Result<Self> {
         let binaries = ["standby-operator", "standby-fleet"];
-        images::compile(&binaries, &binaries, progress).await?;
+        cargo::compile(Profile::Release, &binaries, &binaries, progress).await?;
         let control = ControlPlane::up(number, progress).await?;
         let step = progress.step("installing the chart's rights and starting the operator");
         install(&control).await?;
@@ -92,8 +92,12 @@ impl World {
         let account = operator_account(&control).await?;
         let kubeconfig = control.kubeconfig_of(OPERATOR_NAMESPACE, &account).await?;
         let log = control.layout.control().join("operator.log");
-        let operator = start(&images::compiled("standby-operator"), &kubeconfig, &log)?;
-        let fleet = Arc::new(Fleet::start(&images::compiled("standby-fleet"))?);
+        let operator = start(
+            &Profile::Release.binary("standby-operator"),
+            &kubeconfig,
+            &log,
+        )?;
+        let fleet = Arc::new(Fleet::start(&Profile::Release.binary("standby-fleet"))?);
         let kubelet = Kubelet::new(control.api.client.clone(), control.layout, fleet.clone());
         let world = Self {
             user: format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}"),

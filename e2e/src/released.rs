@@ -1,0 +1,73 @@
+//! Builds the chart and images of the last release from git history, for the upgrade test.
+
+use std::path::{Path, PathBuf};
+
+use crate::cargo::{self, Profile};
+use crate::command::run;
+use crate::error::{Error, Result};
+use crate::images;
+use crate::parts::{cache_folder, repository};
+use crate::progress::Progress;
+
+/// The released commit. It is also the tag of the release's images.
+pub const COMMIT: &str = "14e06c0";
+
+const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
+
+/// The artifacts of the last release.
+pub struct Release {
+    /// The directory of its Helm chart.
+    pub chart: PathBuf,
+    /// The archives of its operator and node images.
+    pub images: Vec<PathBuf>,
+}
+
+/// Returns the release from the cache, building it first if necessary.
+pub async fn build(progress: &Progress) -> Result<Release> {
+    let directory = cache_folder().join("released").join(COMMIT);
+    let source = directory.join("source");
+    let archives = BINARIES.map(|name| directory.join(format!("{name}.tar")));
+    // The archives are written last and atomically, so they mark a complete build.
+    if !archives.iter().all(|archive| archive.exists()) {
+        check_out(&source).await?;
+        cargo::compile_workspace(
+            &source,
+            Profile::Fast,
+            images::PACKAGES,
+            &BINARIES,
+            progress,
+        )
+        .await?;
+        for (name, archive) in BINARIES.iter().zip(&archives) {
+            images::pack(&Profile::Fast.binary(name), name, COMMIT, archive)?;
+        }
+    }
+    Ok(Release {
+        chart: source.join("charts/standby"),
+        images: archives.into(),
+    })
+}
+
+async fn check_out(destination: &Path) -> Result<()> {
+    std::fs::create_dir_all(destination).map_err(Error::file("create", destination))?;
+    let archive = destination.with_extension("tar");
+    let (repository, output) = (repository(), archive.to_string_lossy());
+    let arguments = [
+        "-C",
+        &repository.to_string_lossy(),
+        "archive",
+        "-o",
+        &output,
+        COMMIT,
+    ];
+    run("git", &arguments).await.map_err(|error| {
+        Error::Wrong(format!(
+            "cannot read the released commit {COMMIT} (in a shallow clone, run `git fetch \
+             --unshallow`): {error}"
+        ))
+    })?;
+    std::fs::File::open(&archive)
+        .and_then(|file| tar::Archive::new(file).unpack(destination))
+        .and_then(|()| std::fs::remove_file(&archive))
+        .map_err(Error::file("unpack", &archive))
+}
