@@ -1,8 +1,9 @@
-//! A new CA in the place of an old one, without a moment in which two parties do not trust each other.
+//! CA rotation that keeps every pair of parties trusting each other throughout.
 //!
-//! Three steps: the new CA is trusted beside the old one; it issues every certificate anew, and the old
-//! one is trusted still; the old one is let go of. A step is taken only when every certificate has agreed
-//! with the one before for so long that everybody has taken it up.
+//! There are three phases: trust the new CA alongside the old one; reissue every certificate from
+//! the new CA while still trusting the old one; drop the old CA. Each phase starts only after all
+//! certificates have matched the previous phase for long enough that every process has reloaded
+//! them.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
@@ -11,52 +12,59 @@ use serde_json::{Value, json};
 use standby_api::names;
 
 use super::limits;
-use super::pki::{Authority, PkiError, can_make_better, text, two_thirds, written};
+use super::pki::{Authority, PkiError, can_reissue, renewal_time, secret_text, write_times};
 use super::secret::{KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
 
-/// What is to be done about a CA.
+/// A step of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Trust a new CA beside this one.
+    /// Trust a new CA alongside the current one.
     Introduce,
-    /// Every certificate agrees with the last step: note since when.
+    /// Record the time at which all certificates matched the previous step.
     Settle,
-    /// Let the new CA issue, and trust the old one still.
+    /// Issue from the new CA, and keep trusting the old one.
     Switch,
-    /// Let go of the old CA.
+    /// Stop trusting the old CA.
     Drop,
 }
 
-/// The next step for the CA in `secret`, given that every certificate agrees with it; none: not now.
+/// Returns the rotation step that is due for the CA in `secret`, if any. Call this only when all
+/// certificates match that CA.
 #[must_use]
 pub fn due(secret: &Secret, now: Timestamp) -> Option<Step> {
-    let (next, old) = (text(secret, KEY_CA_NEXT), text(secret, KEY_CA_OLD));
-    let can_make_better = can_make_better(secret, now);
-    let is_unfit =
-        |key: &str| can_make_better && text(secret, key).is_some_and(|pem| unfit(&pem, now));
+    let (next, old) = (
+        secret_text(secret, KEY_CA_NEXT),
+        secret_text(secret, KEY_CA_OLD),
+    );
+    let can_reissue = can_reissue(secret, now);
+    let must_replace = |key: &str| {
+        can_reissue && secret_text(secret, key).is_some_and(|pem| needs_replacement(&pem, now))
+    };
     if next.is_none() && old.is_none() {
-        return (asked(secret) || is_unfit(KEY_CERTIFICATE)).then_some(Step::Introduce);
+        return (rotation_requested(secret) || must_replace(KEY_CERTIFICATE))
+            .then_some(Step::Introduce);
     }
-    // It has issued nothing yet, so another can take its place at once.
-    if is_unfit(KEY_CA_NEXT) {
+    // The next CA has issued nothing yet, so it can be replaced immediately.
+    if must_replace(KEY_CA_NEXT) {
         return Some(Step::Introduce);
     }
-    // A day to come was noted while a clock was ahead, and would hold up the next step until then.
+    // A future timestamp was written by a clock that ran ahead. Honoring it would delay the next
+    // step until then.
     let Some(since) = settled(secret, now).filter(|since| *since <= now) else {
         return Some(Step::Settle);
     };
     let overlap = SignedDuration::from_hours(limits::CA_OVERLAP_DAYS * 24);
-    let over = since.checked_add(overlap).is_ok_and(|until| now >= until);
+    let overlap_elapsed = since.checked_add(overlap).is_ok_and(|until| now >= until);
     match next {
-        Some(_) => over.then_some(Step::Switch),
-        None => over.then_some(Step::Drop),
+        Some(_) => overlap_elapsed.then_some(Step::Switch),
+        None => overlap_elapsed.then_some(Step::Drop),
     }
 }
 
-/// The merge patch that takes a step, against exactly the version of `secret`.
+/// Builds the merge patch for `step`, conditional on the resource version of `secret`.
 ///
 /// # Errors
-/// When a CA cannot be made, or the Secret lacks what the step needs.
+/// If a CA cannot be generated, or the Secret lacks a key that the step needs.
 pub fn patch(
     secret: &Secret,
     step: Step,
@@ -65,40 +73,40 @@ pub fn patch(
     now: Timestamp,
 ) -> Result<Value, PkiError> {
     let bytes = |text: &str| json!(ByteString(text.as_bytes().to_vec()));
-    let part = |key: &'static str| {
-        text(secret, key).ok_or(PkiError::Missing {
+    let required = |key: &'static str| {
+        secret_text(secret, key).ok_or(PkiError::Missing {
             secret: secret.metadata.name.clone().unwrap_or_default(),
             key,
         })
     };
-    let (mut settled, mut asked) = (Value::Null, json!({}));
+    let (mut settled, mut annotations) = (Value::Null, json!({}));
     let data = match step {
         Step::Settle => {
             settled = json!(now.to_string());
             json!({})
         }
         Step::Introduce => {
-            asked = json!({ names::ANNOTATION_ROTATE_CA: null });
-            let made = Authority::new(cluster, namespace, now)?;
+            annotations = json!({ names::ANNOTATION_ROTATE_CA: null });
+            let next_ca = Authority::new(cluster, namespace, now)?;
             json!({
-                KEY_CA_NEXT: bytes(made.certificate_pem()),
-                KEY_CA_NEXT_PRIVATE: bytes(made.key_pem()),
+                KEY_CA_NEXT: bytes(next_ca.certificate_pem()),
+                KEY_CA_NEXT_PRIVATE: bytes(next_ca.key_pem()),
             })
         }
         Step::Switch => json!({
-            KEY_CERTIFICATE: bytes(&part(KEY_CA_NEXT)?),
-            KEY_PRIVATE: bytes(&part(KEY_CA_NEXT_PRIVATE)?),
-            KEY_CA_OLD: bytes(&part(KEY_CERTIFICATE)?),
+            KEY_CERTIFICATE: bytes(&required(KEY_CA_NEXT)?),
+            KEY_PRIVATE: bytes(&required(KEY_CA_NEXT_PRIVATE)?),
+            KEY_CA_OLD: bytes(&required(KEY_CERTIFICATE)?),
             KEY_CA_NEXT: null,
             KEY_CA_NEXT_PRIVATE: null,
         }),
         Step::Drop => json!({ KEY_CA_OLD: null }),
     };
-    asked[names::ANNOTATION_CA_SETTLED] = settled;
+    annotations[names::ANNOTATION_CA_SETTLED] = settled;
     Ok(json!({
         "metadata": {
             "resourceVersion": secret.metadata.resource_version,
-            "annotations": asked,
+            "annotations": annotations,
         },
         "data": data,
     }))
@@ -108,23 +116,25 @@ fn annotation<'a>(secret: &'a Secret, name: &str) -> Option<&'a String> {
     secret.metadata.annotations.as_ref()?.get(name)
 }
 
-fn asked(secret: &Secret) -> bool {
+fn rotation_requested(secret: &Secret) -> bool {
     annotation(secret, names::ANNOTATION_ROTATE_CA).is_some_and(|value| value == "true")
 }
 
-/// Since when every certificate has agreed, by the clock that was later: the one here may have been behind when it noted
-/// that, and the API server says when it was written.
+/// The time since which all certificates have matched. Takes the later of the annotation and the
+/// API server's write time, because the operator's clock may have been behind when it wrote the
+/// annotation.
 fn settled(secret: &Secret, now: Timestamp) -> Option<Timestamp> {
-    let noted: Timestamp = annotation(secret, names::ANNOTATION_CA_SETTLED)?
+    let annotated: Timestamp = annotation(secret, names::ANNOTATION_CA_SETTLED)?
         .parse()
         .ok()?;
-    let written = written(secret).filter(|at| *at <= now);
-    Some(written.fold(noted, Timestamp::max))
+    let written = write_times(secret).filter(|at| *at <= now);
+    Some(written.fold(annotated, Timestamp::max))
 }
 
-/// Whether a CA must be replaced: two thirds of its time have passed, or it was made while a clock was
-/// ahead, and its time has not begun. Nodes do not look at the dates of a CA, but applications may.
-fn unfit(pem: &str, now: Timestamp) -> bool {
+/// Whether a CA must be replaced: two thirds of its lifetime have passed, or it is not valid yet
+/// because it was generated by a clock that ran ahead. Nodes ignore a CA's dates, but applications
+/// may check them.
+fn needs_replacement(pem: &str, now: Timestamp) -> bool {
     let times = || {
         let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
         let certificate = pem.parse_x509().ok()?;
@@ -133,5 +143,5 @@ fn unfit(pem: &str, now: Timestamp) -> bool {
         let until = Timestamp::from_second(validity.not_after.timestamp()).ok()?;
         Some((from, until))
     };
-    times().is_some_and(|(from, until)| now < from || now >= two_thirds(from, until))
+    times().is_some_and(|(from, until)| now < from || now >= renewal_time(from, until))
 }

@@ -1,6 +1,5 @@
-//! Where the Services lead. The slice of the read-write Service has exactly one endpoint, the
-//! primary, or none; it is changed in one update that takes the old address out and puts the new one
-//! in.
+//! The `EndpointSlice`s behind a cluster's Services. The read-write slice holds the primary or
+//! nothing, and a single update swaps the old address for the new one.
 
 use std::net::IpAddr;
 
@@ -12,8 +11,7 @@ use super::service::{self, Access, PORT_NAME_CLIENT};
 use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
-/// The family of a slice's addresses. A slice cannot change it, so each family has a slice of its
-/// own.
+/// The address family of a slice. It is immutable, so each family has its own slice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
     /// IPv4.
@@ -23,20 +21,20 @@ pub enum Family {
     V6,
 }
 
-/// A node that could be led to.
+/// A node that a Service could route to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// The pod's name.
     pub pod: String,
     /// The pod's address.
     pub address: IpAddr,
-    /// The Kubernetes node it runs on.
+    /// The host that the pod runs on.
     pub host: Option<String>,
-    /// That node's zone.
+    /// The host's zone.
     pub zone: Option<String>,
-    /// What the recorded view makes of it.
+    /// The node's role in the recorded view.
     pub role: NodeRole,
-    /// Whether it can be read: it runs, and follows or is the primary.
+    /// Whether the node can serve reads: it is running, as a follower or as the primary.
     pub readable: bool,
 }
 
@@ -60,65 +58,68 @@ pub fn name(cluster: &str, access: Access, family: Family) -> String {
     }
 }
 
-/// The slice of the read-write Service: the primary, or nothing (connections are then refused at
-/// once). The caller names the primary only while it may be announced; it need not serve yet, since a
-/// promoted node holds requests until it may.
+/// Builds the slice of the read-write Service. Without a primary it is empty, and connections are
+/// refused immediately. The caller passes the primary only while its endpoint may be published. It
+/// need not be serving yet, because a promoted node holds requests until it can.
 ///
 /// # Panics
 ///
-/// If the target is not the primary: leading writers elsewhere is a defect of the caller.
+/// If the target is not the primary. Routing writes elsewhere is a bug in the caller.
 #[must_use]
 pub fn read_write(
     cluster: &ValidatedCluster,
-    family_of_slice: Family,
+    slice_family: Family,
     primary: Option<&Target>,
 ) -> EndpointSlice {
     assert!(
         primary.is_none_or(|target| target.role == NodeRole::Primary),
-        "only the primary is announced for writes"
+        "only the primary may be published for writes"
     );
     slice(
         cluster,
         Access::ReadWrite,
-        family_of_slice,
+        slice_family,
         primary.into_iter(),
     )
 }
 
-/// The slice of a Service for reading. `ReadOnly` leads to read replicas, and to the synchronous
-/// standby only if the cluster asks for it; while none of these can be read, to the primary: the only
-/// replica of three nodes is away in every rolling change. `Read` leads to every readable node.
+/// Builds the slice of a read Service.
+///
+/// `Read` routes to every readable node. `ReadOnly` routes to read replicas, and to the synchronous
+/// standby if the spec opts in. If none of those is readable it falls back to the primary, because
+/// a three-node cluster loses its only replica during every rolling update.
 ///
 /// # Panics
 ///
-/// If asked for the read-write Service, which [`read_write`] builds.
+/// If `access` is `ReadWrite`; use [`read_write`] for that.
 #[must_use]
 pub fn read(
     cluster: &ValidatedCluster,
     access: Access,
-    family_of_slice: Family,
+    slice_family: Family,
     targets: &[Target],
 ) -> EndpointSlice {
     assert!(
         access != Access::ReadWrite,
-        "the read-write slice has a function of its own"
+        "use read_write() for the read-write slice"
     );
     let readable = || targets.iter().filter(|target| target.readable);
-    let is_meant = |target: &Target| match target.role {
+    let is_eligible = |target: &Target| match target.role {
         NodeRole::Replica => true,
         NodeRole::Synchronous => access == Access::Read || cluster.read_only_from_synchronous,
         NodeRole::Primary => access == Access::Read,
     };
-    let nobody = !readable().any(is_meant);
-    let leads = readable()
-        .filter(|target| is_meant(target) || (nobody && target.role == NodeRole::Primary));
-    slice(cluster, access, family_of_slice, leads)
+    let none_eligible = !readable().any(is_eligible);
+    let selected = readable().filter(|target| {
+        is_eligible(target) || (none_eligible && target.role == NodeRole::Primary)
+    });
+    slice(cluster, access, slice_family, selected)
 }
 
 fn slice<'a>(
     cluster: &ValidatedCluster,
     access: Access,
-    family_of_slice: Family,
+    slice_family: Family,
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
     let mut labels = meta::labels(cluster);
@@ -131,18 +132,14 @@ fn slice<'a>(
         names::MANAGED_BY.to_owned(),
     );
     let mut endpoints: Vec<Endpoint> = targets
-        .filter(|target| family(target.address) == family_of_slice)
+        .filter(|target| family(target.address) == slice_family)
         .map(|target| endpoint(cluster, target))
         .collect();
-    // The same targets in another order are the same slice: no update, no work for kube-proxy.
+    // Sort, so that reordered targets cause no update and no work for kube-proxy.
     endpoints.sort_by(|one, other| one.addresses.cmp(&other.addresses));
     EndpointSlice {
-        metadata: meta::owned(
-            cluster,
-            name(&cluster.name, access, family_of_slice),
-            labels,
-        ),
-        address_type: match family_of_slice {
+        metadata: meta::owned(cluster, name(&cluster.name, access, slice_family), labels),
+        address_type: match slice_family {
             Family::V4 => "IPv4",
             Family::V6 => "IPv6",
         }

@@ -1,52 +1,53 @@
-//! Ports, paths, times and numbers of the objects, each with its reason.
+//! Ports, paths, probe settings and certificate lifetimes used in the generated objects.
 
-/// The user and group of every process; no such account exists on any host.
+/// The user and group ID of every process. No host has an account with this ID.
 pub const NODE_UID: i64 = 65_532;
-/// Where a node keeps its data.
+/// Mount path of a node's data volume.
 pub const DATA_DIR: &str = "/var/lib/standby";
-/// Where a node finds its certificate.
+/// Mount path of a node's TLS Secret.
 pub const TLS_DIR: &str = "/etc/standby/tls";
-/// Owner and group may read the private key, nobody else.
+/// Only the owner and the group may read the private key.
 pub const TLS_FILE_MODE: i32 = 0o440;
 
-/// Clients.
+/// Port for client requests.
 pub const PORT_CLIENT: u16 = 2379;
-/// Other nodes.
+/// Port for replication between nodes.
 pub const PORT_PEER: u16 = 2380;
-/// The operator.
+/// Port for the operator's control stream.
 pub const PORT_CONTROL: u16 = 2381;
 /// Probes and metrics, plain HTTP.
 pub const PORT_PROBE: u16 = 2382;
 
-/// A stopping primary hands over and finishes writes in flight, which takes moments; a node that
-/// cannot (its disk hangs) is killed after so long.
+/// A terminating primary switches over and finishes in-flight writes almost immediately. A node
+/// that cannot, for example because its disk hangs, is killed after this period.
 pub const TERMINATION_GRACE_SECONDS: i64 = 30;
-/// How often the kubelet asks whether a node has started.
+/// Period of the startup probe.
 pub const STARTUP_PERIOD_SECONDS: i32 = 1;
-/// A node reads its whole state before it opens a port: hours, for a large one on a slow disk, and whoever ended it
-/// would have it begin again.
+/// Allows a day for startup. A node loads its whole state before it opens a port, which can take
+/// hours on a slow disk, and a restart would begin the load again.
 pub const STARTUP_FAILURES_MAX: i32 = 86_400;
-/// How often the kubelet asks whether a node lives.
+/// Period of the liveness probe.
 pub const LIVENESS_PERIOD_SECONDS: i32 = 5;
-/// A node that has not answered for half a minute is restarted. Failover has long happened then.
+/// Restarts a node that has not answered for 30 seconds. Failover completes long before that.
 pub const LIVENESS_FAILURES_MAX: i32 = 6;
-/// How often the kubelet asks whether a node is ready. Only people see the answer: the operator
-/// writes the endpoints itself.
+/// Period of the readiness probe. Readiness does not route traffic, because the operator writes the
+/// endpoints itself.
 pub const READINESS_PERIOD_SECONDS: i32 = 2;
-/// One bad answer may be a moment, two are not.
+/// Tolerates a single transient probe failure.
 pub const READINESS_FAILURES_MAX: i32 = 2;
-/// How long one answer may take.
+/// Timeout of every probe.
 pub const PROBE_TIMEOUT_SECONDS: i32 = 2;
 
-/// How long a cluster's CA is valid, in days.
+/// Lifetime of a cluster's CA.
 pub const CA_VALID_DAYS: i64 = 3_650;
-/// How long two CAs are trusted before the new one issues, and before the old one is let go of, in days:
-/// time for every node, and for applications, to take up what was written.
+/// How long both CAs are trusted before the new one starts issuing, and again before the old one is
+/// dropped. This gives nodes and applications time to reload their Secrets.
 pub const CA_OVERLAP_DAYS: i64 = 7;
-/// How long certificates of nodes and operators are valid, in days. Each is renewed when two thirds have passed.
+/// Lifetime of node and operator certificates. They are renewed after two thirds of it.
 pub const CERTIFICATE_VALID_DAYS: i64 = 365;
-/// The same of an application's: many read their files once, and then run for as long as they can.
+/// Lifetime of client certificates. It is longer because many applications read their TLS files
+/// only at startup.
 pub const CLIENT_CERTIFICATE_VALID_DAYS: i64 = 3 * 365;
-/// A certificate is valid from so many seconds before it was made, a week: the clock of a host may be
-/// behind, by much after its battery or a suspended machine.
+/// Certificates are backdated by a week, because a host's clock can be far behind after a suspend
+/// or with a dead battery.
 pub const CERTIFICATE_BACKDATE_SECONDS: i64 = 7 * 24 * 3_600;

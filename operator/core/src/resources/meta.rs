@@ -1,4 +1,4 @@
-//! Names, labels and owners: what every object has.
+//! Names, labels and owner references shared by all generated objects.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +7,25 @@ use standby_api::names;
 
 use crate::spec::validate::ValidatedCluster;
 
-/// The label by which releases are told apart.
+/// The label that identifies a release.
 pub(super) const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
 
-/// The name of the pod, and of its volume claim, with this serial number (from 1).
+/// The name of the pod and PVC with this serial number. Serial numbers start at 1.
 #[must_use]
 pub fn pod_name(cluster: &str, serial: u32) -> String {
     format!("{cluster}-{serial}")
 }
 
-/// The serial number in a pod's name, if it is a pod of this cluster.
+/// Parses the serial number from a pod name, if the pod belongs to this cluster.
 #[must_use]
 pub fn serial_of(cluster: &str, pod: &str) -> Option<u32> {
     let serial = pod.strip_prefix(cluster)?.strip_prefix('-')?;
     let number: u32 = serial.parse().ok()?;
-    // `db-01` or `db-+1` would parse and be another object.
+    // `db-01` and `db-+1` parse as 1, but name other objects.
     (number > 0 && number.to_string() == serial).then_some(number)
 }
 
-/// Labels by which a cluster's pods are selected. They never change.
+/// The labels that select a cluster's pods. They never change.
 #[must_use]
 pub fn selector_labels(cluster: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
@@ -44,7 +44,7 @@ pub(super) fn selector(cluster: &str) -> LabelSelector {
     }
 }
 
-/// Labels of every object of a cluster.
+/// The labels on every object of a cluster.
 #[must_use]
 pub fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
     let mut labels = selector_labels(&cluster.name);
@@ -59,7 +59,7 @@ pub fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
     labels
 }
 
-/// Labels of every object of one node.
+/// The labels on the objects that belong to one node.
 #[must_use]
 pub fn instance_labels(cluster: &ValidatedCluster, pod: &str) -> BTreeMap<String, String> {
     let mut labels = labels(cluster);
@@ -67,7 +67,7 @@ pub fn instance_labels(cluster: &ValidatedCluster, pod: &str) -> BTreeMap<String
     labels
 }
 
-/// Makes an object go with its cluster.
+/// The owner reference that has an object garbage-collected with its cluster.
 #[must_use]
 pub fn owner(cluster: &ValidatedCluster) -> OwnerReference {
     OwnerReference {
@@ -80,7 +80,7 @@ pub fn owner(cluster: &ValidatedCluster) -> OwnerReference {
     }
 }
 
-/// Metadata of an object that goes with its cluster.
+/// Metadata for an object owned by the cluster.
 pub(super) fn owned(
     cluster: &ValidatedCluster,
     name: String,
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_serial_number_is_read_from_its_own_clusters_pods_only() {
+    fn serial_is_parsed_only_from_pods_of_the_cluster() {
         assert_eq!(serial_of("db", &pod_name("db", 12)), Some(12));
         for pod in [
             "db-0", "db-01", "db-+1", "db-x-1", "db", "dbx-1", "other-1", "db-1-1",

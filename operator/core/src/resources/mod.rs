@@ -1,7 +1,6 @@
-//! The Kubernetes objects of a cluster, as pure functions of a [`ValidatedCluster`]: one file a kind.
+//! Builds the Kubernetes objects of a cluster from its validated spec, one file per kind.
 //!
-//! Every object is whole: applied by server-side apply, it says everything the operator wants of it.
-//! Nothing here talks to an API server, decides what should exist now, or reads a clock.
+//! Each object holds every field that the operator manages, as server-side apply requires.
 
 pub mod ca_rotation;
 pub mod endpoint_slice;

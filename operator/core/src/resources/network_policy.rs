@@ -1,4 +1,4 @@
-//! Who may reach a cluster's pods, port by port.
+//! The `NetworkPolicy` that restricts access to each port of a cluster's pods.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use standby_api::{NetworkSource, names};
 use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
-/// The policy, unless the cluster wants none. Clients come from everywhere by default: mutual TLS
-/// already says who they are.
+/// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
+/// because mutual TLS already authenticates them.
 #[must_use]
 pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let sources = cluster.network_policy.as_ref()?;
@@ -22,10 +22,10 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         pod_selector: Some(meta::selector(&cluster.name)),
         ..NetworkPolicyPeer::default()
     };
-    // After a planned move nodes pass requests on to each other's client port.
+    // After a switchover, nodes forward requests to each other's client port.
     let clients = sources.iter().map(source).chain([nodes.clone()]);
     let clients = (!sources.is_empty()).then(|| clients.collect());
-    let everywhere_in_kubernetes = NetworkPolicyPeer {
+    let all_namespaces = NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),
         ..NetworkPolicyPeer::default()
     };
@@ -38,7 +38,7 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
                 allow(limits::PORT_CLIENT, clients),
                 allow(limits::PORT_PEER, Some(vec![nodes])),
                 allow(limits::PORT_CONTROL, Some(vec![operator(cluster)])),
-                allow(limits::PORT_PROBE, Some(vec![everywhere_in_kubernetes])),
+                allow(limits::PORT_PROBE, Some(vec![all_namespaces])),
             ]),
             egress: None,
         }),
@@ -79,12 +79,13 @@ fn operator(cluster: &ValidatedCluster) -> NetworkPolicyPeer {
 }
 
 fn source(source: &NetworkSource) -> NetworkPolicyPeer {
-    let some =
+    let non_empty =
         |labels: &BTreeMap<String, String>| (!labels.is_empty()).then(|| matching(labels.clone()));
     NetworkPolicyPeer {
-        namespace_selector: some(&source.namespace_labels),
-        // A peer without any selector is refused; an empty one selects every pod of the namespace.
-        pod_selector: Some(some(&source.pod_labels).unwrap_or_default()),
+        namespace_selector: non_empty(&source.namespace_labels),
+        // The API server rejects a peer without a selector. An empty selector matches every pod in
+        // the namespace.
+        pod_selector: Some(non_empty(&source.pod_labels).unwrap_or_default()),
         ip_block: None,
     }
 }

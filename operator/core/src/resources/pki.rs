@@ -1,8 +1,7 @@
-//! A cluster's own certificate authority and the certificates it issues: EC P-256, by ring.
+//! The per-cluster CA and the certificates it issues (ECDSA P-256, using ring).
 //!
-//! The time is an argument. Keys are drawn from the system's entropy, the one thing in this crate
-//! that is not a function of its arguments. Nothing here stores a certificate or decides when to ask
-//! for one; [`renewal`] says whether a stored one is still good.
+//! Key generation uses system entropy, which makes it the only nondeterministic code in this crate.
+//! [`Authority::renewal`] reports whether a stored certificate must be replaced.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,46 +17,46 @@ use super::limits;
 use super::secret::{KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
 use super::service::{self, Access};
 
-/// Name in the certificate of every node: marks a peer.
+/// The SAN that identifies a certificate as a node's. Peers require it.
 pub const SAN_NODE: &str = "node.standby.dev";
-/// Name in the certificate of the operator: the only one let in at control ports.
+/// The SAN that identifies the operator. Control ports accept no other.
 pub const SAN_OPERATOR: &str = "operator.standby.dev";
-/// Name in the certificate of applications.
+/// The SAN that identifies an application.
 pub const SAN_CLIENT: &str = "client.standby.dev";
-/// The organisation in every certificate.
-const ORGANISATION: &str = "Standby";
+/// The organization in every certificate's subject.
+const ORGANIZATION: &str = "Standby";
 /// The longest common name X.509 allows.
 const COMMON_NAME_LENGTH_MAX: usize = 64;
 
-/// What can be wrong with a certificate.
+/// An error in generating or loading a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// It could not be made.
-    #[error("cannot make the {what} certificate: {source}")]
-    Make {
-        /// Which one.
-        what: &'static str,
-        /// Why.
+    /// Certificate generation failed.
+    #[error("cannot generate the {kind} certificate: {source}")]
+    Generate {
+        /// The kind of certificate.
+        kind: &'static str,
+        /// The underlying error.
         source: rcgen::Error,
     },
-    /// The Secret of the CA lacks a key.
-    #[error("Secret {secret} has no key {key}, or it is not text")]
+    /// The CA Secret lacks a key.
+    #[error("key {key} of Secret {secret} is missing or is not UTF-8")]
     Missing {
-        /// The Secret.
+        /// The Secret's name.
         secret: String,
-        /// The key.
+        /// The missing key.
         key: &'static str,
     },
-    /// The Secret of the CA does not hold a CA.
-    #[error("Secret {secret} does not hold a certificate and key of a CA: {source}")]
+    /// The CA Secret does not hold a valid CA.
+    #[error("Secret {secret} does not hold a valid CA certificate and key: {source}")]
     Authority {
-        /// The Secret.
+        /// The Secret's name.
         secret: String,
-        /// Why.
+        /// The underlying error.
         source: rcgen::Error,
     },
-    /// A date that certificates cannot hold.
-    #[error("{0} is no date of a certificate")]
+    /// A date that X.509 cannot represent.
+    #[error("{0} is out of range for a certificate")]
     Date(Timestamp),
 }
 
@@ -65,62 +64,62 @@ pub enum PkiError {
 pub struct Authority {
     certificate_pem: String,
     key_pem: String,
-    /// Other CAs that are trusted while one takes the other's place.
-    beside: Vec<String>,
+    /// The other CAs that are trusted during a rotation.
+    also_trusted: Vec<String>,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// A certificate, its key, and the CA it can be checked with.
+/// An issued certificate with its key and the CA bundle to verify peers with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate.
     pub certificate_pem: String,
     /// Its private key.
     pub key_pem: String,
-    /// The certificates of every CA that is trusted.
+    /// The certificates of all trusted CAs.
     pub ca_pem: String,
-    /// When two thirds of its time have passed.
+    /// The time at which two thirds of the lifetime have passed.
     pub renew_at: Timestamp,
 }
 
 /// Why a stored certificate must be replaced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Renewal {
-    /// There is none, or not all of it.
+    /// The Secret is empty or lacks a key.
     #[error("key {0} is missing")]
     Incomplete(&'static str),
-    /// It is none.
-    #[error("the certificate cannot be read")]
+    /// The certificate does not parse.
+    #[error("the certificate cannot be parsed")]
     Unreadable,
-    /// Another CA issued it, or other CAs are trusted now.
-    #[error("another CA issues, or is trusted, now")]
+    /// The issuing CA or the set of trusted CAs has changed.
+    #[error("the issuing or trusted CAs have changed")]
     OtherAuthority,
-    /// Its time has not begun.
-    #[error("it was made while a clock was ahead, and is not valid before {0}")]
+    /// The certificate is not valid yet.
+    #[error("the certificate was issued by a clock that ran ahead and is not valid before {0}")]
     Early(Timestamp),
-    /// Two thirds of its time have passed.
-    #[error("two thirds of its time passed at {0}")]
+    /// Two thirds of the lifetime have passed.
+    #[error("the certificate has been due for renewal since {0}")]
     Due(Timestamp),
-    /// It lacks a name it needs.
-    #[error("it lacks the name {0}")]
+    /// A required SAN is missing.
+    #[error("the certificate lacks the SAN {0}")]
     Name(String),
 }
 
-/// A certificate's purpose, which decides its names.
+/// The holder of a certificate, which determines its names and key usages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject<'a> {
-    /// A node's, for its clients, peers and the operator; and towards other nodes.
+    /// A node. It serves clients, peers and the operator, and connects to other nodes.
     Node {
-        /// The cluster.
+        /// The cluster's name.
         cluster: &'a str,
-        /// Its namespace.
+        /// The cluster's namespace.
         namespace: &'a str,
-        /// The pod.
+        /// The pod's name.
         pod: &'a str,
     },
-    /// An application's.
+    /// An application.
     Client,
-    /// The operator's, towards nodes.
+    /// The operator, as a client of the nodes.
     Operator,
 }
 
@@ -157,7 +156,7 @@ impl Subject<'_> {
         }
     }
 
-    fn what(&self) -> &'static str {
+    fn kind(&self) -> &'static str {
         match self {
             Self::Node { .. } => "node",
             Self::Client => "client",
@@ -179,11 +178,11 @@ impl Subject<'_> {
 }
 
 impl Authority {
-    /// A new CA for a cluster.
+    /// Generates a CA for a cluster.
     pub fn new(cluster: &str, namespace: &str, now: Timestamp) -> Result<Self, PkiError> {
-        let fail = |source| PkiError::Make { what: "CA", source };
+        let fail = |source| PkiError::Generate { kind: "CA", source };
         let mut params = CertificateParams::default();
-        params.distinguished_name = distinguished(&format!("{cluster}.{namespace} CA"));
+        params.distinguished_name = distinguished_name(&format!("{cluster}.{namespace} CA"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![
             KeyUsagePurpose::KeyCertSign,
@@ -197,33 +196,36 @@ impl Authority {
         Ok(Self {
             certificate_pem,
             key_pem,
-            beside: Vec::new(),
+            also_trusted: Vec::new(),
             issuer: Issuer::new(params, key),
         })
     }
 
-    /// The CA that a Secret holds.
+    /// Loads the CA from its Secret.
     pub fn from_secret(secret: &Secret) -> Result<Self, PkiError> {
         let name = || secret.metadata.name.clone().unwrap_or_default();
-        let part = |key| {
-            text(secret, key).ok_or(PkiError::Missing {
+        let required = |key| {
+            secret_text(secret, key).ok_or(PkiError::Missing {
                 secret: name(),
                 key,
             })
         };
-        let certificate_pem = part(KEY_CERTIFICATE)?;
-        let key_pem = part(KEY_PRIVATE)?;
+        let certificate_pem = required(KEY_CERTIFICATE)?;
+        let key_pem = required(KEY_PRIVATE)?;
         let fail = |source| PkiError::Authority {
             secret: name(),
             source,
         };
         let key = KeyPair::from_pem(&key_pem).map_err(fail)?;
         let issuer = Issuer::from_ca_cert_pem(&certificate_pem, key).map_err(fail)?;
-        let beside = [KEY_CA_NEXT, KEY_CA_OLD];
+        let also_trusted = [KEY_CA_NEXT, KEY_CA_OLD];
         Ok(Self {
             certificate_pem,
             key_pem,
-            beside: beside.iter().filter_map(|key| text(secret, key)).collect(),
+            also_trusted: also_trusted
+                .iter()
+                .filter_map(|key| secret_text(secret, key))
+                .collect(),
             issuer,
         })
     }
@@ -234,11 +236,11 @@ impl Authority {
         &self.certificate_pem
     }
 
-    /// Every CA that is trusted now, the one that issues first.
+    /// The certificates of all trusted CAs, starting with the issuing one.
     #[must_use]
     pub fn bundle_pem(&self) -> String {
         let mut all = self.certificate_pem.clone();
-        for other in &self.beside {
+        for other in &self.also_trusted {
             all.push_str(other);
         }
         all
@@ -248,10 +250,10 @@ impl Authority {
         &self.key_pem
     }
 
-    /// A new certificate with a new key.
+    /// Issues a certificate with a new key.
     pub fn issue(&self, subject: &Subject<'_>, now: Timestamp) -> Result<Issued, PkiError> {
-        let fail = |source| PkiError::Make {
-            what: subject.what(),
+        let fail = |source| PkiError::Generate {
+            kind: subject.kind(),
             source,
         };
         let names = subject.names();
@@ -260,7 +262,7 @@ impl Authority {
             let localhost = IpAddr::V4(Ipv4Addr::LOCALHOST);
             params.subject_alt_names.push(SanType::IpAddress(localhost));
         }
-        params.distinguished_name = distinguished(&names[0]);
+        params.distinguished_name = distinguished_name(&names[0]);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = subject.usages();
         params.use_authority_key_identifier_extension = true;
@@ -275,7 +277,7 @@ impl Authority {
         })
     }
 
-    /// Whether the certificate in `secret` must be replaced, and why.
+    /// Returns the reason to replace the certificate in `secret`, if there is one.
     #[must_use]
     pub fn renewal(
         &self,
@@ -284,15 +286,15 @@ impl Authority {
         now: Timestamp,
     ) -> Option<Renewal> {
         for key in [KEY_CERTIFICATE, KEY_PRIVATE, KEY_CA] {
-            if text(secret, key).is_none() {
+            if secret_text(secret, key).is_none() {
                 return Some(Renewal::Incomplete(key));
             }
         }
-        if text(secret, KEY_CA) != Some(self.bundle_pem()) {
+        if secret_text(secret, KEY_CA) != Some(self.bundle_pem()) {
             return Some(Renewal::OtherAuthority);
         }
         let Some((from, renew_at, names)) =
-            text(secret, KEY_CERTIFICATE).and_then(|pem| read(&pem))
+            secret_text(secret, KEY_CERTIFICATE).and_then(|pem| parse_certificate(&pem))
         else {
             return Some(Renewal::Unreadable);
         };
@@ -303,22 +305,22 @@ impl Authority {
         {
             return Some(Renewal::Name(name));
         }
-        // It begins a week before it was made, so clocks that differ a little never get here.
-        if now < from && can_make_better(secret, now) {
+        // Certificates are backdated by a week, so ordinary clock skew does not trigger this.
+        if now < from && can_reissue(secret, now) {
             return Some(Renewal::Early(from));
         }
         (now >= renew_at).then_some(Renewal::Due(renew_at))
     }
 }
 
-/// A key never gets into a log.
+/// Omits the private key, to keep it out of logs.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority").finish_non_exhaustive()
     }
 }
 
-/// A key never gets into a log.
+/// Omits the private key, to keep it out of logs.
 impl fmt::Debug for Issued {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Issued")
@@ -327,28 +329,29 @@ impl fmt::Debug for Issued {
     }
 }
 
-/// Whether a certificate that is made now is valid where the one in `secret`, which is not valid yet, is not. Nobody
-/// knows whether a clock was ahead when the API server wrote that, or the one here is behind: it must be good in either
-/// case.
-pub(super) fn can_make_better(secret: &Secret, now: Timestamp) -> bool {
+/// Whether it is safe to replace a not-yet-valid certificate in `secret` with one issued at `now`.
+///
+/// Either the clock was ahead when the Secret was written, or the local clock is behind now. The
+/// two cases look the same, so the new certificate must be valid in both.
+pub(super) fn can_reissue(secret: &Secret, now: Timestamp) -> bool {
     let soon = now + SignedDuration::from_hours(limits::CERTIFICATE_VALID_DAYS / 2 * 24);
-    written(secret).all(|at| at <= soon)
+    write_times(secret).all(|at| at <= soon)
 }
 
-/// When the API server wrote what there is in `secret`, by its own clock.
-pub(super) fn written(secret: &Secret) -> impl Iterator<Item = Timestamp> {
+/// The times at which the API server wrote the fields of `secret`, by its own clock.
+pub(super) fn write_times(secret: &Secret) -> impl Iterator<Item = Timestamp> {
     let fields = secret.metadata.managed_fields.iter().flatten();
     fields.filter_map(|fields| Some(fields.time.as_ref()?.0))
 }
 
-pub(super) fn text(secret: &Secret, key: &str) -> Option<String> {
+pub(super) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.0.clone()).ok()
 }
 
-fn distinguished(common_name: &str) -> DistinguishedName {
+fn distinguished_name(common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
-    name.push(DnType::OrganizationName, ORGANISATION);
+    name.push(DnType::OrganizationName, ORGANIZATION);
     let end = common_name.len().min(COMMON_NAME_LENGTH_MAX);
     name.push(
         DnType::CommonName,
@@ -357,30 +360,30 @@ fn distinguished(common_name: &str) -> DistinguishedName {
     name
 }
 
-/// Sets from when to when a certificate is valid; returns when it is to be renewed.
+/// Sets the validity period and returns the renewal time.
 fn set_validity(
     params: &mut CertificateParams,
     now: Timestamp,
     days: i64,
 ) -> Result<Timestamp, PkiError> {
-    let whole = SignedDuration::from_hours(days * 24);
+    let lifetime = SignedDuration::from_hours(days * 24);
     let from = now - SignedDuration::from_secs(limits::CERTIFICATE_BACKDATE_SECONDS);
-    let until = now.checked_add(whole).map_err(|_| PkiError::Date(now))?;
+    let until = now.checked_add(lifetime).map_err(|_| PkiError::Date(now))?;
     let date = |at: Timestamp| {
         time::OffsetDateTime::from_unix_timestamp(at.as_second()).map_err(|_| PkiError::Date(at))
     };
     params.not_before = date(from)?;
     params.not_after = date(until)?;
-    Ok(two_thirds(from, until))
+    Ok(renewal_time(from, until))
 }
 
-pub(super) fn two_thirds(from: Timestamp, until: Timestamp) -> Timestamp {
+pub(super) fn renewal_time(from: Timestamp, until: Timestamp) -> Timestamp {
     let seconds = (until.as_second() - from.as_second()) / 3 * 2;
     from + SignedDuration::from_secs(seconds)
 }
 
-/// From when a certificate is valid, when it is to be renewed, and its DNS names.
-fn read(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
+/// Parses a certificate's start of validity, renewal time and DNS names.
+fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
     let validity = certificate.validity();
@@ -396,7 +399,7 @@ fn read(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
         })
         .collect();
     let (from, until) = (at(validity.not_before)?, at(validity.not_after)?);
-    Some((from, two_thirds(from, until), names))
+    Some((from, renewal_time(from, until), names))
 }
 
 #[cfg(test)]
@@ -407,20 +410,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_was_made_while_a_clock_was_ahead_is_made_anew() {
-        let now: Timestamp = "2026-03-01T12:00:00Z".parse().expect("a date");
+    fn certificate_issued_by_a_fast_clock_is_reissued() {
+        let now: Timestamp = "2026-03-01T12:00:00Z".parse().expect("valid timestamp");
         let days = |days: i64| SignedDuration::from_hours(24 * days);
-        let authority = Authority::new("db", "shop", now).expect("a CA");
-        let made_ahead_by = |ahead: SignedDuration, written: SignedDuration| {
+        let authority = Authority::new("db", "shop", now).expect("generate the CA");
+        let issued_ahead_by = |ahead: SignedDuration, written: SignedDuration| {
             let issued = authority
                 .issue(&Subject::Client, now + ahead)
-                .expect("it is issued");
+                .expect("issue the certificate");
             let data = [
                 (KEY_CERTIFICATE, issued.certificate_pem),
                 (KEY_PRIVATE, issued.key_pem),
                 (KEY_CA, issued.ca_pem),
             ];
-            let data = data.map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
+            let data = data.map(|(key, pem)| (key.to_owned(), ByteString(pem.into_bytes())));
             let mut stored = Secret {
                 data: Some(data.into()),
                 ..Secret::default()
@@ -431,12 +434,19 @@ mod tests {
             }]);
             authority.renewal(&stored, &Subject::Client, now)
         };
-        assert_eq!(made_ahead_by(days(6), days(0)), None, "it is valid");
+        assert_eq!(
+            issued_ahead_by(days(6), days(0)),
+            None,
+            "covered by backdating"
+        );
         let early = Some(Renewal::Early(now + days(23)));
-        assert_eq!(made_ahead_by(days(30), days(0)), early);
-        let all_clocks = made_ahead_by(days(30), days(30));
-        assert_eq!(all_clocks, early, "the API server's was ahead too");
-        let behind = made_ahead_by(days(300), days(300));
-        assert_eq!(behind, None, "one that is made now may be over already");
+        assert_eq!(issued_ahead_by(days(30), days(0)), early);
+        let all_clocks = issued_ahead_by(days(30), days(30));
+        assert_eq!(all_clocks, early, "the API server's clock was ahead too");
+        let behind = issued_ahead_by(days(300), days(300));
+        assert_eq!(
+            behind, None,
+            "a certificate issued now might already be expired"
+        );
     }
 }

@@ -25,20 +25,20 @@ pub const CONTAINER: &str = "node";
 const VOLUME_DATA: &str = "data";
 const VOLUME_TLS: &str = "tls";
 const PORT_NAME_PROBE: &str = "probe";
-/// How many bytes of a hash tell two specifications apart.
+/// Length of the spec hash, in bytes.
 const HASH_BYTES: usize = 8;
-/// Which form of pod this module builds. Raised by hand, and only then do running pods follow a
-/// change of this module: a new version of the operator must not restart every cluster for a detail.
-pub const FORM: u32 = 1;
-/// Taints Kubernetes sets on a host it has lost sight of. Whether the node is replaced then is the
-/// operator's decision, not a timer's.
+/// The version of the pod layout. Running pods pick up a change to this module only when this
+/// number is raised, so that an operator upgrade does not restart every cluster for a minor change.
+pub const LAYOUT_VERSION: u32 = 1;
+/// The taints that Kubernetes puts on an unreachable host. Pods tolerate them indefinitely, so that
+/// the operator, not an eviction timer, decides when to replace a node.
 const HOST_TAINTS: [&str; 2] = [
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
 ];
 
-/// The pod of a node. `role` is what the recorded view makes of it, if there is one yet; it is only a
-/// label. The annotation `standby.dev/built-from` tells from what specification a pod was made.
+/// Builds a node's pod. `role` is its role in the recorded view, if there is one, and only sets a
+/// label. The `standby.dev/built-from` annotation holds the hash of the spec.
 #[must_use]
 pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
     let mut labels = cluster.pod_labels.clone();
@@ -57,26 +57,29 @@ pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Po
     }
 }
 
-/// Keeps a pod to where its volume can be used. Kubernetes would do so by itself; but when it looks how evenly pods are
-/// spread, it counts hosts that the volume can never go to, and then finds no host at all (kubernetes#116629).
-pub fn follow_volume(pod: &mut Pod, volume: &str, demand: Option<NodeSelector>) {
+/// Restricts a pod to the hosts that can attach its volume.
+///
+/// The scheduler does this too, but its topology spread calculation counts hosts that the volume
+/// can never reach, and may then find no host at all (kubernetes#116629).
+pub fn follow_volume(pod: &mut Pod, volume: &str, affinity: Option<NodeSelector>) {
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.insert(names::ANNOTATION_VOLUME.to_owned(), volume.to_owned());
-    let Some(demand) = demand else { return };
+    let Some(affinity) = affinity else { return };
     let spec = pod.spec.get_or_insert_default();
     spec.affinity = Some(Affinity {
         node_affinity: Some(NodeAffinity {
-            required_during_scheduling_ignored_during_execution: Some(demand),
+            required_during_scheduling_ignored_during_execution: Some(affinity),
             ..NodeAffinity::default()
         }),
         ..Affinity::default()
     });
 }
 
-/// What the pods of a cluster are built from, as a word: two specifications that differ in anything
-/// that reaches a pod differ in it. It is made from what people set, not from the finished pod, and
-/// what is left at its default is left out: so neither a default that this module changes nor a field
-/// that is added later restarts anything, unless [`FORM`] is raised.
+/// Hashes the spec fields that affect pods.
+///
+/// The hash covers what the user set, not the finished pod, and omits fields left at their default.
+/// Changing a default or adding a field therefore restarts no pod unless [`LAYOUT_VERSION`] is
+/// raised.
 #[must_use]
 pub fn built_from(cluster: &ValidatedCluster) -> String {
     let mut parts: BTreeMap<&str, Value> = BTreeMap::new();
@@ -95,35 +98,44 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
     };
     set(
         "interface",
-        unlike(&cluster.interface, &Interface::default()),
+        unless_default(&cluster.interface, &Interface::default()),
     );
-    set("reads", unlike(&cluster.reads, &Reads::default()));
+    set("reads", unless_default(&cluster.reads, &Reads::default()));
     set(
         "autoCompaction",
         json!(cluster.auto_compaction_retention_ms),
     );
-    set("clientTls", unlike(&cluster.client_tls, &Client::default()));
+    set(
+        "clientTls",
+        unless_default(&cluster.client_tls, &Client::default()),
+    );
     set(
         "spreadHosts",
-        unlike(&cluster.spread.hosts, &Spread::default().hosts),
+        unless_default(&cluster.spread.hosts, &Spread::default().hosts),
     );
     set(
         "spreadZones",
-        unlike(&cluster.spread.zones, &Spread::default().zones),
+        unless_default(&cluster.spread.zones, &Spread::default().zones),
     );
     set("pullPolicy", json!(cluster.image_pull_policy));
     set("pullSecrets", json!(cluster.image_pull_secrets));
-    set("requests", amounts(cluster.resources.requests.as_ref()));
-    set("limits", amounts(cluster.resources.limits.as_ref()));
+    set(
+        "requests",
+        normalized_quantities(cluster.resources.requests.as_ref()),
+    );
+    set(
+        "limits",
+        normalized_quantities(cluster.resources.limits.as_ref()),
+    );
     set("nodeSelector", json!(cluster.node_selector));
     set("tolerations", json!(cluster.tolerations));
     set("priorityClass", json!(cluster.priority_class_name));
     set("labels", json!(cluster.pod_labels));
     set("annotations", json!(cluster.pod_annotations));
-    format!("{FORM}-{}", hash(&parts))
+    format!("{LAYOUT_VERSION}-{}", hash(&parts))
 }
 
-fn unlike<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
+fn unless_default<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
     if value == default {
         Value::Null
     } else {
@@ -131,8 +143,8 @@ fn unlike<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
     }
 }
 
-/// Amounts as numbers: `1Gi` and `1024Mi` are no difference.
-fn amounts(map: Option<&BTreeMap<String, Quantity>>) -> Value {
+/// Normalizes quantities to numbers, so that `1Gi` and `1024Mi` hash the same.
+fn normalized_quantities(map: Option<&BTreeMap<String, Quantity>>) -> Value {
     let amount = |quantity: &Quantity| match thousandths(quantity) {
         Some(number) => number.to_string(),
         None => quantity.0.clone(),
@@ -145,7 +157,7 @@ fn amounts(map: Option<&BTreeMap<String, Quantity>>) -> Value {
 }
 
 fn hash(parts: &BTreeMap<&str, Value>) -> String {
-    let text = serde_json::to_vec(parts).expect("texts and numbers are always JSON");
+    let text = serde_json::to_vec(parts).expect("strings and numbers always serialize");
     Sha256::digest(text)
         .iter()
         .take(HASH_BYTES)
@@ -174,7 +186,7 @@ fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
             run_as_user: Some(limits::NODE_UID),
             run_as_group: Some(limits::NODE_UID),
             fs_group: Some(limits::NODE_UID),
-            // A restart must not walk over a large volume.
+            // Avoid a recursive chown of a large volume on every restart.
             fs_group_change_policy: Some("OnRootMismatch".to_owned()),
             seccomp_profile: Some(SeccompProfile {
                 type_: "RuntimeDefault".to_owned(),
@@ -239,7 +251,7 @@ fn container(cluster: &ValidatedCluster, name: &str) -> Container {
             }),
             ..SecurityContext::default()
         }),
-        // A node that ends by an assertion or a failed sync says so in its last lines.
+        // After a failed assertion or fsync, the cause is in the last log lines.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(vec![
             mount(VOLUME_DATA, limits::DATA_DIR, false),
@@ -258,8 +270,8 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
         Client::ServerOnly => "server-only",
         Client::Disabled => "disabled",
     };
-    // Of the disk as it is: so another `storage.size` restarts nothing, and a volume that cannot grow keeps what
-    // fits it.
+    // The default quota follows the actual disk size. Changing `storage.size` then restarts no pod,
+    // and a volume that cannot be expanded keeps a quota that fits it.
     let half = || "half-disk".to_owned();
     let quota = cluster.quota_backend_bytes;
     let quota = quota.map_or_else(half, |bytes| bytes.to_string());
@@ -278,7 +290,7 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
         format!("--quota-backend-bytes={quota}"),
         "--log-format=json".to_owned(),
     ];
-    // Not what is the default anyway: images of earlier versions do not know the flag.
+    // Omit the default value: older images do not know this flag.
     if cluster.reads == Reads::Confirmed {
         arguments.push("--reads=confirmed".to_owned());
     }
@@ -288,7 +300,7 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     arguments
 }
 
-/// A probe asks the node about itself: its answer never depends on another machine.
+/// Builds an HTTP probe. Probes check only the node itself and never depend on another machine.
 fn probe(path: &str, period_seconds: i32, failures_max: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
@@ -334,7 +346,7 @@ fn spread(cluster: &ValidatedCluster) -> Vec<TopologySpreadConstraint> {
         }
         .to_owned(),
         label_selector: Some(meta::selector(&cluster.name)),
-        // Hosts that are gone or cordoned count for nothing, or no pod could take their pod's place.
+        // Ignore lost and cordoned hosts. Counting them would leave replacement pods unschedulable.
         node_taints_policy: Some("Honor".to_owned()),
         node_affinity_policy: Some("Honor".to_owned()),
         ..TopologySpreadConstraint::default()

@@ -1,4 +1,4 @@
-//! The volume claim of one node. Its name is the pod's.
+//! The PVC of one node. It has the same name as the pod.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use standby_api::names;
 use super::meta;
 use crate::spec::validate::ValidatedCluster;
 
-/// The claim for a node's volume. With `deletionPolicy: Retain` it has no owner, so that it outlives
-/// the cluster; the identity it carries lets a later cluster of the same name go on with it (V10).
+/// Builds a node's PVC. With `deletionPolicy: Retain` it has no owner and outlives the cluster. Its
+/// cluster ID annotation lets a later cluster of the same name adopt it (V10).
 #[must_use]
 pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeClaim {
     let mut metadata = meta::owned(
@@ -22,7 +22,8 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeC
     if cluster.storage.retain {
         metadata.owner_references = None;
     }
-    // What has it and no owner is taken for a part of a release of this name by tools that remove such parts.
+    // Cleanup tools treat an ownerless object with this label as part of the release of that name,
+    // and delete it.
     let labels = metadata.labels.get_or_insert_default();
     labels.remove(meta::LABEL_RELEASE);
     metadata.annotations = Some(BTreeMap::from([(

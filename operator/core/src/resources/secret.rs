@@ -1,4 +1,4 @@
-//! The Secrets of a cluster: names, labels and keys. What is in them comes from [`super::pki`].
+//! The TLS Secrets of a cluster. Their contents come from [`super::pki`].
 
 use std::collections::BTreeMap;
 
@@ -17,11 +17,11 @@ pub const KEY_PRIVATE: &str = "tls.key";
 /// Key of the CA's certificate.
 pub const KEY_CA: &str = "ca.crt";
 
-/// Key of a CA that is trusted already and issues nothing yet, in the Secret of the CA.
+/// Key, in the CA Secret, of the next CA: already trusted, but not issuing yet.
 pub const KEY_CA_NEXT: &str = "next.crt";
-/// Key of that CA's private key.
+/// Key of the next CA's private key.
 pub const KEY_CA_NEXT_PRIVATE: &str = "next.key";
-/// Key of a CA that is trusted still and issues nothing any more.
+/// Key of the previous CA: still trusted, but no longer issuing.
 pub const KEY_CA_OLD: &str = "old.crt";
 
 /// The name of the Secret that holds the cluster's CA with its key; only the operator reads it.
@@ -36,7 +36,7 @@ pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client-tls")
 }
 
-/// The name of the Secret with which the operator shows itself to nodes.
+/// The name of the Secret that the operator authenticates to nodes with.
 #[must_use]
 pub fn operator_name(cluster: &str) -> String {
     format!("{cluster}-operator-tls")
@@ -74,7 +74,7 @@ pub fn client(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
     )
 }
 
-/// The Secret with which the operator shows itself to nodes.
+/// The Secret that the operator authenticates to nodes with.
 #[must_use]
 pub fn operator(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
     leaf(

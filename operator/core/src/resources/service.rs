@@ -1,5 +1,5 @@
-//! The Services of a cluster. None has a selector: the operator writes their endpoints itself, in the
-//! very moment a view is recorded.
+//! The Services of a cluster. They have no selectors: the operator writes their endpoints itself as
+//! soon as a view is recorded.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -10,22 +10,22 @@ use crate::spec::validate::ValidatedCluster;
 /// The name of the client port in `Service`s and `EndpointSlice`s; the two must agree.
 pub const PORT_NAME_CLIENT: &str = "client";
 
-/// Which nodes a Service leads to.
+/// Which nodes a Service routes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Access {
-    /// The primary, and nothing else.
+    /// The primary only.
     ReadWrite,
-    /// Read replicas; the synchronous standby only when asked.
+    /// Read replicas, and the synchronous standby if the spec opts in.
     ReadOnly,
-    /// Every node that can be read.
+    /// Every readable node.
     Read,
 }
 
 impl Access {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 3] = [Self::ReadWrite, Self::ReadOnly, Self::Read];
 
-    /// What the Service's name ends with.
+    /// The suffix of the Service's name.
     #[must_use]
     pub fn suffix(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! The object that holds the recorded view.
+//! The `StandbyView` object, which holds the recorded view and the history of data losses.
 
 use standby_api::{Consent, DataLoss, StandbyView, StandbyViewSpec, names};
 use standby_core::{Epoch, Loss, View};
@@ -7,20 +7,20 @@ use super::meta;
 use crate::limits;
 use crate::spec::validate::ValidatedCluster;
 
-/// The view object of a cluster. It is made once; later changes replace its specification alone, by
-/// compare-and-swap on its resource version. The finalizer keeps it while the cluster lives: without
-/// it nobody could tell which nodes have every acknowledged write.
+/// Builds a cluster's `StandbyView`. It is created once; later changes replace only its spec, by
+/// compare-and-swap on the resource version. The finalizer protects it while the cluster exists,
+/// because it is the only record of which nodes hold every acknowledged write.
 #[must_use]
-pub fn view(cluster: &ValidatedCluster, view: &View, consent: Option<Consent>) -> StandbyView {
+pub fn view(cluster: &ValidatedCluster, view: &View, approval: Option<Consent>) -> StandbyView {
     let mut spec = StandbyViewSpec::from(view);
-    spec.consent = consent;
+    spec.consent = approval;
     let mut metadata = meta::owned(cluster, cluster.name.clone(), meta::labels(cluster));
     metadata.finalizers = Some(vec![names::FINALIZER_VIEW.to_owned()]);
     StandbyView { metadata, spec }
 }
 
-/// Every loss that was ever consented to, as it stands beside a view. Text that is none is an error:
-/// what was lost must not be forgotten in silence.
+/// Reads the approved data losses from the view's annotation. A malformed annotation is an error,
+/// because a loss must not be forgotten silently.
 pub fn losses(object: &StandbyView) -> Result<Vec<DataLoss>, serde_json::Error> {
     let annotations = object.metadata.annotations.as_ref();
     annotations
@@ -28,7 +28,8 @@ pub fn losses(object: &StandbyView) -> Result<Vec<DataLoss>, serde_json::Error> 
         .map_or(Ok(Vec::new()), |text| serde_json::from_str(text))
 }
 
-/// Writes every loss that was ever consented to beside the view, in the same change.
+/// Stores the approved data losses in the view's annotation, so that both are written in one
+/// update.
 pub fn keep_losses(object: &mut StandbyView, losses: &[DataLoss]) {
     if losses.is_empty() {
         return;
@@ -38,7 +39,7 @@ pub fn keep_losses(object: &mut StandbyView, losses: &[DataLoss]) {
     annotations.insert(names::ANNOTATION_LOSSES.to_owned(), text);
 }
 
-/// The losses of two sources as one list, the oldest first. Where both know of an epoch, the first holds.
+/// Merges two lists of losses, oldest first. If both have an entry for an epoch, `first` wins.
 #[must_use]
 pub fn join_losses(first: &[DataLoss], second: &[DataLoss]) -> Vec<DataLoss> {
     let mut losses = first.to_vec();
@@ -51,17 +52,17 @@ pub fn join_losses(first: &[DataLoss], second: &[DataLoss]) -> Vec<DataLoss> {
     losses
 }
 
-/// What nodes are told of all losses: the last epoch that began with one, and a bound on how far any
-/// history that was given up can have come.
+/// Summarizes the losses for nodes: the last epoch that began with a loss, and an upper bound on
+/// the length of any discarded history.
 #[must_use]
 pub fn told_losses(losses: &[DataLoss]) -> Option<Loss> {
     let epoch = losses.iter().map(|loss| loss.epoch).max()?;
     let number = |number: i64| u64::try_from(number).unwrap_or_default();
     let up_to = |loss: &DataLoss| number(loss.loses_up_to.unwrap_or_default());
-    let heard = losses.iter().map(up_to);
+    let known_bounds = losses.iter().map(up_to);
     Some(Loss {
         epoch: Epoch(number(epoch)),
-        total: heard.fold(0, |total, up_to| {
+        total: known_bounds.fold(0, |total, up_to| {
             total
                 .saturating_add(up_to)
                 .saturating_add(limits::UNHEARD_ENTRIES)

@@ -1,102 +1,102 @@
-//! What can be wrong with a resource, in the words of its fields.
+//! Validation errors. Each message names the offending field.
 
 use standby_api::names;
 
 use crate::policy::WindowError;
 
-/// One thing that is wrong with a resource.
+/// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// The API server always sets it.
+    /// A field that the API server always sets is missing.
     #[error("{field} is missing: the resource did not come from an API server")]
     Missing {
-        /// The field.
+        /// The field's path.
         field: &'static str,
     },
-    /// A name that pods or Services cannot be named after.
+    /// The name is not usable as a prefix for pod and Service names.
     #[error(
-        "metadata.name must start with a letter, hold only a-z, 0-9 and -, and have at most \
+        "metadata.name must start with a letter, contain only a-z, 0-9 and -, and have at most \
          {max} characters, was {given:?}",
         max = names::CLUSTER_NAME_LENGTH_MAX
     )]
     Name {
-        /// The name.
+        /// The rejected name.
         given: String,
     },
-    /// A number out of its range.
+    /// A number is out of range.
     #[error("{field} must be between {min} and {max}, was {given}")]
     Range {
-        /// The field.
+        /// The field's path.
         field: &'static str,
-        /// The least.
+        /// The lower bound, inclusive.
         min: i64,
-        /// The most.
+        /// The upper bound, inclusive.
         max: i64,
-        /// What was given.
+        /// The rejected value.
         given: i64,
     },
-    /// One copy cannot be strict.
+    /// Strict durability needs at least two instances.
     #[error("spec.instances: 1 needs spec.durability: Available, was Strict")]
     SingleStrict,
-    /// A size that is none, or too small.
+    /// The storage size is malformed or too small.
     #[error("spec.storage.size must be a quantity of at least 1Gi, such as 10Gi, was {given:?}")]
     Size {
-        /// What was given.
+        /// The rejected value.
         given: String,
     },
-    /// A quota that does not fit the volume.
+    /// The quota does not fit the volume.
     #[error(
         "spec.etcd.quotaBackendBytes must be less than spec.storage.size ({size}), was {given}"
     )]
     Quota {
         /// The size of the volume.
         size: String,
-        /// What was given.
+        /// The rejected value.
         given: i64,
     },
-    /// Thresholds that contradict each other.
+    /// The failure detection thresholds contradict each other.
     #[error(
         "spec.failover.detection.silenceMinMs must be at least {min} and at most {max}, was {given}"
     )]
     Silence {
-        /// Twice the heartbeat's interval.
+        /// Twice the heartbeat interval.
         min: i64,
-        /// The longest silence.
+        /// The value of `silenceMaxMs`.
         max: i64,
-        /// What was given.
+        /// The rejected value.
         given: i64,
     },
-    /// A maintenance window that cannot be understood.
+    /// A maintenance window is malformed.
     #[error("spec.maintenance.windows[{at}].{problem}")]
     Window {
-        /// Which, from 0.
+        /// The window's index in the list.
         at: usize,
-        /// What is wrong.
+        /// The parse error.
         problem: WindowError,
     },
-    /// A key that is the operator's own.
+    /// A label or annotation key is reserved for the operator.
     #[error(
         "{field}: {key:?} is set by the operator: choose a key outside standby.dev and app.kubernetes.io"
     )]
     Reserved {
-        /// The field.
+        /// The field's path.
         field: &'static str,
-        /// The key.
+        /// The rejected key.
         key: String,
     },
-    /// More asked for than allowed.
+    /// A resource request exceeds its limit.
     #[error("spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})")]
     Resources {
-        /// The resource.
+        /// The resource's name.
         name: String,
-        /// What was asked for.
+        /// The requested amount.
         request: String,
-        /// What is allowed.
+        /// The limit.
         limit: String,
     },
 }
 
-/// Everything that is wrong with a resource.
+/// All validation errors of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
 pub struct InvalidCluster(pub Vec<Invalid>);

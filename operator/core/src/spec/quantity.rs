@@ -1,12 +1,9 @@
-//! Quantities of Kubernetes as whole numbers.
-//!
-//! Reads what the API server lets through; never rounds down, so that a limit made from a quantity
-//! is never smaller than what was asked for.
+//! Parses Kubernetes quantities into integers. Results are rounded up, so a limit derived from a
+//! quantity is never smaller than requested.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
-/// Suffixes and what they multiply by; the longer ones first, since `Mi` ends like no other but
-/// begins like `M`.
+/// Suffixes with their multiplier and divisor, longest first.
 const SUFFIXES: [(&str, u128, u128); 13] = [
     ("Ki", 1 << 10, 1),
     ("Mi", 1 << 20, 1),
@@ -23,10 +20,11 @@ const SUFFIXES: [(&str, u128, u128); 13] = [
     ("E", 1_000_000_000_000_000_000, 1),
 ];
 
-/// The most digits read after the decimal point.
+/// Maximum number of digits after the decimal point.
 const FRACTION_DIGITS_MAX: usize = 9;
 
-/// The quantity in whole units (bytes, for storage), rounded up; nothing if it is none or too large.
+/// The quantity in whole units (bytes, for storage), rounded up. Returns `None` if it is malformed
+/// or too large.
 #[must_use]
 pub fn whole(quantity: &Quantity) -> Option<u64> {
     u64::try_from(scaled(quantity, 1)?).ok()
@@ -65,7 +63,7 @@ fn scaled(quantity: &Quantity, by: u128) -> Option<u128> {
     )
 }
 
-/// A number with a decimal exponent, such as `1e9`.
+/// Splits a number with a decimal exponent, such as `1e9`.
 fn exponent(text: &str) -> Option<(&str, u128, u128)> {
     let (number, exponent) = text.split_once(['e', 'E'])?;
     Some((number, 10_u128.checked_pow(exponent.parse().ok()?)?, 1))
@@ -76,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_write_a_quantity_is_read() {
+    fn parses_every_quantity_notation() {
         for (text, bytes) in [
             ("1Gi", 1 << 30),
             ("1.5Gi", 3 << 29),
@@ -92,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quantity_is_refused() {
+    fn rejects_malformed_quantities() {
         for text in [
             "",
             "ten",

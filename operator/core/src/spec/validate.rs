@@ -1,8 +1,8 @@
-//! From what a person wrote to what the operator works with.
+//! Validates a `StandbyCluster` and converts it to a [`ValidatedCluster`].
 //!
-//! Everything after this module reads the [`ValidatedCluster`], never the specification (but for one
-//! field, in [`crate::facts`]): what is wrong is found once, in one place, and said in the words of the field. The API server has checked most of
-//! it already; what it cannot check, or what an older schema let through, is checked here.
+//! The rest of the operator reads the validated form, not the raw spec (except for one field, in
+//! [`crate::facts`]). The API server has already checked most of the spec. This module also catches
+//! what it cannot check and what an older schema accepted.
 
 pub use super::invalid::{Invalid, InvalidCluster};
 pub use super::quantity::whole as bytes;
@@ -20,60 +20,60 @@ use standby_core::{ClusterId, Micros};
 use super::quantity;
 use crate::policy::{Limit, Policy, Window};
 
-/// The smallest volume. The log alone takes a file in use and two filled ahead of 64 MiB each, up to a
-/// quarter of the volume is kept of it for nodes that come back, and the engine's journals take up to
-/// 128 MiB: with less, writes would be refused for want of room almost at once.
+/// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
+/// retains up to a quarter of the volume for nodes that reconnect. The engine's journals take up to
+/// 128 MiB. A smaller volume would run out of space almost immediately.
 const STORAGE_BYTES_MIN: u64 = 1 << 30;
-/// Label and annotation keys with these prefixes are the operator's.
+/// Label and annotation keys with these prefixes are reserved for the operator.
 const RESERVED_PREFIXES: [&str; 2] = ["standby.dev/", "app.kubernetes.io/"];
 
-/// What the operator itself was started with, as far as the objects of clusters depend on it.
+/// The operator settings that affect generated objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The image of nodes whose cluster names none.
+    /// The node image for clusters that do not specify one.
     pub node_image: String,
-    /// The namespace the operator runs in: only from there may control ports be reached.
+    /// The operator's namespace. Control ports accept connections only from there.
     pub operator_namespace: String,
     /// The operator's version, for labels.
     pub version: String,
 }
 
-/// A cluster that can be built.
+/// A cluster whose spec has passed validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedCluster {
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
-    /// Its namespace.
+    /// The cluster's namespace.
     pub namespace: String,
-    /// The uid of the resource, for owner references.
+    /// The UID of the resource, for owner references.
     pub uid: String,
-    /// The identity written on its volumes (V10).
+    /// The cluster ID stored on its volumes (V10).
     pub id: ClusterId,
-    /// The generation of the specification this was made from.
+    /// The `metadata.generation` that was validated.
     pub generation: i64,
     /// The protocol that clients speak.
     pub interface: Interface,
-    /// How many nodes.
+    /// The number of nodes.
     pub instances: usize,
-    /// V7.
+    /// Whether writes wait when no synchronous standby is left (V7).
     pub durability: Durability,
-    /// V5.
+    /// How linearizable reads are confirmed (V5).
     pub reads: Reads,
-    /// Who promotes.
+    /// Whether failover is automatic or manual.
     pub failover_mode: FailoverMode,
-    /// When a node counts as failed.
+    /// The failure detection thresholds.
     pub detection: ValidatedDetection,
-    /// A node whose host or volume is gone is replaced after so long.
+    /// How long to wait before replacing a node whose host or volume is gone.
     pub replace_after: Micros,
-    /// Where the primary should be, and when it may be moved.
+    /// The preferred placement of the primary, the failover limit and the maintenance windows.
     pub policy: Policy,
-    /// The volumes.
+    /// The settings of the data volumes.
     pub storage: ValidatedStorage,
     /// CPU and memory of each node.
     pub resources: ResourceRequirements,
-    /// How clients connect.
+    /// The TLS mode of the client port.
     pub client_tls: Client,
-    /// Labels of the Kubernetes nodes that pods may run on.
+    /// Labels of the hosts that pods may run on.
     pub node_selector: BTreeMap<String, String>,
     /// Taints that pods tolerate.
     pub tolerations: Vec<Toleration>,
@@ -81,25 +81,26 @@ pub struct ValidatedCluster {
     pub spread: Spread,
     /// The priority class of pods.
     pub priority_class_name: Option<String>,
-    /// Whether readers may be led to the synchronous standby.
+    /// Whether the read-only Service may route to the synchronous standby.
     pub read_only_from_synchronous: bool,
-    /// From where clients may connect; nothing: no `NetworkPolicy` is wanted.
+    /// The allowed client sources, or `None` if the `NetworkPolicy` is disabled.
     pub network_policy: Option<Vec<NetworkSource>>,
-    /// The image of nodes.
+    /// The node image.
     pub image: String,
-    /// When it is pulled.
+    /// The image pull policy.
     pub image_pull_policy: Option<ImagePullPolicy>,
-    /// Names of Secrets with credentials for pulling it.
+    /// The names of the image pull Secrets.
     pub image_pull_secrets: Vec<String>,
-    /// Labels people want on pods.
+    /// Additional pod labels from the spec.
     pub pod_labels: BTreeMap<String, String>,
-    /// Annotations people want on pods.
+    /// Additional pod annotations from the spec.
     pub pod_annotations: BTreeMap<String, String>,
-    /// The size from which on etcd writes are refused; none: as each node's disk allows.
+    /// The database size at which etcd writes are rejected. `None` derives it from each node's disk
+    /// size.
     pub quota_backend_bytes: Option<u64>,
-    /// Older history is compacted, in milliseconds; none: only clients compact.
+    /// The history retention for automatic compaction. `None` leaves compaction to clients.
     pub auto_compaction_retention_ms: Option<u64>,
-    /// No pods are wanted.
+    /// Whether the cluster is hibernated, and so runs no pods.
     pub hibernated: bool,
     /// The namespace the operator runs in.
     pub operator_namespace: String,
@@ -107,27 +108,27 @@ pub struct ValidatedCluster {
     pub version: String,
 }
 
-/// When a node counts as failed.
+/// The failure detection thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValidatedDetection {
-    /// Between two heartbeats.
+    /// The interval between heartbeats.
     pub heartbeat_interval: Micros,
-    /// The phi from which on a silence counts.
+    /// The phi value at which a silent node counts as failed.
     pub phi: u32,
-    /// A shorter silence never counts.
+    /// A shorter silence never counts as a failure.
     pub silence_min: Micros,
-    /// A longer silence always counts.
+    /// A longer silence always counts as a failure.
     pub silence_max: Micros,
-    /// Writes that wait for so long mean a dead disk.
+    /// A disk counts as failed once writes have been stalled for this long.
     pub stuck_writes: Micros,
 }
 
-/// The volumes.
+/// The settings of the data volumes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedStorage {
-    /// As it is asked for.
+    /// The size as written in the spec.
     pub size: Quantity,
-    /// In bytes.
+    /// The size in bytes.
     pub size_bytes: u64,
     /// The storage class, if not the default one.
     pub storage_class_name: Option<String>,
@@ -135,24 +136,27 @@ pub struct ValidatedStorage {
     pub retain: bool,
 }
 
-/// Checks a resource. `adopted` is the identity found on volumes that an earlier cluster of the same
-/// name left behind (`standby.dev/cluster-id` on their claims), if any.
+/// Validates a resource. `adopted` is the cluster ID on PVCs that an earlier cluster of the same
+/// name left behind (`standby.dev/cluster-id`), if any.
 pub fn validate(
     cluster: &StandbyCluster,
     settings: &Settings,
     adopted: Option<ClusterId>,
 ) -> Result<ValidatedCluster, InvalidCluster> {
-    let mut wrong = Wrong::default();
-    let checked = wrong.check(cluster);
-    if !wrong.0.is_empty() {
-        return Err(InvalidCluster(wrong.0));
+    let mut validator = Validator::default();
+    let checked = validator.check(cluster);
+    if !validator.0.is_empty() {
+        return Err(InvalidCluster(validator.0));
     }
     Ok(assemble(checked, cluster, settings, adopted))
 }
 
-/// As much of a wrong resource as failover needs, for an operator that knows no earlier one: what is wrong
-/// is replaced by defaults, and nobody is let go of. `existing` is the highest serial number of a pod or
-/// claim there is. Nothing but a missing pod must be built from it. None when not even its identity is there.
+/// Salvages enough of an invalid resource to keep failover working, for an operator that has seen
+/// no valid version of it.
+///
+/// Invalid fields fall back to their defaults. `existing` is the highest serial number among the
+/// pods and PVCs, and keeps the cluster from scaling down. Use the result to build missing pods and
+/// nothing else. Returns `None` if the name, namespace or UID is missing.
 #[must_use]
 pub fn for_failover(
     cluster: &StandbyCluster,
@@ -160,47 +164,47 @@ pub fn for_failover(
     adopted: Option<ClusterId>,
     existing: u32,
 ) -> Option<ValidatedCluster> {
-    let mut wrong = Wrong::default();
-    let mut checked = wrong.check(cluster);
+    let mut validator = Validator::default();
+    let mut checked = validator.check(cluster);
     if checked.name.is_empty() || checked.namespace.is_empty() || checked.uid.is_empty() {
         return None;
     }
     let existing = usize::try_from(existing).unwrap_or_default();
-    let most = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
-    checked.instances = checked.instances.min(most).max(existing).max(1);
+    let max_instances = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
+    checked.instances = checked.instances.min(max_instances).max(existing).max(1);
     let default = standby_api::Failover::default();
-    let ranged = |start: &str| {
-        wrong.0.iter().any(|invalid| match invalid {
-            Invalid::Range { field, .. } => field.starts_with(start),
-            Invalid::Silence { .. } => start == "spec.failover.detection",
+    let is_invalid = |prefix: &str| {
+        validator.0.iter().any(|invalid| match invalid {
+            Invalid::Range { field, .. } => field.starts_with(prefix),
+            Invalid::Silence { .. } => prefix == "spec.failover.detection",
             _ => false,
         })
     };
-    let (detection, replacing) = (
-        ranged("spec.failover.detection"),
-        ranged("spec.failover.replaceAfterMs"),
+    let (bad_detection, bad_replace_after) = (
+        is_invalid("spec.failover.detection"),
+        is_invalid("spec.failover.replaceAfterMs"),
     );
-    if detection {
-        checked.detection = Wrong::default().detection(&default.detection);
+    if bad_detection {
+        checked.detection = Validator::default().detection(&default.detection);
     }
-    if replacing {
+    if bad_replace_after {
         let default = u64::try_from(default.replace_after_ms).unwrap_or_default();
         checked.replace_after = Micros::from_millis(default);
     }
-    // No move is made that can wait.
+    // The default policy requests no optional switchovers.
     checked.policy = Policy::default();
-    let mut taken = assemble(checked, cluster, settings, adopted);
-    // The API server makes no pod that asks for more than it may have.
-    if let Some(limits) = &mut taken.resources.limits {
+    let mut salvaged = assemble(checked, cluster, settings, adopted);
+    // The API server rejects a pod whose requests exceed its limits.
+    if let Some(limits) = &mut salvaged.resources.limits {
         limits.retain(|name, _| {
             let exceeded = |invalid: &Invalid| matches!(invalid, Invalid::Resources { name: of, .. } if of == name);
-            !wrong.0.iter().any(exceeded)
+            !validator.0.iter().any(exceeded)
         });
     }
-    Some(taken)
+    Some(salvaged)
 }
 
-/// What had to be read to be checked.
+/// The fields that validation parsed.
 struct Checked {
     name: String,
     namespace: String,
@@ -266,19 +270,19 @@ fn assemble(
 }
 
 fn requirements(resources: standby_api::Resources) -> ResourceRequirements {
-    let some = |map: BTreeMap<String, Quantity>| (!map.is_empty()).then_some(map);
+    let non_empty = |map: BTreeMap<String, Quantity>| (!map.is_empty()).then_some(map);
     ResourceRequirements {
-        requests: some(resources.requests),
-        limits: some(resources.limits),
+        requests: non_empty(resources.requests),
+        limits: non_empty(resources.limits),
         ..ResourceRequirements::default()
     }
 }
 
-/// Collects what is wrong, so that a person sees all of it at once.
+/// Collects validation errors, so that the user sees all of them at once.
 #[derive(Default)]
-struct Wrong(Vec<Invalid>);
+struct Validator(Vec<Invalid>);
 
-impl Wrong {
+impl Validator {
     fn check(&mut self, cluster: &StandbyCluster) -> Checked {
         let meta = &cluster.metadata;
         let spec = &cluster.spec;
@@ -373,11 +377,11 @@ impl Wrong {
 
     fn name(&mut self, name: &str) {
         let mut bytes = name.bytes();
-        let good = bytes.next().is_none_or(|first| first.is_ascii_lowercase())
+        let valid = bytes.next().is_none_or(|first| first.is_ascii_lowercase())
             && bytes.all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
             && !name.ends_with('-')
             && name.len() <= names::CLUSTER_NAME_LENGTH_MAX;
-        if !good {
+        if !valid {
             self.0.push(Invalid::Name {
                 given: name.to_owned(),
             });
@@ -482,8 +486,12 @@ impl Wrong {
             let Some(limit) = resources.limits.get(name) else {
                 continue;
             };
-            let (ask, most) = (quantity::thousandths(request), quantity::thousandths(limit));
-            if ask.zip(most).is_some_and(|(ask, most)| ask > most) {
+            let (requested, allowed) =
+                (quantity::thousandths(request), quantity::thousandths(limit));
+            if requested
+                .zip(allowed)
+                .is_some_and(|(requested, allowed)| requested > allowed)
+            {
                 self.0.push(Invalid::Resources {
                     name: name.clone(),
                     request: request.0.clone(),
