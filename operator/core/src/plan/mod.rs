@@ -44,7 +44,7 @@ pub use options::Choice;
 pub use orders::{OrderVerdict, Outcome};
 pub use rolling::Turn;
 pub use situation::{Situation, situation};
-pub use table::Phase;
+pub use table::{Phase, phase_exits};
 
 /// Why a view is recorded although no rule lets it follow the recorded one (V10).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -227,8 +227,39 @@ impl Phase {
 
 impl fmt::Display for Phase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
+        f.pad(match self {
+            Self::ViewUnknown => "ViewUnknown",
+            Self::AwaitingNodes => "AwaitingNodes",
+            Self::FirstView => "FirstView",
+            Self::Recovering => "Recovering",
+            Self::RecoveryBlocked => "RecoveryBlocked",
+            Self::Adopting => "Adopting",
+            Self::Establishing => "Establishing",
+            Self::Healthy => "Healthy",
+            Self::Alone => "Alone",
+            Self::ReplacingSynchronous => "ReplacingSynchronous",
+            Self::EndingPromise => "EndingPromise",
+            Self::PreparingHandover => "PreparingHandover",
+            Self::HandingOver => "HandingOver",
+            Self::GaveUp => "GaveUp",
+            Self::Suspected => "Suspected",
+            Self::Confirming => "Confirming",
+            Self::HeldBack => "HeldBack",
+            Self::FailingOver => "FailingOver",
+            Self::FailoverBlocked => "FailoverBlocked",
+            Self::Starting => "Starting",
+            Self::AwaitingPerson => "AwaitingPerson",
+            Self::Hibernating => "Hibernating",
+            Self::Hibernated => "Hibernated",
+            Self::Deleting => "Deleting",
+        })
     }
+}
+
+/// The transitions out of `phase`.
+#[must_use]
+pub fn phase_exits(phase: Phase) -> &'static [(&'static str, Phase)] {
+    phase.exits()
 }
 
 #[cfg(test)]
