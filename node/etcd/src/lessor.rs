@@ -294,5 +294,4 @@ impl Lessor {
 }
 
 #[cfg(test)]
-#[path = "lessor_tests.rs"]
 mod tests;

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod codec;
 pub mod command;
 pub mod error;
 pub mod health;

@@ -3,18 +3,18 @@
 //! Accepts connections, says which service a request belongs to, and ends connections: at shutdown,
 //! and when the node loses its role. Never looks into a request.
 
+mod connections;
 mod dispatch;
 mod etcd;
-mod first_bytes;
+mod forward;
 mod frame_cursor;
-mod held_pongs;
-mod lifetimes;
 mod listen;
-mod misled;
-mod onward;
+mod not_primary;
+mod ping_acks;
+mod preface;
 
+pub use connections::Lifetimes;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};
-pub use lifetimes::Lifetimes;
+pub use forward::Onward;
 pub use listen::{ALPN_PROTOCOLS, ClientServer, TlsSource};
-pub use onward::Onward;

@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
-use super::onward::Onward;
+use super::forward::Onward;
 use crate::http::HttpApi;
 use crate::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};

@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
+use super::connections::Lifetimes;
 use super::dispatch::{Dispatch, GrpcServices};
-use super::lifetimes::Lifetimes;
+use super::forward::Onward;
 use super::listen::{ClientServer, TlsSource};
-use super::onward::Onward;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
 use crate::services::cluster::ClusterService;

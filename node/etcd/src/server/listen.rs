@@ -21,10 +21,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-use super::first_bytes::FirstBytes;
-use super::held_pongs::HeldPongs;
-use super::lifetimes::{Generation, Lifetimes};
-use super::misled;
+use super::connections::{Generation, Lifetimes};
+use super::not_primary;
+use super::ping_acks::HeldPongs;
+use super::preface::FirstBytes;
 use crate::limits::{
     ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_AGAIN_MS,
     CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX, CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES,
@@ -168,7 +168,7 @@ where
             let (answer, refused) = (service.clone().call(request), Arc::clone(&refused));
             async move {
                 let answer = answer.await;
-                if answer.as_ref().is_ok_and(misled::is_misled) {
+                if answer.as_ref().is_ok_and(not_primary::is_misled) {
                     refused.notify_one();
                 }
                 answer
@@ -182,7 +182,7 @@ where
             biased;
             end = connection.as_mut() => Some(end),
             () = generation.closing.cancelled() => None,
-            () = misled::wait_after(&misled) => None,
+            () = not_primary::wait_after(&misled) => None,
         };
         // Only who is told to end can be cut off afterwards.
         let ended = if ended.is_none() {

@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::aside::aside;
+use super::blocking::aside;
 use super::node::{Node, mismatched};
-use super::{check, kept_values};
+use super::{ignore_value, validate};
 use crate::command;
 use crate::error::EtcdError;
 use crate::limits::{
@@ -93,7 +93,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         if !request.serializable {
             self.node.check_primary()?;
         }
-        check::range(&request)?;
+        validate::range(&request)?;
         self.may_read(request.serializable).await?;
         let mut response = if request.range_end.is_empty() {
             self.node.view().range(&request)?
@@ -111,7 +111,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         let request = request.into_inner();
         self.node.check_primary()?;
-        check::range(&request)?;
+        validate::range(&request)?;
         if !is_key_order(&request) {
             let text = "RangeStream does not support custom sort orders";
             return Err(Status::unimplemented(text));
@@ -133,9 +133,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let mut request = request.into_inner();
-        check::put(&request)?;
-        kept_values::weigh_put(self.node.view(), &mut request)?;
-        self.node.check_quota(check::put_cost(&request))?;
+        validate::put(&request)?;
+        ignore_value::weigh_put(self.node.view(), &mut request)?;
+        self.node.check_quota(validate::put_cost(&request))?;
         match self.node.write(request.into()).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
@@ -153,7 +153,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let request = request.into_inner();
-        check::delete_range(&request)?;
+        validate::delete_range(&request)?;
         match self.node.write(request.into()).await? {
             Outcome::DeleteRange(response) => {
                 let mut response = response?;
@@ -168,9 +168,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let mut request = request.into_inner();
-        check::txn(&request)?;
-        kept_values::weigh_txn(self.node.view(), &mut request)?;
-        self.node.check_quota(check::txn_cost(&request))?;
+        validate::txn(&request)?;
+        ignore_value::weigh_txn(self.node.view(), &mut request)?;
+        self.node.check_quota(validate::txn_cost(&request))?;
         if is_read_only(&request) {
             self.may_read(is_serializable(&request)).await?;
             let mut response = aside(|| self.node.view().txn(&request))?;

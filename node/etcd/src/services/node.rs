@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::check;
+use super::validate;
 use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
@@ -265,7 +265,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Writes a command to the log; resolves with what it did.
     pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
-        let nests = matches!(&command, Command::Txn(txn) if check::nests(txn));
+        let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
         let payload = command::encode(command);
         if payload.len() > MAX_REQUEST_BYTES {
             return Err(EtcdError::RequestTooLarge);

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
 use standby_interface::MachineError;
 
-use super::answers::Answers;
 use super::core::{Core, Sweep};
 use super::index::Swept;
+use super::responses::Answers;
 use super::write::{Group, Head, WriteTxn};
 use super::{EtcdState, Outcome, incomprehensible, records, storage, txn};
 use crate::command::{self, Command};

@@ -11,7 +11,7 @@ use standby_store::engine::{Engine, EngineSnapshot};
 
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
-use super::recent::Recent;
+use super::record_cache::Recent;
 use super::records;
 use super::space::Space;
 use crate::error::EtcdError;

@@ -4,7 +4,7 @@
 //! A reader that asks for a revision sees nothing of later ones, so that the index may run ahead of
 //! what is readable while a group of entries is applied.
 
-mod lives;
+mod generations;
 
 use std::collections::{BTreeMap, btree_map};
 use std::hash::{BuildHasher, RandomState};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use self::lives::Lives;
+use self::generations::Lives;
 use crate::limits::{INDEX_SHARD_KEYS_MIN, INDEX_SHARDS};
 
 /// A revision, and which of its changes.
@@ -284,5 +284,4 @@ impl Place {
 }
 
 #[cfg(test)]
-#[path = "index_tests.rs"]
 mod tests;

@@ -3,7 +3,6 @@
 //! One thread applies ([`EtcdState`]); any number read ([`ReadView`]) at the revision that was applied
 //! last, and never see part of a revision. Time and chance never decide anything here.
 
-mod answers;
 mod apply;
 mod core;
 mod events;
@@ -12,8 +11,9 @@ mod leases;
 mod open;
 mod range;
 mod read_txn;
-mod recent;
+mod record_cache;
 mod records;
+mod responses;
 mod snapshot;
 mod space;
 mod txn;
@@ -33,8 +33,8 @@ use standby_core::{Entry, EntryKind, Position};
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 
-use self::answers::Answers;
 use self::core::{Core, Shared};
+use self::responses::Answers;
 use self::space::Space;
 use self::write::{Group, Head};
 use crate::error::EtcdError;

@@ -11,11 +11,7 @@ mod range;
 mod stream;
 
 #[cfg(test)]
-mod core_tests;
-#[cfg(test)]
-mod property_tests;
-#[cfg(test)]
-mod testing;
+mod tests;
 
 pub use self::core::{WatchCore, WatchCounts};
 pub use history::{History, HistoryChunk, HistoryError, RevisionEvents, Want, Wants};

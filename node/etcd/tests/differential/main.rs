@@ -13,7 +13,7 @@ mod real_etcd;
 #[path = "../support/mod.rs"]
 mod support;
 mod system;
-mod watching;
+mod watch_stream;
 
 use std::path::Path;
 

@@ -8,7 +8,7 @@ use standby_etcd::pb::etcdserverpb::{WatchCancelRequest, WatchProgressRequest};
 
 use super::op::{Op, Put, Watch};
 use super::system::{Answer, System};
-use super::watching::{Log, MARKER, MARKER_WATCH, Stream, WAIT_LIMIT};
+use super::watch_stream::{Log, MARKER, MARKER_WATCH, Stream, WAIT_LIMIT};
 
 /// etcd brings late watchers up to date ten times a second; until then it answers no request for
 /// progress.

@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::op::{OWN_LEASES, Op};
-use super::watching::Stream;
+use super::watch_stream::Stream;
 
 /// A watch whose answers may not be smaller than this is not fragmented by etcd either.
 const MESSAGE_BYTES: usize = 64 << 20;

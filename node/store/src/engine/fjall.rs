@@ -11,7 +11,7 @@
 //!   memtables are closed here only, both at once, behind a sync and while nobody writes.
 //! - Damage in a sealed journal is cut off without a word: see [`journals`].
 //! - Removal is a rename first: a directory that is half removed would open as a state with holes.
-//! - What takes the place of all there is lies in a database of its own: see [`refill`].
+//! - What takes the place of all there is lies in a database of its own: see [`resync`].
 //!
 //! A write can be halted without end when flushing gets stuck. Whoever calls must not be the only one who
 //! could tell of it.
@@ -21,7 +21,7 @@
 mod image;
 mod journals;
 mod reclaim;
-mod refill;
+mod resync;
 mod store;
 
 use std::fs;
@@ -39,7 +39,7 @@ use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
 
 use image::Image;
-use refill::Filling;
+use resync::Filling;
 use store::Store;
 
 const DOOMED_SUFFIX: &str = ".removed";
@@ -139,7 +139,7 @@ impl FjallEngine {
     /// and fill it again from the log or from a peer.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         remove_doomed(dir).map_err(failed_io)?;
-        let current = refill::open_current(dir, options)?;
+        let current = resync::open_current(dir, options)?;
         Ok(Self {
             dir: dir.to_owned(),
             options: options.clone(),

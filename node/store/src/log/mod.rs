@@ -13,7 +13,7 @@ mod frame;
 mod reader;
 mod recovery;
 mod segment;
-mod spares;
+mod segment_pool;
 mod writer;
 
 pub use frame::{

@@ -16,7 +16,7 @@ use super::frame::{FRAME_HEADER_BYTES, encode_frame, frame_bytes};
 use super::reader::State;
 use super::recovery::LooseFile;
 use super::segment::{Begin, FRAMES_START, Header, Segment, segment_name, spare_name, write_mark};
-use super::spares::Spares;
+use super::segment_pool::Spares;
 use super::{Damage, LogError};
 use crate::disk::Disk;
 use crate::limits::{FRAME_PAYLOAD_MAX_BYTES, KEPT_BUFFER_BYTES};

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use standby_core::{ClusterId, VolumeId};
 use uuid::Uuid;
 
-use super::sealed::{self, Folder, Kind};
+use super::checksummed::{self, Folder, Kind};
 use super::{IDENTITY_FILE, LOCK_FILE, VolumeError};
 
 const KIND: Kind = Kind {
@@ -38,11 +38,11 @@ pub(super) fn random_volume_id() -> VolumeId {
 
 impl Identity {
     pub(super) fn read(folder: Folder<'_>) -> Result<Option<Self>, VolumeError> {
-        sealed::read(KIND, folder, IDENTITY_FILE)
+        checksummed::read(KIND, folder, IDENTITY_FILE)
     }
 
     pub(super) fn write(&self, folder: Folder<'_>) -> Result<(), VolumeError> {
-        sealed::write(KIND, folder, IDENTITY_FILE, self)
+        checksummed::write(KIND, folder, IDENTITY_FILE, self)
     }
 
     /// Gives a directory that holds nothing an identity.
@@ -50,7 +50,7 @@ impl Identity {
         let names = folder.disk.list();
         let names = names.map_err(VolumeError::io("list", folder.path))?;
         let is_data =
-            |name: &String| !NO_DATA.contains(&name.as_str()) && !sealed::is_unfinished(name);
+            |name: &String| !NO_DATA.contains(&name.as_str()) && !checksummed::is_unfinished(name);
         if let Some(found) = names.into_iter().find(is_data) {
             return Err(VolumeError::IdentityMissing {
                 path: folder.path.to_owned(),

@@ -4,8 +4,8 @@
 //! synced. The view is written in place, into the older of two slots. A file that is missing and one that is damaged are never taken for each other, and
 //! neither for an empty one. This module never decides which view to adopt.
 
+mod checksummed;
 mod identity;
-mod sealed;
 mod slots;
 mod state;
 
@@ -22,7 +22,7 @@ use standby_core::{ClusterId, OF_ANOTHER_CLUSTER, VolumeId};
 
 use crate::disk::{DirectoryDisk, Disk, make_directory};
 
-use sealed::Folder;
+use checksummed::Folder;
 use slots::Slots;
 
 const LOCK_FILE: &str = "lock";

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeError;
-use super::sealed::{self, Folder, Kind};
+use super::checksummed::{self, Folder, Kind};
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -63,7 +63,7 @@ fn slot_of<T: DeserializeOwned>(
     if read == SLOT_BYTES && text.iter().all(|byte| *byte == 0) {
         return Ok(Slot::Unused);
     }
-    match sealed::from_text(kind, &path, &text) {
+    match checksummed::from_text(kind, &path, &text) {
         Ok(numbered) => Ok(Slot::Holds(numbered, text)),
         Err(newer @ VolumeError::Version { .. }) => Err(newer),
         Err(damage) => Ok(Slot::Damaged(damage)),
@@ -117,7 +117,7 @@ pub(super) fn read<T: DeserializeOwned>(
 
 fn sealed_text<T: Serialize>(kind: Kind, number: u64, value: &T) -> Vec<u8> {
     let stored = value;
-    let mut text = sealed::text(kind, &Numbered { number, stored });
+    let mut text = checksummed::text(kind, &Numbered { number, stored });
     assert!(
         text.len() <= SLOT_BYTES,
         "a view and the addresses of at most ten nodes fit into a slot"
@@ -136,7 +136,7 @@ impl Slots {
     ) -> Result<Self, VolumeError> {
         let text = sealed_text(kind, 1, value);
         // Both slots have their place on the disk from now on.
-        sealed::replace(folder, name, &[&text[..], &text[..]].concat())?;
+        checksummed::replace(folder, name, &[&text[..], &text[..]].concat())?;
         Ok(Self {
             number: 1,
             newest: 0,

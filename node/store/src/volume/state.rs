@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use standby_core::View;
 
 use super::VolumeError;
-use super::sealed::{Folder, Kind};
+use super::checksummed::{Folder, Kind};
 use super::slots::{self, Slots};
 
 const KIND: Kind = Kind {

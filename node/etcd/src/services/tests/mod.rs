@@ -1,8 +1,8 @@
 //! Tests of the services over one copy that does what the test says.
 
-mod depth;
 mod kv;
 mod lease;
+mod nesting;
 mod node;
 mod space;
 

@@ -2,13 +2,13 @@
 
 mod concurrent;
 mod crash;
+mod data_loss;
 mod history;
 mod interrupted;
-mod losses;
 mod model;
 mod property;
-mod rules;
-mod survival;
+mod restore;
+mod semantics;
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use crate::log::cache::Cache;
 use crate::log::reader::{LogReader, State};
 use crate::log::recovery::{Found, LooseFile};
 use crate::log::segment::{FRAMES_START, Segment};
-use crate::log::spares::Spares;
+use crate::log::segment_pool::Spares;
 use crate::log::{LogError, LogOptions, Recovered};
 
 impl LogWriter {

@@ -1,18 +1,18 @@
 //! A history in memory and a stream over it, for tests of the core: what comes is written in short
 //! lines.
 
-use super::history::Wants as _;
+use crate::watch::history::Wants as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::core::WatchCore;
-use super::history::{HistoryChunk, HistoryError, RevisionEvents, Want};
-use super::queue::{Item, Said};
-use super::stream::StreamId;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
+use crate::watch::core::WatchCore;
+use crate::watch::history::{HistoryChunk, HistoryError, RevisionEvents, Want};
+use crate::watch::queue::{Item, Said};
+use crate::watch::stream::StreamId;
 
 /// A put of `key` at `revision` over an older version.
 pub fn put(key: &str, revision: i64) -> Event {
@@ -45,7 +45,7 @@ pub struct MemoryHistory {
 }
 
 impl MemoryHistory {
-    /// As [`super::History::read`], with a limit in events.
+    /// As [`crate::watch::History::read`], with a limit in events.
     pub fn read(
         &self,
         from: i64,

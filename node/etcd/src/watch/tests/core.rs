@@ -1,13 +1,13 @@
 //! Given these events and these requests, these responses.
 
-use super::history::HistoryError;
-use super::history::Wants as _;
-use super::queue::{Item, Said, Shape, fragments};
-use super::testing::{World, put, revisions};
+use super::harness::{World, put, revisions};
 use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
+use crate::watch::history::HistoryError;
+use crate::watch::history::Wants as _;
+use crate::watch::queue::{Item, Said, Shape, fragments};
 use std::sync::Arc;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
@@ -292,7 +292,7 @@ fn after_a_snapshot_watches_read_what_lies_between() {
         world
             .history
             .revisions
-            .push(super::RevisionEvents { revision, events });
+            .push(crate::watch::RevisionEvents { revision, events });
     }
     world.core.restored(6, &mut Vec::new());
     assert_eq!(
@@ -342,7 +342,7 @@ fn a_watch_that_a_compaction_ended_is_counted_no_more() {
     world.core.cancel(world.stream, 0);
     assert_eq!(world.core.counts().watchers, 1);
     world.core.close(world.stream);
-    assert_eq!(world.core.counts(), super::WatchCounts::default());
+    assert_eq!(world.core.counts(), crate::watch::WatchCounts::default());
 }
 
 #[test]
@@ -364,7 +364,7 @@ fn a_closed_stream_leaves_nothing_behind() {
         world.create(key, end, 0);
     }
     world.core.close(world.stream);
-    assert_eq!(world.core.counts(), super::WatchCounts::default());
+    assert_eq!(world.core.counts(), crate::watch::WatchCounts::default());
     world.apply("a");
 }
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::queue::Said;
-use super::testing::World;
+use super::harness::World;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::event::EventType;
+use crate::watch::queue::Said;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -209,5 +209,4 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for HeldPongs<IO> {
 }
 
 #[cfg(test)]
-#[path = "held_pongs_tests.rs"]
 mod tests;

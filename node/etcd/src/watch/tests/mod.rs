@@ -1,0 +1,5 @@
+//! Tests of the watch core.
+
+mod core;
+mod harness;
+mod property;
