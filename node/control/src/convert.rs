@@ -1,5 +1,5 @@
-//! Between the wire's messages and the core's types. A message that lacks a required part is an
-//! error that names it; nothing is filled in.
+//! Conversions between wire messages and core types. A missing required field is an error, never a
+//! default.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use standby_core::{ClusterId, Epoch, Loss, NodeId, View};
 
 use crate::v1;
 
-/// A message without something it must have.
+/// A required field is missing from a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("control message: {field} is missing or empty")]
 pub struct ConvertError {
@@ -132,7 +132,7 @@ mod tests {
     fn a_view_without_a_primary_is_refused_by_name() {
         let mut view = v1::View::from(&View::first(ClusterId("c".into()), NodeId::new("a", "1")));
         view.primary = None;
-        let error = View::try_from(view).expect_err("it has no primary");
+        let error = View::try_from(view).expect_err("the view has no primary");
         assert!(error.to_string().contains("view.primary"), "{error}");
     }
 }

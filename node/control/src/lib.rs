@@ -1,6 +1,4 @@
-//! The control protocol between operator and nodes (V9), and its conversion to the core's types.
-//!
-//! This crate never decides anything: it only says what goes over the wire.
+//! The control protocol between the operator and the nodes (V9), and conversions to the core types.
 
 /// The generated messages.
 #[allow(missing_docs, clippy::pedantic, clippy::large_enum_variant)]
@@ -13,7 +11,7 @@ pub mod session;
 
 pub use convert::ConvertError;
 
-/// The DNS name in the operator's client certificate. A node lets nobody else use its control port.
+/// The DNS name in the operator's client certificate. The control port admits no other client.
 pub const OPERATOR_IDENTITY: &str = "operator.standby.dev";
 
 /// The port a node serves clients on.

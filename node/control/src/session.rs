@@ -1,11 +1,10 @@
-//! One end of a session between operator and node: messages both ways over one connection, each behind
-//! its length.
+//! One side of a control session: length-prefixed messages in both directions on one connection.
 //!
-//! No HTTP/2 on purpose: an operator keeps a session to every node there is, and the buffers of an HTTP/2
-//! connection and its libraries took 46 KB for each, of 85 in all.
+//! HTTP/2 is avoided on purpose. The operator keeps a session to every node, and HTTP/2 buffers
+//! would more than double the memory of each (46 KB on top of 39 KB).
 //!
-//! Never dials, never listens, and never decides what a silence means. Bounds: the size of a message, and
-//! what waits to be sent. Waiting for an answer is the caller's to bound.
+//! The message size and the send buffer are bounded here. Connecting and timeouts are left to the
+//! caller.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,37 +19,37 @@ use tokio_util::codec::{Encoder, Framed, LengthDelimitedCodec};
 
 use crate::v1;
 
-/// The protocol's name in the TLS handshake (ALPN). Another form of it will have another name.
+/// The ALPN protocol name. An incompatible version would use a new name.
 pub const PROTOCOL: &[u8] = b"standby-control/1";
-/// The largest message, in bytes.
+/// Maximum message size.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// So much may wait to be sent to an end that takes nothing, in bytes. A single message always may.
+/// Maximum number of bytes buffered for a peer that is not reading. A single message may exceed it.
 pub const UNSENT_BYTES_MAX: usize = 64 << 10;
-/// What a session's buffers begin with, in bytes: most messages fit.
+/// Initial buffer capacity, enough for most messages.
 const BUFFER_BYTES: usize = 1 << 10;
-/// What stands before a message: its length.
+/// Size of the length prefix.
 const HEAD_BYTES: usize = 4;
 
-/// The operator's end.
+/// The operator's side of a session.
 pub type OperatorSession<IO> = Session<IO, v1::Order, v1::Report>;
-/// A node's end.
+/// A node's side of a session.
 pub type NodeSession<IO> = Session<IO, v1::Report, v1::Order>;
 
-/// Why a session cannot go on.
+/// Why a session failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
-    /// The connection broke, or what came was longer than [`MESSAGE_BYTES_MAX`].
+    /// The connection failed, or a message exceeded [`MESSAGE_BYTES_MAX`].
     #[error("control session: {0}")]
     Io(#[from] io::Error),
-    /// What came is no message.
-    #[error("control session: a message cannot be decoded: {0}")]
+    /// A received frame is not a valid message.
+    #[error("control session: cannot decode a message: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// The other end takes nothing.
-    #[error("control session: {0} bytes wait to be sent, and one more message would be too much")]
+    /// The peer is not reading.
+    #[error("control session: the send buffer is full ({0} bytes)")]
     Full(usize),
 }
 
-/// One end of a session, which tells `Out` and hears `In`.
+/// One side of a session, which sends `Out` and receives `In`.
 #[derive(Debug)]
 pub struct Session<IO, Out, In> {
     frames: Framed<IO, LengthDelimitedCodec>,
@@ -70,7 +69,7 @@ where
     Out: Message,
     In: Message + Default,
 {
-    /// A session over a connection that was just made.
+    /// Starts a session on a new connection.
     pub fn new(io: IO) -> Self {
         Self {
             frames: Framed::with_capacity(io, codec(), BUFFER_BYTES),
@@ -78,11 +77,11 @@ where
         }
     }
 
-    /// Has a message sent: it goes out while [`Self::hear`] waits.
+    /// Queues a message. It is written while [`Self::hear`] is being awaited.
     ///
     /// # Errors
-    /// [`SessionError::Full`] when too much waits already, and [`SessionError::Io`] when it is longer than
-    /// [`MESSAGE_BYTES_MAX`]. Nothing of it is sent then.
+    /// [`SessionError::Full`] if the send buffer is full, and [`SessionError::Io`] if the message
+    /// exceeds [`MESSAGE_BYTES_MAX`]. In both cases nothing is queued.
     pub fn tell(&mut self, message: &Out) -> Result<(), SessionError> {
         let waits = self.frames.write_buffer().len();
         if waits > 0 && waits + HEAD_BYTES + message.encoded_len() > UNSENT_BYTES_MAX {
@@ -93,11 +92,11 @@ where
         Ok(())
     }
 
-    /// The next message of the other end; none once it has ended the session. Sends meanwhile what waits to
-    /// be sent, and never waits for that. Nothing is lost when this is given up and called again.
+    /// Receives the next message; `None` once the peer has closed the session. Also flushes queued
+    /// messages, without waiting for the flush. Cancel safe.
     ///
     /// # Errors
-    /// See [`SessionError`]. The session is over then.
+    /// See [`SessionError`]. Any error ends the session.
     pub async fn hear(&mut self) -> Result<Option<In>, SessionError> {
         let frame = poll_fn(|context| {
             let sent = SinkExt::<Bytes>::poll_flush_unpin(&mut self.frames, context);
@@ -141,15 +140,15 @@ mod tests {
     async fn what_one_end_tells_the_other_hears_in_order() {
         let (mut operator, mut node) = pair(8);
         for sequence in 1..=3 {
-            operator.tell(&order(sequence)).expect("there is room");
+            operator.tell(&order(sequence)).expect("the send buffer has space");
         }
         let told = async {
-            // Sends; nothing comes.
+            // Only flushes; no message arrives.
             operator.hear().await
         };
         let heard = async {
             for sequence in 1..=3 {
-                let heard = node.hear().await.expect("it stands");
+                let heard = node.hear().await.expect("the session is open");
                 assert_eq!(heard, Some(order(sequence)));
             }
         };
@@ -164,18 +163,18 @@ mod tests {
     #[tokio::test]
     async fn an_end_that_takes_nothing_is_heard_all_the_same() {
         let (mut operator, mut node) = pair(16);
-        // More than fits into the connection, in both directions.
-        node.tell(&report(1, 4_000)).expect("there is room");
-        operator.tell(&order(1)).expect("there is room");
+        // More than the connection buffers, in both directions.
+        node.tell(&report(1, 4_000)).expect("the send buffer has space");
+        operator.tell(&order(1)).expect("the send buffer has space");
         let serving = async {
-            let ordered = node.hear().await.expect("it stands");
+            let ordered = node.hear().await.expect("the session is open");
             assert_eq!(ordered, Some(order(1)));
-            // Goes on sending.
+            // Keeps flushing.
             node.hear().await
         };
         tokio::select! {
             heard = operator.hear() => {
-                assert_eq!(heard.expect("it stands"), Some(report(1, 4_000)));
+                assert_eq!(heard.expect("the session is open"), Some(report(1, 4_000)));
             }
             ended = serving => panic!("{ended:?}"),
         }
@@ -185,8 +184,8 @@ mod tests {
     fn what_waits_to_be_sent_is_bounded_and_a_single_message_is_not_refused() {
         let (mut operator, mut node) = pair(16);
         node.tell(&report(1, UNSENT_BYTES_MAX * 2))
-            .expect("it is the only one");
-        let refused = node.tell(&report(2, 1)).expect_err("too much waits");
+            .expect("a single message is always accepted");
+        let refused = node.tell(&report(2, 1)).expect_err("the send buffer is full");
         assert!(matches!(refused, SessionError::Full(waits) if waits > UNSENT_BYTES_MAX));
         let mut sequence = 0;
         let full = loop {
@@ -205,9 +204,9 @@ mod tests {
         assert!(matches!(long, Err(SessionError::Io(_))), "{long:?}");
         let (io, mut other) = duplex(16);
         let mut operator: OperatorSession<_> = Session::new(io);
-        let length = u32::try_from(MESSAGE_BYTES_MAX + 1).expect("it fits");
-        other.write_u32(length).await.expect("it is taken");
-        let error = operator.hear().await.expect_err("too long");
+        let length = u32::try_from(MESSAGE_BYTES_MAX + 1).expect("the length fits a u32");
+        other.write_u32(length).await.expect("the write succeeds");
+        let error = operator.hear().await.expect_err("the frame is too long");
         assert!(error.to_string().contains("frame size too big"), "{error}");
     }
 
@@ -218,8 +217,8 @@ mod tests {
         other
             .write_all(&[0, 0, 0, 2, 0xff, 0xff])
             .await
-            .expect("it is taken");
-        let error = operator.hear().await.expect_err("no message");
+            .expect("the write succeeds");
+        let error = operator.hear().await.expect_err("the frame is not a message");
         assert!(matches!(error, SessionError::Decode(_)), "{error}");
     }
 }

@@ -1,33 +1,32 @@
-//! Phi-accrual failure detection for one stream (Hayashibara et al., 2004): how surprising is this
-//! silence, given the intervals seen so far? The operator uses it for its streams to the nodes, a
-//! follower for its link to the primary. Never reads a clock and never decides about a node.
+//! Phi-accrual failure detection for one stream (Hayashibara et al., 2004). The operator uses it
+//! for its streams to the nodes, and a follower for its link to the primary.
 
 use std::collections::VecDeque;
 use std::fmt;
 
 use crate::ids::Micros;
 
-/// Silence shorter than this never counts as loss, in milliseconds: pauses of half a second and
-/// jitter of 300 ms are a living node.
+/// Silence shorter than this never counts as loss, so that a 500 ms pause or 300 ms of jitter does
+/// not fail a live node.
 pub const SILENCE_MIN_MS: u64 = 1_500;
-/// Silence longer than this is loss, whatever the detector has learnt, in milliseconds.
+/// Silence longer than this always counts as loss, whatever the observed intervals.
 pub const SILENCE_MAX_MS: u64 = 10_000;
-/// Suspicion level at which a silent stream is lost: a false alarm in 10^8 beats.
+/// Suspicion level at which a silent stream is lost: one false positive in 10^8 heartbeats.
 pub const PHI_LOST: f64 = 8.0;
-/// Intervals the detector remembers.
+/// Number of intervals in the detector's sliding window.
 pub const DETECTOR_SAMPLES_MAX: usize = 100;
-/// The least deviation the detector assumes, in milliseconds: a perfectly regular stream must not
-/// make it nervous.
+/// Lower bound of the standard deviation, so that a perfectly regular stream does not make the
+/// detector oversensitive.
 pub const DETECTOR_DEVIATION_MIN_MS: f64 = 100.0;
 
 /// When silence counts as loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Thresholds {
-    /// Suspicion level from which a stream is lost.
+    /// Suspicion level at which a stream is lost.
     pub phi: f64,
-    /// Silence shorter than this is never loss.
+    /// Shorter silence never counts as loss.
     pub silence_min: Micros,
-    /// Silence longer than this always is.
+    /// Longer silence always counts as loss.
     pub silence_max: Micros,
 }
 
@@ -42,7 +41,7 @@ impl Default for Thresholds {
 }
 
 impl Thresholds {
-    /// Whether a silence that is so surprising counts as loss.
+    /// Whether `silence` with suspicion level `phi` counts as loss.
     #[must_use]
     pub fn exceeded_by(&self, silence: Micros, phi: f64) -> bool {
         silence >= self.silence_max || (silence >= self.silence_min && phi >= self.phi)
@@ -52,13 +51,13 @@ impl Thresholds {
 /// How a stream was lost.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Loss {
-    /// The connection was refused: nothing listens there. Counts at once.
+    /// The connection was refused: nothing is listening. Takes effect immediately.
     Refused,
-    /// Nothing arrives.
+    /// No messages arrive.
     Silent {
-        /// For so long.
+        /// Time since the last message.
         silence: Micros,
-        /// With this suspicion.
+        /// The suspicion level.
         phi: f64,
     },
 }
@@ -74,21 +73,21 @@ impl fmt::Display for Loss {
     }
 }
 
-/// The detector of one stream.
+/// The failure detector for one stream.
 #[derive(Clone, Debug)]
 pub struct Detector {
-    /// Intervals between answers, in milliseconds.
+    /// Intervals between ping replies, in milliseconds.
     intervals: VecDeque<f64>,
-    /// When anything last arrived; at first, when the stream was first dialled.
+    /// When the last message arrived; initially, when the stream was first dialed.
     heard: Micros,
-    /// When the last answer to a ping arrived.
+    /// When the last ping reply arrived.
     answered: Option<Micros>,
-    /// The interval assumed until some have been seen, in milliseconds.
+    /// The interval assumed until samples exist, in milliseconds.
     expected_ms: f64,
 }
 
 impl Detector {
-    /// A detector for a stream that is dialled at `now` and asked every `interval`.
+    /// A detector for a stream that is dialed at `now` and pinged every `interval`.
     #[must_use]
     pub fn new(now: Micros, interval: Micros) -> Self {
         Self {
@@ -99,7 +98,7 @@ impl Detector {
         }
     }
 
-    /// Something arrived. `regular`: it answers a ping, so its interval is worth learning.
+    /// Records a message. `regular` marks a ping reply, whose interval is added to the samples.
     pub fn heard(&mut self, now: Micros, regular: bool) {
         if regular {
             if let Some(before) = self.answered {
@@ -113,30 +112,30 @@ impl Detector {
         self.heard = self.heard.max(now);
     }
 
-    /// The connection was made anew: the gap before it says nothing about the intervals.
+    /// Records a reconnect, so that the gap before it is not sampled as an interval.
     pub fn reconnected(&mut self) {
         self.answered = None;
     }
 
-    /// Time since anything arrived.
+    /// Time since the last message.
     #[must_use]
     pub fn silence(&self, now: Micros) -> Micros {
         now.since(self.heard)
     }
 
-    /// The suspicion level now: minus the decimal logarithm of the chance that a living stream is
-    /// silent for so long.
+    /// The current suspicion level: `-log10` of the probability that a live stream is silent this
+    /// long.
     #[must_use]
     pub fn phi(&self, now: Micros) -> f64 {
         let (mean, deviation) = self.distribution();
         phi_of((millis(self.silence(now)) - mean) / deviation)
     }
 
-    /// Whether the stream is lost by silence.
+    /// The loss, if the stream has been silent for too long.
     #[must_use]
     pub fn lost(&self, now: Micros, thresholds: &Thresholds) -> Option<Loss> {
         let silence = self.silence(now);
-        // Nearly always, and it spares a pass over the intervals.
+        // The common case, which avoids a pass over the intervals.
         if !thresholds.exceeded_by(silence, f64::INFINITY) {
             return None;
         }
@@ -146,11 +145,11 @@ impl Detector {
             .then_some(Loss::Silent { silence, phi })
     }
 
-    /// When the stream will be lost if nothing arrives until then: what a timer is set to.
+    /// When the stream will count as lost if nothing more arrives. Used to set a timer.
     #[must_use]
     pub fn lost_at(&self, thresholds: &Thresholds) -> Micros {
         let (mean, deviation) = self.distribution();
-        // A regular stream: there is nothing to search for.
+        // A regular stream is lost at the minimum silence, so no search is needed.
         let shortest = thresholds.silence_min.min(thresholds.silence_max);
         if phi_of((millis(shortest) - mean) / deviation) >= thresholds.phi {
             return self.heard.plus(shortest);
@@ -171,7 +170,7 @@ impl Detector {
         self.heard.plus(silence)
     }
 
-    /// Mean and deviation of the intervals, in milliseconds.
+    /// Mean and standard deviation of the intervals, in milliseconds.
     fn distribution(&self) -> (f64, f64) {
         let mut count = 1.0;
         let mut sum = self.expected_ms;
@@ -191,8 +190,8 @@ impl Detector {
     }
 }
 
-/// The suspicion of a silence that is `z` deviations above the mean: the logistic approximation of
-/// the normal distribution's tail.
+/// The suspicion level of a silence `z` standard deviations above the mean, using the logistic
+/// approximation of the normal distribution's tail.
 fn phi_of(z: f64) -> f64 {
     let e = (-z * (1.5976 + 0.070_566 * z * z)).exp();
     if z > 0.0 {
@@ -204,7 +203,7 @@ fn phi_of(z: f64) -> f64 {
 
 #[allow(
     clippy::cast_precision_loss,
-    reason = "milliseconds of a process's life fit a double"
+    reason = "a process's uptime in milliseconds fits an f64"
 )]
 fn millis(span: Micros) -> f64 {
     span.0 as f64 / 1_000.0
@@ -213,7 +212,7 @@ fn millis(span: Micros) -> f64 {
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "bounded by the caller: a positive number of milliseconds below an hour"
+    reason = "clamped to between zero and one hour"
 )]
 fn span(millis: f64) -> Micros {
     Micros((millis.clamp(0.0, 3_600_000.0) * 1_000.0) as u64)

@@ -1,6 +1,5 @@
-//! Entries of the commit log and their positions.
-//!
-//! An entry's payload belongs to the interface (etcd, ZEO); nothing here looks inside it.
+//! Commit log entries and their positions. Payloads belong to the client protocol (etcd, ZEO) and
+//! are opaque here.
 
 use std::fmt;
 
@@ -9,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Index};
 
-/// A place in the log: an index and the epoch in which its entry was written. Two logs that hold the
-/// same position are equal up to it, because an epoch has one primary and a primary writes each
+/// A log index and the epoch in which its entry was written. Two logs that contain the same
+/// position are identical up to it, because an epoch has one primary and a primary writes each
 /// index once (V6).
 ///
-/// Positions order by epoch first: of two logs the one with the later last epoch is the newer.
+/// Positions order by epoch first: the log with the later last epoch is the newer one.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -31,7 +30,7 @@ impl Position {
         index: Index(0),
     };
 
-    /// The place `index` that was written in `epoch`.
+    /// The position of the entry written at `index` in `epoch`.
     #[must_use]
     pub const fn new(epoch: Epoch, index: Index) -> Self {
         Self { epoch, index }
@@ -44,18 +43,17 @@ impl fmt::Display for Position {
     }
 }
 
-/// What an entry is for.
+/// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EntryKind {
-    /// Opens an epoch (V6). The payload is empty, or says that acknowledged writes were given up
-    /// ([`NewHistory`]).
+    /// Opens an epoch (V6). The payload is empty, or a [`NewHistory`] after approved data loss.
     Open,
-    /// A command of the interface.
+    /// A command of the client protocol.
     Data,
 }
 
 impl EntryKind {
-    /// The byte that stands for the kind on disk and on the wire.
+    /// The kind's encoding on disk and on the wire.
     #[must_use]
     pub const fn as_byte(self) -> u8 {
         match self {
@@ -64,7 +62,7 @@ impl EntryKind {
         }
     }
 
-    /// The kind that the byte stands for, if any does.
+    /// Decodes a kind; `None` for an unknown byte.
     #[must_use]
     pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
@@ -75,25 +73,25 @@ impl EntryKind {
     }
 }
 
-/// What the entry that opens an epoch says after acknowledged writes were given up by consent. Every
-/// later epoch's entry says it again; it counts where it is met first.
+/// The payload of an epoch's opening entry after approved data loss. Every later opening entry
+/// repeats it; only the first occurrence takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewHistory {
-    /// The epoch of the view with the consent. Names the history.
+    /// The epoch of the view that carries the data-loss approval. Identifies the history.
     pub epoch: Epoch,
-    /// At most so many entries more than the log holds before this one were written in any history
-    /// that was given up.
+    /// Upper bound on how many entries any abandoned history had beyond those that precede this
+    /// entry.
     pub beyond: u64,
 }
 
 impl NewHistory {
-    /// The most entries that any history can have beyond another. Numbers that grow by it stay far
-    /// from the end of 63 bits, however often it happens.
+    /// Upper bound of `beyond`. Keeps the counters that jump by it far below 2^63, even after
+    /// repeated losses.
     pub const BEYOND_MAX: u64 = 1 << 56;
     const VERSION: u8 = 1;
     const BYTES: usize = 17;
 
-    /// The payload that says it: a version, then the two numbers, little-endian.
+    /// Encodes the payload: a version byte, then `epoch` and `beyond`, little-endian.
     #[must_use]
     pub fn encode(self) -> Bytes {
         let mut bytes = Vec::with_capacity(Self::BYTES);
@@ -103,7 +101,7 @@ impl NewHistory {
         bytes.into()
     }
 
-    /// What `payload` says, if it says this.
+    /// Decodes a payload; `None` if it is not a `NewHistory`.
     #[must_use]
     pub fn decode(payload: &[u8]) -> Option<Self> {
         let (&version, rest) = payload.split_first()?;
@@ -120,11 +118,11 @@ impl NewHistory {
 /// One entry of the commit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Where it stands.
+    /// The entry's position in the log.
     pub position: Position,
-    /// What it is for.
+    /// The entry's kind.
     pub kind: EntryKind,
-    /// What the interface wrote. Shared, never copied.
+    /// The client protocol's payload. Shared, never copied.
     pub payload: Bytes,
 }
 
@@ -139,7 +137,7 @@ impl Entry {
         }
     }
 
-    /// The entry that opens `position.epoch` after acknowledged writes were given up.
+    /// The entry that opens `position.epoch` after approved data loss.
     #[must_use]
     pub fn open_history(position: Position, history: NewHistory) -> Self {
         Self {
@@ -148,7 +146,7 @@ impl Entry {
         }
     }
 
-    /// A command of the interface.
+    /// A command of the client protocol.
     #[must_use]
     pub const fn data(position: Position, payload: Bytes) -> Self {
         Self {

@@ -1,29 +1,27 @@
-//! The names and numbers that nodes, operator and tests share.
-//!
-//! This module never gives meaning to a number beyond its order: epochs and indexes only grow.
+//! Identifiers, counters and time values shared by the nodes, the operator and the tests.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The number of a view. Every change of view, also one that keeps the primary, takes the next
-/// number (V3, V4). Zero: no view was ever adopted.
+/// The number of a view. Every view change increments it, even one that keeps the primary (V3, V4).
+/// Zero means that no view was ever adopted.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
-/// The number of an entry of the commit log, dense from 1. Zero: before the first entry.
+/// The number of a commit log entry, contiguous from 1. Zero means before the first entry.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct Index(pub u64);
 
-/// A point on this process's monotonic clock, or a span of it, in microseconds. Never comparable
-/// between processes.
+/// An instant on this process's monotonic clock, or a duration, in microseconds. Instants are not
+/// comparable between processes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -47,25 +45,25 @@ impl Index {
 }
 
 impl Micros {
-    /// A span of so many milliseconds.
+    /// Converts from milliseconds.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis * 1_000)
     }
 
-    /// The span or point in whole milliseconds, rounded down.
+    /// The value in whole milliseconds, rounded down.
     #[must_use]
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// This point, `span` later. Stays at the end of time instead of wrapping.
+    /// Saturating addition.
     #[must_use]
     pub const fn plus(self, span: Self) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// The span since `earlier`; zero when `earlier` is later.
+    /// The time elapsed since `earlier`; zero if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
@@ -84,7 +82,7 @@ impl fmt::Display for Index {
     }
 }
 
-/// The random identity of one `StandbyCluster`, made once (V10). At most 40 characters.
+/// The random identifier of a `StandbyCluster`, generated once (V10). At most 40 characters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub String);
@@ -95,11 +93,11 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// How a node says that its volume is another cluster's, before it ends: nobody can ask it then, so that
-/// the operator looks for these words in what it said last.
+/// Part of the error that a node exits with when its volume belongs to another cluster. Such a node
+/// sends no report, so the operator searches its termination message for this text.
 pub const OF_ANOTHER_CLUSTER: &str = "data directory belongs to cluster";
 
-/// The random identity of one volume, made when the volume is first used. 16 hexadecimal digits.
+/// The random identifier of a volume, generated on first use. 16 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VolumeId(pub String);
@@ -110,18 +108,18 @@ impl fmt::Display for VolumeId {
     }
 }
 
-/// A node: its pod's name **and** the identity of its volume, so that an empty disk under an old
-/// name is a different node. Written `name/volume`.
+/// Identifies a node by its pod name **and** its volume, so that an empty disk under an old name is
+/// a different node. Formatted as `name/volume`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId {
     /// The pod's name.
     pub name: String,
-    /// The identity of the volume the pod runs on.
+    /// The volume that the pod runs on.
     pub volume: VolumeId,
 }
 
 impl NodeId {
-    /// A node by its pod's name and its volume's identity.
+    /// Creates an ID from a pod name and a volume ID.
     pub fn new(name: impl Into<String>, volume: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -136,7 +134,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A node's name that is not of the form `name/volume`.
+/// A node ID that is not of the form `name/volume`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("node {given:?} is not of the form name/volume")]
 pub struct ParseNodeIdError {

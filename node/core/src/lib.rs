@@ -1,11 +1,11 @@
-//! The replication protocol of Standby, without input or output.
+//! Standby's replication protocol, without I/O.
 //!
-//! Everything that decides whether a write may be acknowledged, a read may be answered or a node
-//! may be promoted is in this crate, as pure data and pure functions: [`view`] holds the rules a
-//! change of configuration must obey, [`replica`] the state machine that every node runs.
+//! This crate decides whether a write may be acknowledged, a read answered or a node promoted.
+//! [`view`] holds the rules for configuration changes, and [`replica`] the state machine that every
+//! node runs.
 //!
-//! This crate never does IO, never reads a clock, never draws a random number and never knows which
-//! protocol (etcd, ZEO) clients speak: payloads are opaque bytes.
+//! It is deterministic: no I/O, clock or randomness. Payloads are opaque bytes, so it is
+//! independent of the client protocol (etcd, ZEO).
 
 #![forbid(unsafe_code)]
 

@@ -1,13 +1,13 @@
-//! What a node knows of a log without its payloads: where it begins and ends, which epoch wrote which
-//! stretch, and how much of it is durable.
+//! Log metadata without payloads: the log's bounds, the index range of each epoch, and the durable
+//! index.
 //!
-//! Two logs that hold the same (epoch, index) are equal up to it (V6); [`LogIndex::common`] rests on
-//! that. Nothing here touches a disk.
+//! Two logs that contain the same (epoch, index) are identical up to it (V6);
+//! [`LogOutline::common`] relies on that.
 
 use crate::entry::Position;
 use crate::ids::{Epoch, Index};
 
-/// The outline of a log, as one node tells it to another.
+/// A log's bounds and epoch boundaries, as sent between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOutline {
     /// The position just before the first retained entry.
@@ -19,14 +19,14 @@ pub struct LogOutline {
 }
 
 impl LogOutline {
-    /// A log that never held anything.
+    /// A log that has never held an entry.
     pub const EMPTY: Self = Self {
         base: Position::START,
         epochs: Vec::new(),
         last: Position::START,
     };
 
-    /// The epoch in which the entry at `index` was written, if the log still knows.
+    /// The epoch of the entry at `index`; `None` outside the retained range.
     #[must_use]
     pub fn epoch_at(&self, index: Index) -> Option<Epoch> {
         if index == self.base.index {
@@ -42,8 +42,8 @@ impl LogOutline {
             .map(|(epoch, _)| *epoch)
     }
 
-    /// The last position that both logs hold, or `None` when it lies before what one of them has
-    /// kept.
+    /// The last position that both logs contain; `None` if it precedes the retained range of
+    /// either.
     #[must_use]
     pub fn common(&self, other: &Self) -> Option<Position> {
         let low = self.base.index.max(other.base.index);
@@ -58,7 +58,7 @@ impl LogOutline {
         if !same(low) {
             return None;
         }
-        // Equal at one index means equal at every lower one, so the boundary can be bisected.
+        // Logs that match at one index match at every lower one, so binary search applies.
         let (mut equal, mut beyond) = (low.0, high.0 + 1);
         while beyond - equal > 1 {
             let middle = equal + (beyond - equal) / 2;
@@ -74,7 +74,7 @@ impl LogOutline {
     }
 }
 
-/// The outline of this node's own log, and how far it is durable.
+/// The outline of this node's own log, and its durable index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogIndex {
     outline: LogOutline,
@@ -82,7 +82,7 @@ pub struct LogIndex {
 }
 
 impl LogIndex {
-    /// A log as recovery found it: all of it is durable.
+    /// A log as found by recovery, which is entirely durable.
     #[must_use]
     pub fn recovered(outline: LogOutline) -> Self {
         Self {
@@ -91,7 +91,7 @@ impl LogIndex {
         }
     }
 
-    /// The outline.
+    /// The log's outline.
     #[must_use]
     pub fn outline(&self) -> &LogOutline {
         &self.outline
@@ -115,7 +115,7 @@ impl LogIndex {
         self.durable
     }
 
-    /// The position of `index`, if the log still knows its epoch.
+    /// The position of `index`; `None` outside the retained range.
     #[must_use]
     pub fn position_at(&self, index: Index) -> Option<Position> {
         self.outline
@@ -123,10 +123,10 @@ impl LogIndex {
             .map(|epoch| Position::new(epoch, index))
     }
 
-    /// Adds an entry's position at the end.
+    /// Appends an entry's position.
     ///
     /// # Panics
-    /// When the log would get a hole or go back to an earlier epoch: either would lose entries.
+    /// If the log would have a gap or return to an earlier epoch. Either would lose entries.
     pub fn append(&mut self, position: Position) {
         let last = self.outline.last;
         assert!(
@@ -140,19 +140,19 @@ impl LogIndex {
         self.outline.last = position;
     }
 
-    /// Cuts everything after `index`.
+    /// Removes all entries after `index`.
     ///
     /// # Panics
-    /// When `index` lies before the base or after the end: that place is not in the log.
+    /// If `index` is before the base or after the last entry.
     pub fn truncate_after(&mut self, index: Index) {
         let position = self.position_at(index);
-        let position = position.expect("a log is cut at a place that it holds");
+        let position = position.expect("the truncation index is within the log");
         self.outline.epochs.retain(|(_, first)| *first <= index);
         self.outline.last = position;
         self.durable = self.durable.min(index);
     }
 
-    /// Notes that the log was replaced by a snapshot at `base`.
+    /// Records that a snapshot at `base` replaced the log.
     pub fn reset(&mut self, base: Position) {
         self.outline = LogOutline {
             base,
@@ -162,8 +162,8 @@ impl LogIndex {
         self.durable = base.index;
     }
 
-    /// Notes that entries up to and including `index` were given up (they are in the state).
-    /// Ignored when the log does not hold that place.
+    /// Records that the entries up to and including `index` were released, because the state
+    /// contains them. Does nothing if `index` is outside the log.
     pub fn release_through(&mut self, index: Index) {
         let Some(base) = self.position_at(index) else {
             return;
@@ -183,8 +183,8 @@ impl LogIndex {
         }
     }
 
-    /// Notes a completion of the disk: everything up to `position` is durable. A completion for
-    /// entries that were cut meanwhile says nothing about what stands there now and is ignored.
+    /// Records that everything up to `position` is durable. A completion for entries that have
+    /// since been truncated is ignored, because it does not cover their replacements.
     pub fn mark_durable(&mut self, position: Position) {
         if self.outline.epoch_at(position.index) == Some(position.epoch) {
             self.durable = self.durable.max(position.index);

@@ -1,72 +1,70 @@
-//! What nodes say to each other. A follower dials the primary of its view; everything below travels
-//! on that one connection, in order.
-//!
-//! Messages never carry decisions of the operator other than the recorded view itself.
+//! Peer protocol messages. A follower dials the primary of its view, and all messages travel in
+//! order on that connection. The only operator decision that they carry is the recorded view.
 
 use crate::entry::{Entry, Position};
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
 use crate::log_index::LogOutline;
 use crate::view::View;
 
-/// A follower presents itself: who it is, the view it has stored, and what its log holds.
+/// A follower's handshake: its identity, its stored view and its log outline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The cluster the follower's volume belongs to.
     pub cluster_id: ClusterId,
-    /// The follower.
+    /// The follower's ID.
     pub node: NodeId,
-    /// The highest view it has stored.
+    /// The highest view that the follower has stored.
     pub view: Option<View>,
-    /// Its log.
+    /// The follower's log outline.
     pub log: LogOutline,
-    /// What it knows to be committed.
+    /// The follower's commit index.
     pub commit: Index,
-    /// Recovery found that the log lost entries it may have acknowledged.
+    /// Recovery found that the log lost entries that the follower may have acknowledged.
     pub damaged: bool,
-    /// Counts up with each presentation; the answer names it. A follower changes nothing in its log
-    /// between presenting it and the answer, so an answer to an earlier presentation must not be
-    /// acted on.
+    /// Increases with each `Hello` and is echoed in the reply. A reply is valid only while the log
+    /// is unchanged since its `Hello`, so the follower must ignore replies to earlier attempts.
     pub attempt: u64,
 }
 
-/// Why a primary will not have a follower.
+/// Why a primary rejects a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectReason {
     /// The follower belongs to another cluster.
     ForeignCluster,
     /// The follower's log ends before what it once acknowledged (V11).
     RolledBack,
-    /// The follower knows of committed entries that the primary lacks, and their logs have nothing in
-    /// common.
+    /// The follower has committed entries that the primary lacks, and their logs have no common
+    /// position.
     LacksCommitted,
 }
 
 /// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Follower to primary, first on a connection and again after each change of view.
+    /// Follower to primary: sent first on a connection, and again after each view change.
     Hello(Hello),
-    /// Primary to follower: cut your log after `start`, the stream goes on from there.
+    /// Primary to follower: truncate the log after `start`; the stream continues from there.
     Welcome {
         /// The epoch of the primary's view.
         epoch: Epoch,
-        /// The last position both logs hold.
+        /// The last position that both logs contain.
         start: Position,
-        /// The presentation this answers.
+        /// The `attempt` of the `Hello` being answered.
         attempt: u64,
     },
-    /// Primary to follower: your log ends too early for mine; a snapshot follows.
+    /// Primary to follower: the logs do not overlap, so a snapshot follows.
     SnapshotFollows {
         /// The epoch of the primary's view.
         epoch: Epoch,
-        /// The presentation this answers.
+        /// The `attempt` of the `Hello` being answered.
         attempt: u64,
     },
-    /// Either way: a view the other may not know. Also the answer of a node that is not primary.
+    /// Either direction: a view that the receiver may not know. A node that is not primary also
+    /// answers a `Hello` with this.
     ViewIs(View),
-    /// Primary to follower: it cannot take part.
+    /// Primary to follower: the handshake is rejected.
     Reject(RejectReason),
-    /// Primary to follower: entries, each following the one before.
+    /// Primary to follower: consecutive entries.
     Append {
         /// The epoch of the primary's view.
         epoch: Epoch,
@@ -74,35 +72,35 @@ pub enum Message {
         previous: Position,
         /// The entries.
         entries: Vec<Entry>,
-        /// Everything up to here is committed.
+        /// The primary's commit index.
         commit: Index,
     },
-    /// Follower to primary: durable up to `durable`, under `epoch`.
+    /// Follower to primary: the log is durable up to `durable` in `epoch`.
     Ack {
         /// The epoch the follower has stored.
         epoch: Epoch,
-        /// The highest index it has on disk.
+        /// The follower's highest durable index.
         durable: Index,
     },
-    /// Primary to follower, at a steady pace.
+    /// Primary to follower, periodically.
     Heartbeat {
         /// The epoch of the primary's view.
         epoch: Epoch,
-        /// Counts up; the answer names it.
+        /// Increases with each heartbeat and is echoed in the reply.
         sequence: u64,
-        /// Everything up to here is committed.
+        /// The primary's commit index.
         commit: Index,
-        /// For how long writes have waited without any being committed.
+        /// How long writes have been waiting without any commit.
         stuck: Micros,
     },
-    /// Follower to primary: the answer to a heartbeat. It grants the primary the right to answer
-    /// reads for the length of a lease from when the heartbeat was sent (V5).
+    /// Follower to primary: the reply to a heartbeat. Grants a read lease, counted from when the
+    /// heartbeat was sent (V5).
     HeartbeatReply {
         /// The epoch the follower has stored.
         epoch: Epoch,
-        /// The heartbeat's number.
+        /// The heartbeat's sequence number.
         sequence: u64,
-        /// The highest index it has on disk.
+        /// The follower's highest durable index.
         durable: Index,
     },
 }

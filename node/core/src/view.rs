@@ -1,8 +1,8 @@
-//! Views and the rules for changing them (V1, V3, V4).
+//! Views and the rules for changing them (V1, V3, V4). The operator's planner decides when to
+//! change one.
 //!
-//! The same rules stand in the CEL of the `StandbyView` resource, where the API server enforces them
-//! against everybody, the operator included; a test holds the two against each other. This module
-//! never decides *when* a view should change: that is the operator's planner.
+//! The CEL rules of the `StandbyView` resource repeat these rules, so the API server enforces them
+//! for every client, including the operator. A test checks that the two agree.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,22 +11,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ClusterId, Epoch, Index, NodeId};
 
-/// The most nodes a view can name in one list. The cost limits of CEL in the API server need a bound.
+/// Maximum number of nodes in each list of a view. The API server's CEL cost limits require a
+/// bound.
 pub const VIEW_NODES_MAX: usize = 10;
 
-/// Acknowledged writes that somebody consented to give up. From then on the cluster has another
-/// history, and its clients must be able to see that: each later view carries this on.
+/// Approved loss of acknowledged writes. The cluster's history diverges at that point and clients
+/// must be able to detect it, so every later view carries this record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Loss {
-    /// The epoch of the view that was recorded with the consent, the last one if there were several.
+    /// The epoch of the view recorded with the most recent data-loss approval.
     pub epoch: Epoch,
-    /// The highest indexes that might be lost, of every such consent there ever was, added up: a bound
-    /// on how far any history that was given up can have come beyond the present one.
+    /// The sum, over all approvals, of the highest index that could be lost. Bounds how far any
+    /// abandoned history can extend beyond the current one.
     pub total: u64,
 }
 
-/// A cluster's configuration: who writes, and who has to have a write before it is acknowledged.
+/// A cluster's configuration: which node is primary, and which nodes must store a write before it
+/// is acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct View {
@@ -36,67 +38,68 @@ pub struct View {
     pub epoch: Epoch,
     /// The only node that may acknowledge writes in this epoch.
     pub primary: NodeId,
-    /// The run of its process that may do so (V3): another one may have begun on a volume that was put
-    /// back. Empty: any run that meets the view for the first time.
+    /// The run of the primary's process that may lead (V3); another run may have started on a
+    /// rolled-back volume. If empty, any run that stores the view for the first time may lead.
     #[serde(default)]
     pub run: String,
     /// The nodes that must have every write on disk before it is acknowledged.
     pub synchronous: BTreeSet<NodeId>,
-    /// Whether the primary may acknowledge by itself. Only ever with no synchronous node.
+    /// Whether the primary may acknowledge writes by itself. Requires `synchronous` to be empty.
     pub alone: bool,
     /// The nodes that hold every acknowledged write, and so may be promoted.
     pub complete: BTreeSet<NodeId>,
-    /// Acknowledged writes that were given up, if any ever were. The operator keeps it beside the view
-    /// object, fills it in when it tells nodes the view, and leaves it out everywhere else.
+    /// Approved data loss, if there ever was any. The operator stores it next to the view, and
+    /// fills in this field only when it pushes the view to nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
 }
 
-/// Why a change of view was refused. The text names the rule.
+/// Why a view change is invalid. The message names the rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ViewError {
-    /// Two clusters were mixed up.
+    /// The new view belongs to another cluster.
     #[error("clusterId must not change: is {is}, was to become {given}")]
     ClusterChanged {
-        /// The recorded one.
+        /// The recorded cluster ID.
         is: ClusterId,
-        /// The one asked for.
+        /// The requested value.
         given: ClusterId,
     },
-    /// A view was skipped or repeated.
+    /// An epoch was skipped or repeated.
     #[error("epoch must be {must} (one more than recorded), was {given}")]
     EpochNotNext {
-        /// The only epoch that may follow.
+        /// The only valid next epoch.
         must: Epoch,
-        /// The one asked for.
+        /// The requested value.
         given: Epoch,
     },
-    /// V3: promoted although it may lack acknowledged writes.
+    /// V3: the promoted node may lack acknowledged writes.
     #[error("primary {primary} was not complete in epoch {epoch} (V3)")]
     PrimaryNotComplete {
-        /// The node that was to become primary.
+        /// The proposed primary.
         primary: NodeId,
-        /// The epoch whose list does not name it.
+        /// The epoch whose complete set does not include it.
         epoch: Epoch,
     },
-    /// V4: a new primary must be recorded with nobody first.
+    /// V4: a new primary must first be recorded in a view that cannot acknowledge.
     #[error("a new primary must first be recorded with no synchronous node and not alone (V4)")]
     NewPrimaryNotBare,
-    /// V3: writes could be acknowledged by a run of the process that did not lead the epoch before.
-    #[error("a view that can acknowledge must be for the run that led the one before (V3)")]
+    /// V3: a process run that did not lead the previous epoch could acknowledge writes.
+    #[error("a view that can acknowledge must be for the run that led the previous view (V3)")]
     RunChanged,
-    /// V4: in a view that can acknowledge, complete is exactly the primary and the synchronous nodes.
+    /// V4: in a view that can acknowledge, `complete` is exactly the primary and the synchronous
+    /// nodes.
     #[error(
         "complete must be exactly the primary and the synchronous nodes in a view that can acknowledge"
     )]
     CompleteNotExact,
-    /// In a view that cannot acknowledge nothing enters `complete`.
+    /// No node may join `complete` in a view that cannot acknowledge.
     #[error("{node} may not enter complete in a view that cannot acknowledge")]
     EnteredComplete {
-        /// The node that was to enter.
+        /// The node that would join.
         node: NodeId,
     },
-    /// The primary must be among `complete`.
+    /// The primary must be in `complete`.
     #[error("the primary must be in complete")]
     PrimaryMissing,
     /// `alone` contradicts `synchronous`.
@@ -105,7 +108,7 @@ pub enum ViewError {
     /// The primary cannot be its own synchronous node.
     #[error("the primary cannot be synchronous too")]
     PrimarySynchronous,
-    /// A list is longer than a view can hold.
+    /// A list exceeds [`VIEW_NODES_MAX`].
     #[error("at most {VIEW_NODES_MAX} nodes in one list")]
     TooManyNodes,
     /// The first view of a cluster has a fixed shape.
@@ -113,7 +116,7 @@ pub enum ViewError {
     NotAFirstView,
 }
 
-/// A change of view in words: what happened to primary and synchronous nodes.
+/// The kind of a view change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ViewChange {
     /// The first view of the cluster.
@@ -122,34 +125,35 @@ pub enum ViewChange {
     Promoted,
     /// The same node is primary again after its process restarted.
     Resumed,
-    /// The nodes that are waited for changed.
+    /// The set of synchronous nodes changed.
     SynchronousChanged,
     /// The primary may acknowledge by itself from now on (V7).
     WentAlone,
 }
 
 impl View {
-    /// Whether anything can be acknowledged in this view (V1).
+    /// Whether writes can be acknowledged in this view (V1).
     #[must_use]
     pub fn can_acknowledge(&self) -> bool {
         self.alone || !self.synchronous.is_empty()
     }
 
-    /// Whether it names the node of this name among those that have everything, the primary and whoever is synchronous
-    /// among them ([`Self::check`]): the volume may hold what no other has.
+    /// Whether the node called `name` is in the complete set, so that its volume may hold the only
+    /// copy of some writes. The set includes the primary and all synchronous nodes
+    /// ([`Self::check`]).
     #[must_use]
     pub fn needs(&self, name: &str) -> bool {
         self.complete.iter().any(|node| node.name == name)
     }
 
-    /// Whether it takes the place of `known` as the highest view that is known of: it is of a later epoch,
-    /// or of another cluster that now has the name.
+    /// Whether this view replaces `known` as the highest known view: it has a later epoch, or
+    /// belongs to another cluster that now has the same name.
     #[must_use]
     pub fn supersedes(&self, known: &Self) -> bool {
         known.cluster_id != self.cluster_id || known.epoch < self.epoch
     }
 
-    /// The first view of a cluster: `primary`, with nobody yet.
+    /// The first view of a cluster: `primary`, with no synchronous nodes yet.
     #[must_use]
     pub fn first(cluster_id: ClusterId, primary: NodeId) -> Self {
         Self {
@@ -164,15 +168,16 @@ impl View {
         }
     }
 
-    /// This view for one run of the primary's process alone.
+    /// This view, restricted to one run of the primary's process.
     #[must_use]
     pub fn led_by(mut self, run: &str) -> Self {
         run.clone_into(&mut self.run);
         self
     }
 
-    /// The view that promotes `primary`, with nobody yet; the complete nodes stay complete, since
-    /// nothing can be acknowledged in it (V4). The caller checks with [`View::check_successor`].
+    /// The view that promotes `primary`, with no synchronous nodes yet. Nothing can be acknowledged
+    /// in it, so the complete set is unchanged (V4). The caller validates it with
+    /// [`View::check_successor`].
     #[must_use]
     pub fn promote(&self, primary: NodeId) -> Self {
         Self {
@@ -187,8 +192,8 @@ impl View {
         }
     }
 
-    /// The view that promotes `primary` although it may lack acknowledged writes up to `loses_up_to`.
-    /// Somebody must have consented to that.
+    /// The view that promotes `primary` although it may lack acknowledged writes up to
+    /// `loses_up_to`. Requires a data-loss approval.
     #[must_use]
     pub fn promote_with_loss(&self, primary: NodeId, loses_up_to: Index) -> Self {
         let before = self.loss.map_or(0, |loss| loss.total);
@@ -202,11 +207,12 @@ impl View {
         }
     }
 
-    /// Whether both are the same recorded view. What was given up stands beside it, and may be told later. A node
-    /// or a definition that is older than [`View::run`] leaves that out.
+    /// Whether both are the same recorded view. Ignores `loss`, which is stored separately and may
+    /// be pushed later. An empty `run` matches any, because nodes and CRDs that predate
+    /// [`View::run`] omit it.
     #[must_use]
     pub fn agrees_with(&self, other: &Self) -> bool {
-        // Taken apart, so that a new field cannot be forgotten here.
+        // Destructured so that adding a field is a compile error here.
         let Self {
             cluster_id,
             epoch,
@@ -226,7 +232,7 @@ impl View {
             && self.complete == *complete
     }
 
-    /// This view as it is recorded: what was given up stands beside it.
+    /// This view as it is recorded, without the separately stored `loss`.
     #[must_use]
     pub fn without_loss(mut self) -> Self {
         self.loss = None;
@@ -266,7 +272,7 @@ impl View {
         }
     }
 
-    /// Whether the view obeys the rules that concern one view.
+    /// Checks the rules that apply to a single view.
     pub fn check(&self) -> Result<(), ViewError> {
         if self.alone && !self.synchronous.is_empty() {
             return Err(ViewError::AloneWithSynchronous);
@@ -290,7 +296,7 @@ impl View {
         Ok(())
     }
 
-    /// Whether this may be the first view of a cluster.
+    /// Checks that this is a valid first view of a cluster.
     pub fn check_first(&self) -> Result<(), ViewError> {
         self.check()?;
         if self.epoch != Epoch(1) || self.can_acknowledge() || self.complete.len() != 1 {
@@ -299,7 +305,7 @@ impl View {
         Ok(())
     }
 
-    /// Whether `next` may follow this view without anybody's consent to losing data.
+    /// Checks that `next` may follow this view without a data-loss approval.
     pub fn check_successor(&self, next: &Self) -> Result<ViewChange, ViewError> {
         next.check()?;
         if next.cluster_id != self.cluster_id {

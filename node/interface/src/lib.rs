@@ -1,7 +1,5 @@
-//! What a protocol that clients speak (etcd, ZEO) must offer to replication, and what replication
-//! offers to it. Free of both: replication knows entries and bytes, a protocol knows outcomes.
-//!
-//! This crate never implements either side.
+//! The traits between replication and a client protocol (etcd, ZEO). Replication handles entries
+//! and opaque bytes; the protocol handles their outcomes.
 
 mod machine;
 mod replication;

@@ -1,58 +1,58 @@
-//! The state machine a protocol keeps over the log.
+//! The state machine that a client protocol builds from the log.
 
 use bytes::Bytes;
 use standby_core::{Entry, Position};
 
-/// A failure of the state machine's storage. There is no way on: the process ends, and recovery
-/// replays the log.
+/// A fatal state machine error. The process exits, and recovery replays the log.
 #[derive(Debug, thiserror::Error)]
 pub enum MachineError {
-    /// The storage under the state machine failed.
+    /// The underlying storage failed.
     #[error("state: {0}")]
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A newer version wrote the state: it is left as it is.
-    #[error("the state's format is {found}, this version knows {known}: it is newer")]
+    /// A newer version wrote the state. It is left untouched.
+    #[error("the state has format {found}, which is newer than this version supports ({known})")]
     Newer {
-        /// Its format.
+        /// The state's format version.
         found: i64,
-        /// The newest that is known here.
+        /// The newest supported format version.
         known: i64,
     },
-    /// An entry or a snapshot cannot be understood: a newer version wrote it, or it is damaged.
-    #[error("state at {position}: cannot be understood: {what}")]
+    /// An entry or a snapshot cannot be decoded: it is damaged, or a newer version wrote it.
+    #[error("state at {position}: cannot decode: {what}")]
     Incomprehensible {
-        /// The entry or the snapshot's position.
+        /// The position of the entry or snapshot.
         position: Position,
         /// What is wrong with it.
         what: String,
     },
 }
 
-/// One piece of a snapshot, opaque to replication. At most a few hundred KiB.
+/// One chunk of a snapshot, opaque to replication. At most a few hundred KiB.
 pub type SnapshotChunk = Bytes;
 
-/// A consistent image of the state at one position, read piece by piece while writes go on.
+/// A consistent image of the state at one position, read in chunks while writes continue.
 pub trait SnapshotSource: Send {
-    /// The position the image stands for.
+    /// The position at which the snapshot was taken.
     fn position(&self) -> Position;
-    /// The next piece; `None` at the end.
+    /// The next chunk; `None` at the end.
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError>;
 }
 
-/// A deterministic state machine over the commit log. It is given committed entries only, each once,
-/// in order, so that nothing it applies is ever undone (V6). Time, identifiers and chance were
-/// decided on the primary and stand in the payload.
+/// A deterministic state machine over the commit log. It receives only committed entries, once each
+/// and in order, so nothing applied is ever undone (V6). Timestamps, identifiers and random values
+/// are chosen on the primary and carried in the payload.
 pub trait StateMachine: Send + 'static {
-    /// What an applied entry produced, for the client that proposed it.
+    /// The result of applying an entry, returned to the client that proposed it.
     type Outcome: Send + 'static;
 
-    /// Applies entries, and stores the position of the last one atomically with their effect (F4).
-    /// Returns one outcome for each that was applied: the first, and as many more as do not take too much memory together.
-    /// Not durable before [`StateMachine::checkpoint`].
+    /// Applies a prefix of `entries` and returns one outcome per applied entry. Applies at least
+    /// one, and stops early to bound the memory of the outcomes. The last position is stored
+    /// atomically with the effects (F4), but is not durable until [`StateMachine::checkpoint`].
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Self::Outcome>, MachineError>;
 
-    /// As [`StateMachine::apply`], for entries whose outcomes nobody waits for; returns how many were applied. An answer
-    /// that is too large for the primary's memory must not end every follower too, and every later start.
+    /// Like [`StateMachine::apply`], for entries whose outcomes no client awaits; returns the
+    /// number applied. Skipping outcomes keeps a response that exhausts the primary's memory from
+    /// also crashing every follower and every restart.
     fn replay(&mut self, entries: &[Entry]) -> Result<usize, MachineError> {
         self.apply(entries).map(|outcomes| outcomes.len())
     }
@@ -60,23 +60,24 @@ pub trait StateMachine: Send + 'static {
     /// The position of the last applied entry.
     fn applied(&self) -> Position;
 
-    /// Makes everything applied durable, and says up to where: the log may be cut below.
+    /// Makes the applied state durable and returns its position. The log may be released up to
+    /// there.
     fn checkpoint(&mut self) -> Result<Position, MachineError>;
 
-    /// Opens a consistent image of the state as applied now.
+    /// Opens a snapshot of the currently applied state.
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError>;
 
-    /// Begins to take in another state, by [`StateMachine::restore_chunk`]; nothing can be read meanwhile. Until
-    /// [`StateMachine::finish_restore`] a restart finds the state as it was (or, where the disk has no room for both,
-    /// an empty one), never half of another.
+    /// Starts restoring a snapshot, which arrives through [`StateMachine::restore_chunk`]. Reads
+    /// are unavailable meanwhile. Until [`StateMachine::finish_restore`], a restart finds the old
+    /// state (or an empty one, if the disk cannot hold both), never a partial one.
     fn begin_restore(&mut self) -> Result<(), MachineError>;
 
-    /// Takes in the next piece of a snapshot.
+    /// Restores the next chunk of a snapshot.
     fn restore_chunk(&mut self, chunk: SnapshotChunk) -> Result<(), MachineError>;
 
-    /// Ends a restore: durable, and applied up to `position`.
+    /// Completes a restore. The state is then durable and applied up to `position`.
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError>;
 
-    /// Bytes of disk the state takes.
+    /// The state's size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
 }

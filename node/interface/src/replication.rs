@@ -1,4 +1,4 @@
-//! What a protocol server asks of replication.
+//! The replication API used by a protocol server.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,25 +7,24 @@ use bytes::Bytes;
 use standby_core::{ClusterId, Epoch, NodeId, Position};
 use tokio::sync::watch;
 
-/// What a node is at the moment, as far as clients are concerned.
+/// A node's current role, as it affects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// No view is known yet.
     Unassigned,
     /// Answers writes and linearizable reads.
     Primary,
-    /// Primary of a view in which it may not serve yet (V5), or in which nothing can be acknowledged
-    /// (V7): requests are held until it may.
+    /// Primary that may not serve yet (V5), or whose view cannot acknowledge (V7). Requests are
+    /// held until it can serve.
     PrimaryWaiting,
-    /// Was primary until a moment ago and answers nothing more: the next view is about to name another
-    /// (V8).
+    /// Has stepped down and serves nothing; the next view will name another primary (V8).
     SteppedDown,
     /// Follows a primary: answers serializable reads and status only.
     Follower,
 }
 
 impl Role {
-    /// Whether the view it has adopted names it as primary.
+    /// Whether the adopted view names this node as primary.
     #[must_use]
     pub fn is_primary(self) -> bool {
         matches!(
@@ -35,21 +34,21 @@ impl Role {
     }
 }
 
-/// The role, and what belongs to it.
+/// The role and the view that it derives from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleInfo {
-    /// What the node is.
+    /// The node's role.
     pub role: Role,
-    /// The epoch of the view it has adopted; zero without one.
+    /// The epoch of the adopted view; zero if there is none.
     pub epoch: Epoch,
-    /// Who is primary in that view.
+    /// The primary of that view.
     pub primary: Option<NodeId>,
-    /// Whether a live primary is known: on the primary itself, whether it may serve; on a follower,
+    /// Whether a live primary is known. On the primary: whether it may serve. On a follower:
     /// whether the primary's messages arrive.
     pub primary_alive: bool,
 }
 
-/// Why replication did not do what was asked. Nothing was done, unless the variant says otherwise.
+/// Why a replication request failed. The request had no effect unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// This node is not the primary; nothing was written.
@@ -58,43 +57,43 @@ pub enum Refusal {
     /// The node lost its role while the request was in flight. A write may still take effect.
     #[error("the primary changed while the request was in flight")]
     RoleLost,
-    /// Not answered within the limit. A write may still take effect.
+    /// The request timed out. A write may still take effect.
     #[error("not replicated within {after_ms} ms")]
     Timeout {
-        /// The limit that passed.
+        /// The timeout.
         after_ms: u64,
     },
     /// The queue of waiting requests is full; nothing was written.
     #[error("too many requests are waiting")]
     Overloaded,
-    /// The command does not fit into the log; nothing was written.
-    #[error("the command has {given_bytes} bytes, at most {most_bytes} fit into the log")]
+    /// The command is too large for a log entry; nothing was written.
+    #[error("the command has {given_bytes} bytes, but a log entry holds at most {most_bytes}")]
     TooLarge {
-        /// Its size.
+        /// The command's size.
         given_bytes: usize,
-        /// What fits.
+        /// The maximum size.
         most_bytes: usize,
     },
-    /// The disk is too full for more writes; nothing was written. Reads and deletions of space go on.
+    /// The disk is too full; nothing was written. Reads and commands that free space still work.
     #[error("the disk is too full: {free_bytes} bytes free, {needed_bytes} are kept in reserve")]
     DiskFull {
-        /// What is free.
+        /// The free disk space.
         free_bytes: u64,
-        /// What must stay free.
+        /// The reserve that must stay free.
         needed_bytes: u64,
     },
-    /// The node that was to become primary is not synchronous: it may lack acknowledged writes.
-    #[error("{name} is not a synchronous standby of the present view")]
+    /// The switchover target is not synchronous, so it may lack acknowledged writes.
+    #[error("{name} is not a synchronous standby in the current view")]
     NotSynchronous {
-        /// Its name.
+        /// The target's name.
         name: String,
     },
-    /// The process is ending; nothing was written.
+    /// The process is shutting down; nothing was written.
     #[error("the node is shutting down")]
     ShuttingDown,
 }
 
-/// A member of the cluster for listings.
+/// A cluster member, as shown in member lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// The pod's name.
@@ -103,50 +102,50 @@ pub struct MemberInfo {
     pub primary: bool,
     /// URL of its peer port; empty when unknown.
     pub peer_url: String,
-    /// URL of its client port; for the primary the address that follows the primary.
+    /// URL of its client port. For the primary, the URL of the read-write Service.
     pub client_url: String,
 }
 
 /// Replication's state, for status calls and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusInfo {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster_id: ClusterId,
     /// This node.
     pub node: NodeId,
     /// Last entry in this node's log.
     pub last: Position,
-    /// What is known to be committed.
+    /// The last committed position.
     pub commit: Position,
     /// Every member, sorted by name.
     pub members: Vec<MemberInfo>,
-    /// Whether writes are refused for want of disk space.
+    /// Whether writes are refused for lack of disk space.
     pub disk_full: bool,
 }
 
-/// A future that replication returns.
+/// The future returned by [`Replication`] methods.
 pub type ReplicationFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Refusal>> + Send + 'a>>;
 
 /// Replication, as a protocol server sees it. `O` is the state machine's outcome.
 pub trait Replication<O>: Send + Sync + 'static {
-    /// Writes `payload` to the log; resolves once it is committed (V1) and applied here. Held while
-    /// the node is [`Role::PrimaryWaiting`].
+    /// Writes `payload` to the log, and resolves once it is committed (V1) and applied locally. The
+    /// request is held while the node is [`Role::PrimaryWaiting`].
     ///
-    /// `frees_space` marks a command that is let through when the disk is full.
+    /// `frees_space` marks a command that is allowed when the disk is full.
     fn propose(&self, payload: Bytes, frees_space: bool) -> ReplicationFuture<'_, (Position, O)>;
 
-    /// Resolves once everything acknowledged before the call is applied here, under proof of primacy
-    /// (V5): what is read from the state afterwards is linearizable.
+    /// Resolves once every write acknowledged before the call is applied locally, under proof of
+    /// primacy (V5). Reads from the state after that are linearizable.
     fn read_barrier(&self) -> ReplicationFuture<'_, ()>;
 
-    /// Asks for `name` to become primary, and resolves once it is. Who decides is not this node: the
-    /// wish is passed on, and may be refused by silence.
+    /// Requests a switchover to `name`, and resolves once it is primary. The operator decides; if
+    /// it declines, the request times out.
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()>;
 
-    /// The role now and as it changes.
+    /// A receiver for the current role and its changes.
     fn role(&self) -> watch::Receiver<RoleInfo>;
 
-    /// The state now.
+    /// The current replication status.
     fn status(&self) -> StatusInfo;
 }
 

@@ -1,11 +1,11 @@
-//! A primary with its synchronous standby on loopback, until standard input ends: for load tools and
-//! profilers.
+//! Runs a primary and its synchronous standby on loopback until standard input closes. For load
+//! generators and profilers.
 //!
 //! ```text
-//! loopback_pair BINARY [FOLDER]
+//! loopback_pair BINARY [DIRECTORY]
 //! ```
 //!
-//! Prints `CLIENT_URL PRIMARY_PID STANDBY_PID`. The volumes lie under FOLDER while it runs.
+//! Prints `CLIENT_URL PRIMARY_PID STANDBY_PID`. The temporary volumes are created under DIRECTORY.
 
 #![allow(clippy::print_stdout, reason = "a program that prints its result")]
 
@@ -20,9 +20,9 @@ async fn main() -> anyhow::Result<()> {
     let binary = words.next().context("BINARY is missing")?;
     let folder = words.next();
     let cluster = LoopbackCluster::start(&binary, 2, folder.as_deref()).await?;
-    let pid = |at| cluster.node(at).pid().context("the node does not run");
+    let pid = |at| cluster.node(at).pid().context("the node is not running");
     println!("{} {} {}", cluster.client_url(0), pid(0)?, pid(1)?);
-    // The end of input is the sign to end, whatever came before it.
+    // Exit at end of input, ignoring its content.
     tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin())).await??;
     Ok(())
 }

@@ -1,7 +1,5 @@
-//! The certificates of one loopback cluster, as the operator makes them for pods: one CA, one certificate
-//! for each node, one for whoever gives orders.
-//!
-//! Never used for anything but tests: keys are as old as the cluster and are removed with it.
+//! Test certificates for a loopback cluster, like those that the operator issues: one CA, one
+//! certificate per node, and one for the operator. The keys are deleted with the cluster.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,17 +19,17 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 /// The DNS name that marks a node's certificate.
 const NODE_IDENTITY: &str = "node.standby.dev";
 
-/// A CA, and what it has issued.
+/// A CA and the certificates that it issued.
 pub struct Certificates {
     dir: tempfile::TempDir,
     ca: String,
     issuer: Issuer<'static, KeyPair>,
-    /// Certificate and key of whoever gives orders, and of clients.
+    /// The certificate and key used by the stub operator and by clients.
     ours: (String, String),
 }
 
 impl Certificates {
-    /// Makes a CA.
+    /// Generates a CA.
     pub fn make() -> anyhow::Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -62,7 +60,7 @@ impl Certificates {
         Ok(dir)
     }
 
-    /// What whoever gives orders needs to be let in by any node.
+    /// The TLS configuration with which the stub operator connects to any node.
     pub fn operator(&self) -> anyhow::Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.as_bytes())?)?;
@@ -78,14 +76,14 @@ impl Certificates {
         Ok(Arc::new(config))
     }
 
-    /// What a client of the node `name` needs that only has to know the server.
+    /// Client TLS settings for the node `name`, without a client certificate.
     pub fn to(&self, name: &str) -> ClientTlsConfig {
         ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(&self.ca))
             .domain_name(name)
     }
 
-    /// What a client of the node `name` needs that has to be known itself.
+    /// Client TLS settings for the node `name`, with a client certificate.
     pub fn known_to(&self, name: &str) -> ClientTlsConfig {
         let (certificate, key) = &self.ours;
         self.to(name).identity(Identity::from_pem(certificate, key))

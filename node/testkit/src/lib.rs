@@ -1,8 +1,7 @@
-//! Real node processes on loopback without Kubernetes, and a stand-in for the operator that gives them
-//! views. For integration tests and benchmarks.
+//! Runs real node processes on loopback, without Kubernetes, for integration tests and benchmarks.
 //!
-//! The stand-in keeps the recorded view in memory and obeys the same rules ([`View::check_successor`]);
-//! it decides nothing by itself: a test says whom to promote.
+//! A stub operator keeps the recorded view in memory, validates changes with
+//! [`View::check_successor`] and pushes them. The test decides which node to promote.
 
 #![forbid(unsafe_code)]
 
@@ -23,11 +22,11 @@ pub use certificates::Certificates;
 pub use process::NodeProcess;
 pub use session::Session;
 
-/// How long anything may take that a test waits for.
+/// Timeout for any condition that a test waits for.
 const WAIT_MS: u64 = 20_000;
-/// How long a client may take to connect.
+/// Timeout for a client to connect.
 const CONNECT_MS: u64 = 1_000;
-/// How often conditions are looked at.
+/// Interval between polls of a condition.
 const POLL_MS: u64 = 2;
 
 /// A client of the node at `url`; `None` when it cannot be reached in time.
@@ -41,30 +40,30 @@ async fn connect_with(url: &str, options: Option<ConnectOptions>) -> Option<Clie
     tokio::time::timeout(limit, connected).await.ok()?.ok()
 }
 
-/// Some nodes on loopback, and the recorded view.
+/// A set of nodes on loopback, and their recorded view.
 pub struct LoopbackCluster {
     binary: PathBuf,
     dir: tempfile::TempDir,
-    /// What processes say, apart from their volumes: those may be full.
+    /// Process logs, kept outside the volumes because those may be full.
     logs: tempfile::TempDir,
     cluster_id: ClusterId,
     nodes: Vec<NodeProcess>,
     sessions: Vec<Option<Session>>,
     view: Option<View>,
-    /// None where nothing has TLS.
+    /// `None` if TLS is disabled.
     certificates: Option<Certificates>,
-    /// What nodes are told instead of where clients reach a node.
+    /// Client URLs to advertise in place of the nodes' real ones.
     said_urls: BTreeMap<usize, String>,
 }
 
 impl LoopbackCluster {
-    /// Starts `count` nodes of `binary` with their volumes under `parent` (or the system's place for
-    /// temporary files), and makes the first one primary with the second as synchronous standby.
+    /// Starts `count` nodes of `binary`, with the first as primary and the second as synchronous
+    /// standby. The volumes are created under `parent`, or in the system's temporary directory.
     pub async fn start(binary: &Path, count: usize, parent: Option<&Path>) -> anyhow::Result<Self> {
         Self::start_with(binary, count, parent, &[]).await
     }
 
-    /// As [`LoopbackCluster::start`], with more flags for every node.
+    /// Like [`LoopbackCluster::start`], with extra flags for every node.
     pub async fn start_with(
         binary: &Path,
         count: usize,
@@ -80,8 +79,8 @@ impl LoopbackCluster {
         Ok(cluster)
     }
 
-    /// As [`LoopbackCluster::start`], with TLS on all ports but those of clients: there each node does what
-    /// its value of `--client-tls` says. There are as many nodes as values.
+    /// Like [`LoopbackCluster::start`], with TLS on the peer and control ports. Starts one node per
+    /// element of `modes`, which is that node's `--client-tls` value.
     pub async fn start_with_tls(binary: &Path, modes: &[&'static str]) -> anyhow::Result<Self> {
         let mut cluster = Self::empty(binary, None)?;
         let certificates = Certificates::make()?;
@@ -141,7 +140,7 @@ impl LoopbackCluster {
         self.wait_serving(0).await
     }
 
-    /// Starts a node's process and speaks to it.
+    /// Starts a node's process and opens a control session to it.
     pub async fn start_node(&mut self, at: usize) -> anyhow::Result<()> {
         self.nodes[at].start(&self.binary)?;
         self.sessions[at] = Some(self.connect(at).await?);
@@ -159,7 +158,7 @@ impl LoopbackCluster {
             tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
         }
         bail!(
-            "node-{at} does not open its control port; its log: {}",
+            "node-{at} did not open its control port; its log: {}",
             self.nodes[at].log_tail()
         )
     }
@@ -171,18 +170,18 @@ impl LoopbackCluster {
         Session::connect(&node.control_address(), node.name(), tls).await
     }
 
-    /// Ends a node's process with SIGKILL.
+    /// Kills a node's process with SIGKILL.
     pub fn kill(&mut self, at: usize) -> anyhow::Result<()> {
         self.sessions[at] = None;
         self.nodes[at].kill()
     }
 
-    /// Stops a process from running (SIGSTOP): none of its threads does when this returns.
+    /// Pauses a node's process with SIGSTOP, and waits until all its threads have stopped.
     pub fn pause(&mut self, at: usize) -> anyhow::Result<()> {
         self.nodes[at].stop()
     }
 
-    /// Lets a stopped process go on (SIGCONT).
+    /// Resumes a paused process with SIGCONT.
     pub fn resume(&mut self, at: usize) -> anyhow::Result<()> {
         self.nodes[at].signal("CONT")
     }
@@ -199,41 +198,41 @@ impl LoopbackCluster {
         self.certificates.as_ref()
     }
 
-    /// Waits until a process that was launched says `text` in its log, or opens its control port.
+    /// Waits until a launched process logs `text` or opens its control port.
     pub async fn wait_said_or_open(&mut self, at: usize, text: &str) -> anyhow::Result<()> {
         for _ in 0..WAIT_MS / POLL_MS {
             if self.nodes[at].log().contains(text) || self.session(at).await.is_ok() {
                 return Ok(());
             }
             if !self.runs(at)? {
-                bail!("node-{at} ended; its log: {}", self.nodes[at].log_tail());
+                bail!("node-{at} exited; its log: {}", self.nodes[at].log_tail());
             }
             tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
         }
         bail!(
-            "node-{at} neither says {text:?} nor opens its control port; its log: {}",
+            "node-{at} neither logged {text:?} nor opened its control port; its log: {}",
             self.nodes[at].log_tail()
         )
     }
 
-    /// Starts a node's process and does not wait for its ports.
+    /// Starts a node's process without waiting for its ports.
     pub fn launch(&mut self, at: usize) -> anyhow::Result<()> {
         self.sessions[at] = None;
         self.nodes[at].start(&self.binary)
     }
 
-    /// Speaks to a process that was launched.
+    /// Opens a control session to a launched process and pushes the view.
     pub async fn meet(&mut self, at: usize) -> anyhow::Result<()> {
         self.sessions[at] = Some(self.connect(at).await?);
         self.push(&[]).await
     }
 
-    /// Whether a node's process still runs.
+    /// Whether a node's process is still running.
     pub fn runs(&mut self, at: usize) -> anyhow::Result<bool> {
         self.nodes[at].runs()
     }
 
-    /// Where clients reach a node, as a URL.
+    /// A node's client URL.
     #[must_use]
     pub fn client_url(&self, at: usize) -> String {
         let scheme = match self.nodes[at].client_tls() {
@@ -243,15 +242,16 @@ impl LoopbackCluster {
         format!("{scheme}://{}", self.nodes[at].client_address())
     }
 
-    /// Tells nodes from the next view on that clients reach a node at `url`, whether or not they do.
+    /// Advertises `url` as a node's client URL from the next push on, whether or not it is
+    /// reachable.
     pub fn say_client_url(&mut self, at: usize, url: &str) {
         self.said_urls.insert(at, url.to_owned());
     }
 
-    /// A client of one node.
+    /// A client connected to one node.
     ///
     /// # Panics
-    /// When its client port is not open: it was waited for.
+    /// If the node's client port is not open.
     pub async fn client(&self, at: usize) -> Client {
         let node = &self.nodes[at];
         let tls = match (&self.certificates, node.client_tls()) {
@@ -261,7 +261,7 @@ impl LoopbackCluster {
         };
         let options = tls.map(|tls| ConnectOptions::new().with_tls(tls));
         let connected = connect_with(&self.client_url(at), options).await;
-        connected.expect("the client port of a node that was started is open")
+        connected.expect("a started node's client port is open")
     }
 
     /// The recorded view.
@@ -273,42 +273,43 @@ impl LoopbackCluster {
     pub fn report(&self, at: usize) -> anyhow::Result<v1::Report> {
         let session = self.sessions[at]
             .as_ref()
-            .context("the node does not run")?;
+            .context("the node is not running")?;
         Ok(session.report())
     }
 
-    /// A node's identity, as it reports it.
+    /// A node's ID, from its report.
     pub async fn id(&self, at: usize) -> anyhow::Result<NodeId> {
         let report = self
-            .wait(at, "an identity", |report| report.node.is_some())
+            .wait(at, "a node ID", |report| report.node.is_some())
             .await?;
-        Ok(NodeId::try_from(report.node.context("it was waited for")?)?)
+        Ok(NodeId::try_from(report.node.context("the report has no node ID")?)?)
     }
 
-    /// Records the next view, if the rules allow it, and tells everybody who runs.
+    /// Validates and records the next view, and pushes it to every running node.
     pub async fn record(&mut self, next: View, await_nodes: &[NodeId]) -> anyhow::Result<()> {
         self.view()?.check_successor(&next)?;
         self.view = Some(next);
         self.push(await_nodes).await
     }
 
-    /// Asks a process to end (SIGTERM).
+    /// Sends SIGTERM to a node's process.
     pub fn terminate(&mut self, at: usize) -> anyhow::Result<()> {
         self.nodes[at].signal("TERM")
     }
 
-    /// Waits for a process to end by itself.
+    /// Waits for a node's process to exit.
     pub fn wait_ended(&mut self, at: usize) -> anyhow::Result<std::process::ExitStatus> {
         self.sessions[at] = None;
         self.nodes[at].wait()
     }
 
-    /// Lets the primary stop serving, and waits until its synchronous node has everything (V8).
+    /// Commands the primary to step down, and waits until its synchronous node has the whole log
+    /// (V8).
     pub async fn step_down(&mut self, at: usize) -> anyhow::Result<()> {
         let epoch = self.view()?.epoch.0;
         let session = self.sessions[at]
             .as_ref()
-            .context("the node does not run")?;
+            .context("the node is not running")?;
         session
             .order(v1::order::Order::StepDown(v1::StepDown { epoch }))
             .await;
@@ -317,7 +318,8 @@ impl LoopbackCluster {
         Ok(())
     }
 
-    /// Makes a complete node primary, with nobody yet; `stopped` when the former one cannot serve.
+    /// Promotes a complete node, with no synchronous node yet. `stopped` asserts that the former
+    /// primary can no longer serve.
     pub async fn promote(&mut self, at: usize, stopped: bool) -> anyhow::Result<()> {
         let next = self.view()?.promote(self.id(at).await?);
         self.view()?.check_successor(&next)?;
@@ -325,8 +327,7 @@ impl LoopbackCluster {
         self.push_with(&[], stopped).await
     }
 
-    /// Makes a node primary that may lack acknowledged writes up to `loses_up_to`, as if somebody had
-    /// consented to that.
+    /// Force-promotes a node, as if the loss of writes up to `loses_up_to` had been approved.
     pub async fn promote_with_loss(&mut self, at: usize, loses_up_to: u64) -> anyhow::Result<()> {
         let node = self.id(at).await?;
         let next = self.view()?.promote_with_loss(node, Index(loses_up_to));
@@ -335,7 +336,7 @@ impl LoopbackCluster {
         self.push_with(&[], true).await
     }
 
-    /// Lets the primary acknowledge by itself, once it leads the recorded view.
+    /// Records an `alone` view, once the node is primary of the recorded view.
     pub async fn go_alone(&mut self, at: usize) -> anyhow::Result<()> {
         let epoch = self.view()?.epoch.0;
         self.wait(at, "primary of the recorded view", |report| {
@@ -347,7 +348,7 @@ impl LoopbackCluster {
         self.record(next, &[]).await
     }
 
-    /// Lets the primary wait for a node, and records it as synchronous once it has everything.
+    /// Makes a node a pending standby, and records it as synchronous once it is in sync.
     pub async fn pair_with(&mut self, at: usize) -> anyhow::Result<()> {
         let standby = self.id(at).await?;
         self.push(std::slice::from_ref(&standby)).await?;
@@ -366,7 +367,7 @@ impl LoopbackCluster {
         self.record(next, &[]).await
     }
 
-    /// Which node is primary in the recorded view.
+    /// The index of the recorded view's primary.
     pub async fn primary(&self) -> anyhow::Result<usize> {
         let view = self.view()?;
         for at in 0..self.nodes.len() {
@@ -374,7 +375,7 @@ impl LoopbackCluster {
                 return Ok(at);
             }
         }
-        bail!("the primary of {view} does not run")
+        bail!("the primary of {view} is not running")
     }
 
     /// Waits until the node serves in the recorded view.
@@ -387,7 +388,7 @@ impl LoopbackCluster {
         Ok(())
     }
 
-    /// Waits until a node's report says what is wanted.
+    /// Waits until a node's report satisfies `wanted`.
     pub async fn wait(
         &self,
         at: usize,
@@ -396,7 +397,7 @@ impl LoopbackCluster {
     ) -> anyhow::Result<v1::Report> {
         let session = self.sessions[at]
             .as_ref()
-            .context("the node does not run")?;
+            .context("the node is not running")?;
         for _ in 0..WAIT_MS / POLL_MS {
             let report = session.report();
             if wanted(&report) {
@@ -406,7 +407,8 @@ impl LoopbackCluster {
             tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
         }
         bail!(
-            "node-{at}: no {what} within {WAIT_MS} ms; it reports {:?}; its log: {}",
+            "node-{at}: timed out after {WAIT_MS} ms waiting for {what}; its report: {:?}; its \
+             log: {}",
             session.report(),
             self.nodes[at].log_tail()
         )

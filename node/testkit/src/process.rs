@@ -10,28 +10,28 @@ use std::time::Duration;
 use anyhow::Context as _;
 use standby_core::ClusterId;
 
-/// A node's process; killed when this is dropped.
+/// A node's process, which is killed on drop.
 pub struct NodeProcess {
     name: String,
     data_dir: PathBuf,
     log_file: PathBuf,
     cluster_id: ClusterId,
     ports: [u16; 3],
-    /// Certificates, and what clients must show; none: no TLS.
+    /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
     child: Option<Child>,
 }
 
-/// The ports that nodes get: below those that the system gives to connections (32768 by default), which
-/// could take one between two runs of its node.
+/// Ports for nodes. They are below the ephemeral range (from 32768 by default), so that no outgoing
+/// connection takes a node's port while it restarts.
 const PORTS: std::ops::Range<u32> = 10_000..32_000;
 
-/// A port that nobody listens on, and that this process has given to nobody.
+/// A port that is free and that this process has not handed out before.
 fn free_port() -> anyhow::Result<u16> {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     let count = PORTS.end - PORTS.start;
-    // Test programs that run at the same time begin at different places.
+    // Concurrent test binaries start at different offsets.
     let first = std::process::id().wrapping_mul(97) % count;
     for _ in 0..count {
         let offset = (first + GIVEN.fetch_add(1, Ordering::Relaxed)) % count;
@@ -43,10 +43,11 @@ fn free_port() -> anyhow::Result<u16> {
     anyhow::bail!("no port from {} to {} is free", PORTS.start, PORTS.end)
 }
 
-/// How long a process may take to stop: a thread in a system call ends that first.
+/// Timeout for a process to stop. A thread finishes its current system call first.
 const STOP_WAIT_MS: u64 = 5_000;
 
-/// By the state in `/proc/PID/task/TID/stat`, which stands behind the name in parentheses (proc(5)).
+/// Reads each thread's state from `/proc/PID/task/TID/stat`, where it follows the parenthesized
+/// name (proc(5)).
 fn all_threads_stopped(pid: u32) -> anyhow::Result<bool> {
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(task?.path().join("stat"))?;
@@ -59,7 +60,7 @@ fn all_threads_stopped(pid: u32) -> anyhow::Result<bool> {
 }
 
 impl NodeProcess {
-    /// A node that is not started yet, with free ports, a volume under `dir` and its log under `logs`.
+    /// Prepares a node with free ports, a volume under `dir` and a log file under `logs`.
     pub fn new(
         name: &str,
         dir: &Path,
@@ -79,20 +80,20 @@ impl NodeProcess {
         })
     }
 
-    /// Starts with the certificates in `dir` and this value of `--client-tls`.
+    /// Enables TLS with the certificates in `dir`. `clients` is the `--client-tls` value.
     #[must_use]
     pub fn with_tls(mut self, dir: PathBuf, clients: &'static str) -> Self {
         self.tls = Some((dir, clients));
         self
     }
 
-    /// What its client port speaks, by the value of `--client-tls`; none where nothing has TLS.
+    /// The `--client-tls` value; `None` if TLS is disabled.
     #[must_use]
     pub fn client_tls(&self) -> Option<&'static str> {
         self.tls.as_ref().map(|(_, clients)| *clients)
     }
 
-    /// Starts with these flags too.
+    /// Sets extra command-line flags.
     #[must_use]
     pub fn with_flags(mut self, flags: &[&str]) -> Self {
         self.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
@@ -105,7 +106,7 @@ impl NodeProcess {
         &self.name
     }
 
-    /// The volume.
+    /// The data directory.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
@@ -129,7 +130,7 @@ impl NodeProcess {
         format!("127.0.0.1:{}", self.ports[2])
     }
 
-    /// The process, if it runs.
+    /// The process ID, if the process was started.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
@@ -167,7 +168,7 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Ends the process with SIGKILL and waits for its end.
+    /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -178,7 +179,7 @@ impl NodeProcess {
 
     /// Sends a signal by name.
     pub fn signal(&self, name: &str) -> anyhow::Result<()> {
-        let pid = self.pid().context("the process does not run")?;
+        let pid = self.pid().context("the process is not running")?;
         let status = Command::new("kill")
             .args([&format!("-{name}"), &pid.to_string()])
             .status()?;
@@ -186,33 +187,33 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Stops the process (SIGSTOP); when this returns none of its threads runs. The signal alone comes
-    /// back earlier: on a busy machine threads go on for milliseconds, and answer what they are asked.
+    /// Sends SIGSTOP and waits until all threads have stopped. The signal is asynchronous: on a
+    /// busy machine, threads keep answering requests for some milliseconds.
     pub fn stop(&self) -> anyhow::Result<()> {
         self.signal("STOP")?;
-        let pid = self.pid().context("the process does not run")?;
+        let pid = self.pid().context("the process is not running")?;
         for _ in 0..STOP_WAIT_MS {
             if all_threads_stopped(pid)? {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(1));
         }
-        anyhow::bail!("{pid} does not stop within {STOP_WAIT_MS} ms")
+        anyhow::bail!("process {pid} did not stop within {STOP_WAIT_MS} ms")
     }
 
-    /// Whether the process still runs.
+    /// Whether the process is still running.
     pub fn runs(&mut self) -> anyhow::Result<bool> {
         let child = self.child.as_mut().context("the process was not started")?;
         Ok(child.try_wait()?.is_none())
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> anyhow::Result<std::process::ExitStatus> {
-        let mut child = self.child.take().context("the process does not run")?;
+        let mut child = self.child.take().context("the process is not running")?;
         Ok(child.wait()?)
     }
 
-    /// Everything that its runs have said.
+    /// The log output of all runs of the process.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log_file).unwrap_or_default()

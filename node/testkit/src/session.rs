@@ -1,4 +1,4 @@
-//! The stand-in operator's session with one node.
+//! The stub operator's control session with one node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsConnector;
 
-/// Orders on their way to a node.
+/// Capacity of the command queue.
 const ORDERS_QUEUED_MAX: usize = 64;
 
-/// A stream of orders and reports.
+/// A control session, which sends commands and keeps the latest report.
 pub struct Session {
     orders: mpsc::Sender<v1::Order>,
     reports: watch::Receiver<v1::Report>,
@@ -24,7 +24,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects to the control port of the node `name`, without TLS where none is given.
+    /// Connects to the control port of the node `name`, in plaintext if `tls` is `None`.
     pub async fn connect(
         address: &str,
         name: &str,
@@ -44,7 +44,7 @@ impl Session {
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let (orders, mut waiting) = mpsc::channel(ORDERS_QUEUED_MAX);
-        let first = node.hear().await?.context("a node reports first")?;
+        let first = node.hear().await?.context("the session closed before the first report")?;
         let (sender, reports) = watch::channel(first);
         tokio::spawn(async move {
             loop {
@@ -67,18 +67,18 @@ impl Session {
         })
     }
 
-    /// The last report.
+    /// The latest report.
     #[must_use]
     pub fn report(&self) -> v1::Report {
         self.reports.borrow().clone()
     }
 
-    /// Asks for a report.
+    /// Requests a report.
     pub async fn ping(&self) {
         self.order(v1::order::Order::Ping(v1::Ping {})).await;
     }
 
-    /// Gives an order. A node that has gone is noticed by its missing reports.
+    /// Sends a command. Send errors are ignored, because a dead node shows as missing reports.
     pub async fn order(&self, order: v1::order::Order) {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         let _ = self

@@ -1,4 +1,4 @@
-//! Views are told, stored, and make of this node what they say (V2, V3, V10).
+//! Receiving and storing views, and taking the role that a view assigns (V2, V3, V10).
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ impl Replica {
             });
             return;
         }
-        // A view that breaks its own rules was not recorded by the API server; never act on it.
+        // The API server cannot have recorded an invalid view, so ignore it.
         if view.check().is_err() {
             return;
         }
@@ -39,7 +39,7 @@ impl Replica {
             return;
         }
         if view.epoch > known {
-            // What was given up stays given up, whoever tells the view.
+            // Keep the loss record even if the sender omits it.
             let before = self.view.as_ref().and_then(|view| view.loss);
             view.loss = view.loss.max(before);
             self.await_nodes.clear();
@@ -58,7 +58,7 @@ impl Replica {
     }
 
     pub(super) fn on_view_stored(&mut self, epoch: Epoch) {
-        // A view that was overtaken while it was being stored: the later one is on its way.
+        // A later view arrived while this one was being stored; wait for that one.
         if self.storing.as_ref().map(|view| view.epoch) != Some(epoch) {
             return;
         }
@@ -68,7 +68,8 @@ impl Replica {
         if self.view.as_ref().map(|view| &view.primary) != Some(&next.primary) {
             self.forgive_primary();
         }
-        // Whoever confirmed it so long ago knew nothing of what was acknowledged since (V11).
+        // A primary from that long ago could not check the log against later acknowledgements
+        // (V11).
         self.log_confirmed &= self.log.last().epoch.next() >= next.epoch;
         self.standing = self.standing_in(&next);
         self.view = Some(next);
@@ -76,7 +77,7 @@ impl Replica {
         self.take_role();
     }
 
-    /// Becomes what the stored view makes of this node.
+    /// Takes the role that the stored view assigns to this node.
     pub(super) fn take_role(&mut self) {
         let before = self.role_kind();
         let reads = match &mut self.role {
@@ -117,7 +118,7 @@ impl Replica {
         self.answer_hellos();
     }
 
-    /// Whether `view` is another one of the epoch that is stored, or being stored.
+    /// Whether `view` differs from the view of the same epoch that is stored or being stored.
     fn contradicts(&self, view: &View) -> bool {
         let known = self.storing.as_ref().or(self.view.as_ref());
         known.is_some_and(|known| !known.agrees_with(view)) && !self.has(Fault::ConflictOverlooked)

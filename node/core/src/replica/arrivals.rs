@@ -1,5 +1,5 @@
-//! Followers come and go: each presents itself, and is told the view, welcomed where the logs part, filled
-//! from a snapshot, or rejected (V6, V11).
+//! The primary's side of the handshake. A follower's `Hello` is answered with the current view, a
+//! `Welcome` at the last common position, a snapshot, or a rejection (V6, V11).
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ impl Replica {
         self.answer_hello(session);
     }
 
-    /// Answers everybody who presented himself before this node became what it is.
+    /// Answers every `Hello` that arrived before this node took its current role.
     pub(super) fn answer_hellos(&mut self) {
         let waiting: Vec<_> = self.accepted.keys().copied().collect();
         for session in waiting {
@@ -36,7 +36,7 @@ impl Replica {
         let Some(Some(hello)) = self.accepted.get(&session) else {
             return;
         };
-        // While a view is being stored there is nothing to say; the answer follows.
+        // The reply is deferred until the new view is stored.
         if self.storing.is_some() {
             return;
         }
@@ -61,8 +61,8 @@ impl Replica {
             return;
         }
         if start.is_none() && self.commit < hello.commit {
-            // A snapshot of this node's state would take the follower back. Had this node all that is
-            // committed, the logs would have something in common.
+            // A snapshot would roll the follower back. If this node had every committed entry, the
+            // logs would have a common position.
             self.reject(session, RejectReason::LacksCommitted);
             return;
         }
@@ -100,10 +100,9 @@ impl Replica {
             });
         }
         if let Role::Primary(primary) = &mut self.role {
-            // One connection a node: a newer one replaces what the older one said. The older one is
-            // closed, since "newer" is only the order in which presentations were read: were it the
-            // one that the follower uses, the follower would wait on it for ever, and so would
-            // everybody for the follower.
+            // Keep one connection per node, and close the older one. "Older" only reflects the
+            // order in which the handshakes were read, so the follower may still be using it. Left
+            // open, it would stall the follower, and with it every write.
             let same = |(other, known): (&SessionId, &Peer)| {
                 (known.node == peer.node && *other != session).then_some(*other)
             };
@@ -118,22 +117,22 @@ impl Replica {
         self.extend_limits();
     }
 
-    /// Whether the follower's log lacks what it must have acknowledged (V11). The entry is looked for by
-    /// epoch too: another tail may be as long.
+    /// Whether the follower's log lacks entries that it must have acknowledged (V11). Compares
+    /// epochs as well as indexes, because a divergent tail can have the same length.
     fn lost_acknowledged(&self, hello: &Hello) -> bool {
         let lacks = |position: Position| {
             let released = hello.log.base.index > position.index;
             !released && hello.log.epoch_at(position.index) != Some(position.epoch)
         };
         let seen = self.acknowledged.get(&hello.node).copied();
-        // What this run saw is not all: a complete node has every acknowledged write, in whichever
-        // epoch, so everything that is known here to be committed was acknowledged by it. That is
-        // known after a restart, and by whoever else was promoted, and nobody has to store it.
+        // Besides the acknowledgements that this run saw: a complete node has every acknowledged
+        // write of every epoch, so it must have everything committed here. This also holds after a
+        // restart or a promotion, with no extra stored state.
         let recorded = self
             .view
             .as_ref()
             .is_some_and(|view| view.complete.contains(&hello.node));
-        // The view that names it may be recorded already, and on its way.
+        // A view that names the node may already be recorded but not yet received.
         let reported = matches!(&self.role, Role::Primary(it) if it.complete.contains(&hello.node));
         let complete = (recorded || reported)
             && !self.has(Fault::CompleteTakenOnTrust)
@@ -142,9 +141,10 @@ impl Replica {
         seen.is_some_and(lacks) || committed.is_some_and(lacks)
     }
 
-    /// Whether a follower knows of more commits in this very epoch than its primary: then the machine was put back
-    /// with its memory (V11). What it has written since cannot be told from what it forgot, by epoch and index. Not one that
-    /// is alone: it may have acknowledged since what nobody else has.
+    /// Whether a follower has committed more in this epoch than its primary. That means the
+    /// primary's machine was rolled back together with its memory (V11), and epoch and index cannot
+    /// distinguish its new entries from the lost ones. A primary that runs alone is exempt: it may
+    /// since have acknowledged writes that no other node has.
     fn forgot_own_commits(&self, hello: &Hello) -> bool {
         let view = self.view.as_ref().zip(hello.view.as_ref());
         view.is_some_and(|(view, theirs)| {
@@ -158,7 +158,8 @@ impl Replica {
     fn give_up_forked_log(&mut self) {
         self.raise_doubt(Doubt::RolledBack);
         self.take_role();
-        // First, so that a process that ends in the middle leaves nothing behind that only seems to match.
+        // Truncate first, so that a crash during the discard leaves no entries that only appear to
+        // match.
         if self.commit < self.log.last().index {
             self.log.truncate_after(self.commit);
             self.outputs.push(Output::Truncate(self.commit));

@@ -1,4 +1,4 @@
-//! Reasons not to take part fully: which of them is reported, and what ends each.
+//! Reasons for refusing to participate fully: their precedence, and what clears each.
 
 use super::{Doubt, Fault, Replica};
 
@@ -7,13 +7,13 @@ impl Replica {
         !self.has(Fault::DamagedMayLead) && self.doubt.as_ref().is_some_and(Doubt::bars_primacy)
     }
 
-    /// Whether two different views of the stored epoch were told (V10): then nothing is acknowledged,
-    /// committed or granted in it. A later view ends that.
+    /// Whether two different views of the stored epoch were received (V10). Nothing is
+    /// acknowledged, committed or granted in such an epoch. A later view clears the conflict.
     pub(super) fn is_conflicted(&self) -> bool {
         self.conflict.is_some() && self.conflict == self.view.as_ref().map(|view| view.epoch)
     }
 
-    /// The gravest doubt there is.
+    /// The most severe current refusal reason.
     pub(super) fn reported_doubt(&self) -> Option<Doubt> {
         let conflict = self.conflict.filter(|_| self.is_conflicted());
         let conflict = conflict.map(|epoch| Doubt::ConflictingView { epoch });
@@ -24,16 +24,16 @@ impl Replica {
             .or_else(|| self.doubt.clone())
     }
 
-    /// Its own cluster's view was told, or nobody came with another one for long: whoever did was
-    /// mistaken.
+    /// Clears a `ForeignView` refusal. Called when this cluster's view arrives, or when no foreign
+    /// view has arrived for a while: the sender had the wrong node.
     pub(super) fn forgive_foreigner(&mut self) {
         if matches!(self.doubt, Some(Doubt::ForeignView { .. })) {
             self.doubt = None;
         }
     }
 
-    /// Takes up a doubt. One that bars primacy is never covered by a lesser one: it ends only with the
-    /// volume.
+    /// Sets the refusal reason. One that bars primacy is never replaced; it lasts until the volume
+    /// is discarded.
     pub(super) fn raise_doubt(&mut self, doubt: Doubt) {
         let stands = self.doubt.as_ref().is_some_and(Doubt::bars_primacy);
         if !stands {
@@ -42,7 +42,7 @@ impl Replica {
         }
     }
 
-    /// What was said of one primary does not hold of the next.
+    /// Clears a refusal that concerned only the previous primary.
     pub(super) fn forgive_primary(&mut self) {
         if matches!(self.doubt, Some(Doubt::PrimaryLacksCommitted { .. })) {
             self.doubt = None;

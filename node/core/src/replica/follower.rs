@@ -1,4 +1,5 @@
-//! The follower's part: find the last common entry, cut, append, acknowledge, grant (V2, V5, V6).
+//! The follower role: match logs with the primary, truncate, append, acknowledge and grant leases
+//! (V2, V5, V6).
 
 use crate::detect::Detector;
 use crate::entry::{Entry, Position};
@@ -7,30 +8,32 @@ use crate::message::{Hello, Message, RejectReason};
 
 use super::{Doubt, Fault, LinkState, Output, Replica, Role, SessionId};
 
-/// The longest pause before a node that was not answered presents itself again.
+/// Maximum delay before an unanswered `Hello` is resent.
 const HELLO_PAUSE_MAX: Micros = Micros::from_millis(4_000);
-/// The longest pause where answers came, but later than that. One that takes still longer is never acted on.
+/// Maximum resend delay when replies do arrive, but late. A reply slower than this is never
+/// accepted.
 const HELLO_PAUSE_LATE_MAX: Micros = Micros::from_millis(64_000);
 
-/// What a follower keeps for one epoch.
+/// A follower's state for one epoch.
 #[derive(Debug)]
 pub(super) struct Follower {
-    /// How regularly the primary's heartbeats come.
+    /// Failure detector for the primary's heartbeats.
     pub detector: Detector,
     /// The primary has matched this node's log in this epoch.
     pub matched: bool,
-    /// A snapshot is on its way.
+    /// The primary has announced a snapshot.
     pub in_snapshot: bool,
     pub link: LinkState,
     pub heard_at: Micros,
     pub hello_at: Micros,
-    /// The pause before it presents itself again. It grows, because only the answer to the last presentation
-    /// counts, and between two far places an answer takes its time. A new connection does not make it short again:
-    /// a snapshot that answers an earlier presentation ends the connection, and would end the next one too.
+    /// Delay before the `Hello` is resent. It grows because only the reply to the latest `Hello`
+    /// counts, and replies are slow on a high-latency link. A reconnect does not reset it: a
+    /// snapshot that answers a stale `Hello` closes the connection, and would close the next one
+    /// too.
     pub hello_pause: Micros,
-    /// For how long the primary's writes have waited, by its own account.
+    /// How long the primary says its writes have been waiting.
     pub stuck: Micros,
-    /// What the primary says is committed.
+    /// The commit index received from the primary.
     pub told_commit: Index,
 }
 
@@ -51,7 +54,7 @@ impl Follower {
 }
 
 impl Replica {
-    /// Turns to the primary of the stored view. A connection that already leads there is kept.
+    /// Follows the primary of the stored view, keeping an existing connection to it.
     pub(super) fn follow(&mut self) {
         let primary = self.view.as_ref().map(|view| view.primary.clone());
         self.outputs.push(Output::Follow(primary));
@@ -65,9 +68,9 @@ impl Replica {
         self.say_hello(session);
     }
 
-    /// Presents itself. If there is no answer in time, it does so again.
+    /// Sends a `Hello`. It is resent if no reply arrives in time.
     fn say_hello(&mut self, session: SessionId) {
-        // While a snapshot is taken in there is no log to present; that follows.
+        // There is no log to describe during a restore; a `Hello` is sent afterwards.
         if self.restoring || !matches!(self.role, Role::Follower(_)) {
             return;
         }
@@ -105,7 +108,7 @@ impl Replica {
         }
     }
 
-    /// The node this one follows answers that it does not lead.
+    /// Records that the followed node replied that it is not primary.
     pub(super) fn primary_is_not_ready(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = false;
@@ -126,7 +129,7 @@ impl Replica {
             Message::SnapshotFollows { epoch, attempt } if attempt == self.hello_attempt => {
                 self.on_snapshot_follows(session, epoch);
             }
-            // The answer to an earlier presentation: the log may have changed since.
+            // A reply to an earlier `Hello`: the log may have changed since.
             Message::Welcome { .. } | Message::SnapshotFollows { .. } => self.answer_is_late(),
             Message::Append {
                 epoch,
@@ -158,8 +161,9 @@ impl Replica {
         }
     }
 
-    /// An answer takes longer than the pause, and entries come behind it that nobody waits for any more: one more
-    /// presentation would only bring them once more, and over a slow line for ever.
+    /// Backs off after a reply that took longer than the resend delay. Each reply is followed by
+    /// entries that are then ignored, so on a slow link, resending at the same rate would never
+    /// converge.
     fn answer_is_late(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.hello_at = self.now;
@@ -168,8 +172,8 @@ impl Replica {
         }
     }
 
-    /// Whether messages of `epoch` are to be acted on: it is the stored epoch and none is on its way
-    /// (V2).
+    /// Whether to act on messages of `epoch`: it is the stored epoch, and no later view is being
+    /// stored (V2).
     fn follows(&self, epoch: Epoch) -> bool {
         epoch == self.epoch() && self.storing.is_none() && matches!(self.role, Role::Follower(_))
     }
@@ -198,15 +202,16 @@ impl Replica {
             follower.matched = true;
             follower.link = LinkState::Up;
             follower.heard_at = now;
-            // The gap before says nothing about how regularly heartbeats come.
+            // Do not sample the preceding gap as a heartbeat interval.
             follower.detector.heard(now, false);
             follower.detector.reconnected();
         }
         self.acknowledge();
     }
 
-    /// V6: what is committed is never cut. The primary lacks it: something was rolled back. Or it was
-    /// given up by consent, and nobody will ever ask for it again: then this volume begins anew.
+    /// Handles a primary that lacks committed entries, which are never truncated (V6). Either a
+    /// volume was rolled back, or their loss was approved. In the second case they are no longer
+    /// needed, and this volume is discarded.
     fn primary_lacks_committed(&mut self, session: SessionId, start: Index) {
         let commit = self.commit;
         if let Some(epoch) = self.given_up() {
@@ -218,8 +223,8 @@ impl Replica {
         }
     }
 
-    /// The epoch of the consent by which what this log holds was given up: it was all written before,
-    /// and this node is none of those that have everything since.
+    /// The epoch of the data-loss approval that abandoned this log, if any: the whole log predates
+    /// that epoch, and this node is not in the complete set.
     fn given_up(&self) -> Option<Epoch> {
         let view = self.view.as_ref()?;
         let loss = view.loss?;
@@ -232,7 +237,8 @@ impl Replica {
             return;
         }
         if let Some(Doubt::PrimaryLacksCommitted { start, .. }) = self.doubt {
-            // It has only forgotten where the logs parted. This may be the last copy of what it lacks (V6).
+            // The primary has only released the point of divergence. This node may hold the last
+            // copy of the entries that the primary lacks (V6).
             self.primary_lacks_committed(session, start);
             return;
         }
@@ -244,12 +250,12 @@ impl Replica {
         }
     }
 
-    /// Whether the snapshot that begins to arrive on `session` is to be taken in: it was announced
-    /// there by the primary of the stored view, and none is being taken in already. From then on, until
-    /// [`super::Input::SnapshotInstalled`], this node presents, matches and acknowledges nothing: its
-    /// old log is about to be dropped, and whatever was appended to it would be dropped with it.
+    /// Accepts the snapshot arriving on `session` if the stored view's primary announced it there
+    /// and no restore is in progress. Until [`super::Input::SnapshotInstalled`], this node then
+    /// neither handshakes nor acknowledges: its old log is about to be dropped, along with anything
+    /// appended to it.
     ///
-    /// A process that cannot finish what it began here must end.
+    /// A process that cannot finish an accepted restore must exit.
     pub fn begin_snapshot(&mut self, session: SessionId) -> bool {
         let announced = matches!(&self.role, Role::Follower(follower) if follower.in_snapshot);
         let takes = announced
@@ -258,13 +264,13 @@ impl Replica {
             && self.connected == Some(session);
         if takes {
             self.restoring = true;
-            // Answers that are on their way speak of the old log.
+            // Replies still in flight refer to the old log.
             self.hello_attempt += 1;
         }
         takes
     }
 
-    /// Whether a snapshot was begun and is not installed yet.
+    /// Whether a snapshot restore is in progress.
     pub fn takes_in_snapshot(&self) -> bool {
         self.restoring
     }
@@ -300,12 +306,12 @@ impl Replica {
             return;
         };
         if !follower.matched {
-            // It follows a late answer, and the right one comes behind it.
+            // These entries follow a stale reply; the current reply is queued behind them.
             follower.hello_at = now;
             return;
         }
         if previous != last {
-            // The stream has a hole: begin again.
+            // The stream has a gap, so reconnect.
             self.outputs.push(Output::Close(session));
             return;
         }
@@ -322,7 +328,7 @@ impl Replica {
         self.advance_commit();
     }
 
-    /// What [`Fault::AppendOfLowerEpoch`] does.
+    /// The faulty behavior of [`Fault::AppendOfLowerEpoch`].
     fn append_of_lower_epoch(
         &mut self,
         session: SessionId,
@@ -353,7 +359,7 @@ impl Replica {
         stuck: Micros,
     ) {
         if epoch < self.epoch() {
-            // V2: no lease for an epoch below the stored one; tell the sender what it missed.
+            // V2: grant no lease for an epoch below the stored one. Send the newer view instead.
             if let Some(view) = &self.view {
                 self.outputs
                     .push(Output::Send(session, Message::ViewIs(view.clone())));
@@ -374,7 +380,8 @@ impl Replica {
         follower.detector.heard(now, true);
         follower.stuck = stuck;
         if !follower.matched {
-            // Filled from a snapshot: alive, but its log says nothing yet, and it grants nothing.
+            // Resyncing from a snapshot: the primary is alive, but an unmatched log grants no
+            // lease.
             return;
         }
         follower.link = LinkState::Up;
@@ -394,7 +401,7 @@ impl Replica {
         self.advance_commit();
     }
 
-    /// Tells the primary how far this node's log is on disk.
+    /// Sends the durable index to the primary.
     pub(super) fn acknowledge(&mut self) {
         self.advance_commit();
         let (epoch, durable) = (self.epoch(), self.log.durable());
@@ -402,7 +409,8 @@ impl Replica {
             return;
         };
         if follower.matched && self.storing.is_none() && !self.is_conflicted() {
-            // Whatever its disk may have lost lies before the entry that opened this epoch, or the primary noticed (V11).
+            // Any data that the disk lost precedes this epoch's opening entry, or the primary would
+            // have detected it (V11).
             self.log_confirmed |= self.log.last().epoch == epoch;
             if !self.has(Fault::AcknowledgementGrantsNothing) {
                 self.note_grant();
@@ -412,7 +420,7 @@ impl Replica {
         }
     }
 
-    /// Applies what the primary committed and this node has on disk.
+    /// Commits the entries that the primary has committed and this node has on disk.
     fn advance_commit(&mut self) {
         let Role::Follower(follower) = &self.role else {
             return;
@@ -424,13 +432,15 @@ impl Replica {
         }
     }
 
-    /// Says whether this node has stopped reading from its primary, because too much waits for its own disk.
+    /// Records whether this node has paused reading from its primary because its disk is
+    /// backlogged.
     pub fn set_reads_nothing(&mut self, reads_nothing: bool) {
         self.reads_nothing = reads_nothing;
     }
 
-    /// Says that a part of a message came from the primary at `now`. A large one takes its time over a slow or long way,
-    /// and everything else waits behind it: whoever gave up meanwhile would meet the same message again, for ever.
+    /// Records that part of a message arrived from the primary at `now`. On a slow link, a large
+    /// message delays everything behind it. Timing out would only restart the same transfer,
+    /// indefinitely.
     pub fn hears_part(&mut self, now: Micros) {
         if let Role::Follower(follower) = &mut self.role
             && follower.link == LinkState::Up
@@ -440,8 +450,8 @@ impl Replica {
         }
     }
 
-    /// A silence that is this node's own doing says nothing about the primary: neither is the connection to
-    /// be given up for it, nor the primary to be called lost.
+    /// Resets the silence timers. Silence that this node caused must neither close the connection
+    /// nor mark the primary as lost.
     fn overlook_silence(&mut self) {
         let now = self.now;
         if let Role::Follower(follower) = &mut self.role {
@@ -457,21 +467,21 @@ impl Replica {
             return;
         }
         let (now, timing) = (self.now, self.timing);
-        // While the state takes in a snapshot nothing more may be read, and that is this node's doing:
-        // giving the connection up would begin it all again.
+        // A restore can pause reading. Closing the connection for that silence would restart the
+        // snapshot.
         let session = self.connected.filter(|_| !self.restoring);
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
         if follower.link == LinkState::Up && now.since(follower.heard_at) >= timing.silent_after {
             follower.link = LinkState::Silent;
-            // After a long silence TCP itself would try again only after a pause as long.
+            // Reconnect: after a long silence, TCP's own retransmission backoff is just as long.
             self.outputs.extend(session.map(Output::Close));
         }
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
-        // A node that was not primary yet may be by now; a lost answer is asked for again.
+        // Resend the `Hello`: the reply may have been lost, or the peer may have become primary.
         let again = now.since(follower.hello_at) >= follower.hello_pause;
         if let (Some(session), true, false, false) =
             (session, again, follower.matched, follower.in_snapshot)

@@ -1,12 +1,8 @@
-//! The state machine that every node runs: it takes in what happened (a view, a message, a disk
-//! completion, the passing of time) and says what to do (store, send, cut, commit).
+//! The replication state machine that every node runs. It turns inputs (views, messages, disk
+//! completions, ticks) into outputs (store, send, truncate, commit).
 //!
-//! Shells drive it: [`Replica::step`] with one input at a time, then [`Replica::drain`] for the
-//! commands, to be carried out in order. Nothing here waits, reads a clock or keeps a payload.
-//!
-//! The parts: `adoption` (views, and what they make of a node), `standing` (what a run may lead),
-//! `primary` (who is waited for, what is committed), `arrivals` (followers present themselves), `reads`
-//! (leases), `follower` (matching logs, acknowledging, granting), `doubts`, `status` (what is reported).
+//! The I/O layer calls [`Replica::step`] with one input at a time, then [`Replica::drain`], and
+//! executes the outputs in order. The replica never blocks, reads a clock or retains a payload.
 
 mod adoption;
 mod arrivals;
@@ -38,28 +34,28 @@ use primary::Primary;
 use standing::Standing;
 pub use status::{Doubt, LinkState, PeerStatus, PrimaryLink, RoleKind, Status, WriteStall};
 
-/// A connection to a peer, numbered by the shell. Never used twice within a run of the process.
+/// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// A linearizable read that waits for proof of primacy, numbered by the shell.
+/// Identifies a linearizable read that awaits proof of primacy. Assigned by the I/O layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadTicket(pub u64);
 
-/// Spans of time the protocol rests on.
+/// The protocol's timing parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// How often a primary sends heartbeats.
     pub heartbeat: Micros,
-    /// For how long a follower's answer lets the primary answer reads (V5), counted from when the
-    /// heartbeat was sent.
+    /// Length of a read lease (V5), counted from when the heartbeat was sent.
     pub lease: Micros,
-    /// What clocks may gain or lose on each other within one lease. A granter waits `lease + drift`.
+    /// Maximum clock drift between nodes during one lease. A grantor waits `lease + drift`.
     pub drift: Micros,
-    /// A link over which nothing arrived for so long is silent.
+    /// A link counts as silent after this long without a message.
     pub silent_after: Micros,
-    /// Whether reads are answered under a lease at all, or each after a round trip. A machine that is paused does
-    /// not count that time, and wakes up with a lease that was over long ago.
+    /// Whether reads may use leases. If not, each read needs a round trip. Leases are unsafe where
+    /// machines can be paused: the clock stops too, so an expired lease still looks valid on
+    /// resume.
     pub leased_reads: bool,
 }
 
@@ -75,76 +71,76 @@ impl Default for Timing {
     }
 }
 
-/// A view of another cluster that was told once is no news any more after this time.
+/// How long a `ForeignView` refusal lasts after the last view from another cluster.
 const FOREIGN_VIEW_FORGIVEN_AFTER: Micros = Micros::from_millis(30_000);
 
-/// What a node finds on its volume when its process starts.
+/// A node's state at process start, mostly recovered from its volume.
 #[derive(Clone, Debug)]
 pub struct Start {
     /// The cluster the volume belongs to.
     pub cluster_id: ClusterId,
     /// This node.
     pub node: NodeId,
-    /// This run of its process: random, never used again (V3).
+    /// A random ID for this run of the process, never reused (V3).
     pub run: String,
-    /// The view it had stored.
+    /// The stored view.
     pub view: Option<View>,
-    /// Its log, all of it durable.
+    /// The log's outline. All of the log is durable.
     pub log: LogOutline,
-    /// Its state is applied up to here, and so that much is committed.
+    /// The applied index, which is also known to be committed.
     pub applied: Index,
-    /// A reason found by recovery not to take part as a complete node.
+    /// Why the node cannot act as a complete node, if recovery found a reason.
     pub doubt: Option<Doubt>,
-    /// Spans of time.
+    /// The timing parameters.
     pub timing: Timing,
 }
 
-/// Something that happened.
+/// An event fed to the replica.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The operator, or a peer, told a view.
+    /// The operator or a peer sent a view.
     View {
         /// The recorded view.
         view: View,
-        /// Nodes to wait for from now on, within this epoch (V4).
+        /// Pending standbys: nodes to wait for during the rest of this epoch (V4).
         await_nodes: BTreeSet<NodeId>,
-        /// The process that was primary before is proven not to serve any more (V5).
+        /// The previous primary's process is proven to have stopped serving (V5).
         previous_stopped: bool,
     },
     /// The view of this epoch is durable.
     ViewStored(Epoch),
-    /// Everything up to this position is durable. Also told after a truncation.
+    /// Everything up to this position is durable. Also sent after a truncation.
     Durable(Position),
     /// The operator asks the primary of this epoch to stop serving (V8).
     StepDown(Epoch),
-    /// The connection to the primary that [`Output::Follow`] asked for stands.
+    /// The connection to the primary requested by [`Output::Follow`] is established.
     Connected(SessionId),
     /// A peer connected to this node.
     Accepted(SessionId),
-    /// A connection, of either kind, is gone.
+    /// An inbound or outbound connection closed.
     Closed(SessionId),
-    /// Connecting to the primary was refused: nobody listens there.
+    /// The primary refused the connection: nothing is listening there.
     ConnectRefused,
-    /// A message came in.
+    /// A message arrived.
     Message(SessionId, Message),
-    /// A snapshot was taken in; the log begins after it.
+    /// A snapshot was installed; the log starts after this position.
     SnapshotInstalled(Position),
-    /// Entries up to here were given up by the log.
+    /// The log released its entries up to this index.
     Released(Index),
-    /// A linearizable read wants proof of primacy (V5).
+    /// A linearizable read needs proof of primacy (V5).
     Read(ReadTicket),
     /// Time passed.
     Tick,
 }
 
-/// Something to do. Commands are carried out in the order given.
+/// An action for the I/O layer. Outputs must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Store the view durably, then tell [`Input::ViewStored`].
+    /// Store the view durably, then report [`Input::ViewStored`].
     StoreView(View),
-    /// Append to the log, then tell [`Input::Durable`].
+    /// Append to the log, then report [`Input::Durable`].
     Append(Vec<Entry>),
-    /// Cut the log after this index durably, then tell [`Input::Durable`].
+    /// Durably truncate the log after this index, then report [`Input::Durable`].
     Truncate(Index),
     /// Send a message.
     Send(SessionId, Message),
@@ -155,7 +151,7 @@ pub enum Output {
         session: SessionId,
         /// The epoch the messages carry.
         epoch: Epoch,
-        /// Where its log ends.
+        /// The end of the follower's log.
         start: Position,
     },
     /// The stream to this follower may reach `upto`; everything up to `commit` is committed.
@@ -164,25 +160,25 @@ pub enum Output {
         session: SessionId,
         /// The last index that may be sent.
         upto: Index,
-        /// The commit index to tell.
+        /// The commit index to send.
         commit: Index,
     },
-    /// Send a snapshot of the state, applied at least up to `at_least`, to this follower, which will
-    /// present itself again afterwards.
+    /// Send this follower a snapshot that is applied at least up to `at_least`. The follower sends
+    /// a new `Hello` afterwards.
     SendSnapshot {
         /// The follower's connection.
         session: SessionId,
-        /// What the follower knows to be committed.
+        /// The follower's commit index.
         at_least: Index,
     },
-    /// The volume lost what it had acknowledged, and the primary has it: give up log, state and
-    /// identity, and start again as a new, empty volume (V11).
+    /// The volume lost acknowledged writes that the primary still has. Discard the log, the state
+    /// and the volume ID, and restart as a new, empty volume (V11).
     Discard,
     /// Stop streaming to this follower.
     StopStream(SessionId),
     /// Close the connection.
     Close(SessionId),
-    /// Keep a connection to this node (or to nobody), replacing any other.
+    /// Maintain a connection to this node (or to none), replacing any other.
     Follow(Option<NodeId>),
     /// Everything up to here is committed and may be applied.
     Commit(Index),
@@ -190,25 +186,25 @@ pub enum Output {
     ReadReady(ReadTicket, Index),
     /// The read cannot be answered here.
     ReadRefused(ReadTicket),
-    /// What this node is changed: pending requests of a former primary are lost track of, its
-    /// clients' connections are closed.
+    /// The role changed. On a former primary, the outcome of pending requests becomes unknown, and
+    /// client connections are closed.
     Role(RoleKind),
 }
 
-/// A proposal on a node that does not take any. Nothing was written.
+/// The node does not accept proposals. Nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this node does not accept writes")]
 pub struct NotAccepting;
 
 #[derive(Debug)]
 enum Role {
-    /// No view, or a view that this run may not lead (V3), or a doubt.
+    /// There is no view, or this node is named primary but may not lead (V3, V11).
     Idle,
     Primary(Box<Primary>),
     Follower(Follower),
 }
 
-/// One node's part in the protocol.
+/// One node's replication state machine.
 #[derive(Debug)]
 pub struct Replica {
     cluster_id: ClusterId,
@@ -218,45 +214,46 @@ pub struct Replica {
     now: Micros,
     started: Micros,
     view: Option<View>,
-    /// Being stored; nothing is acknowledged or granted meanwhile.
+    /// The view being stored. Nothing is acknowledged or granted in the meantime.
     storing: Option<View>,
-    /// What this run of the process is to `view` (V3).
+    /// Whether this process run may lead `view` (V3).
     standing: Standing,
     view_stored_at: Micros,
     log: LogIndex,
     commit: Index,
-    /// When this node last granted a lease, or acknowledged, in each epoch, as long as it may matter
-    /// (V5). Epochs whose primary is proven not to serve any more are left out.
+    /// The time of this node's last lease grant or acknowledgement in each epoch, kept while the
+    /// lease could still be valid (V5). Excludes epochs whose primary is proven to have stopped.
     grants: BTreeMap<Epoch, Micros>,
     await_nodes: BTreeSet<NodeId>,
     hello_attempt: u64,
-    /// Connections of peers to this node, and how each last presented itself.
+    /// Inbound peer connections, each with its unanswered `Hello`, if any.
     accepted: BTreeMap<SessionId, Option<Hello>>,
     /// This node's connection to its primary.
     connected: Option<SessionId>,
-    /// A snapshot replaces state and log: what the log was is void, what it will be is not known yet.
+    /// A snapshot is replacing the state and the log. The old log is void and the new one is not
+    /// known yet.
     restoring: bool,
-    /// A primary has compared logs with this run of the process and brought it into its epoch, or it has led; and
-    /// its log has not fallen more than one epoch behind since.
+    /// This process run has led, or a primary has matched its log and brought it into its epoch;
+    /// and the log has not fallen more than one epoch behind since.
     log_confirmed: bool,
-    /// The shell reads nothing from the primary for the moment: too much waits for this node's disk.
+    /// The I/O layer has paused reading from the primary because this node's disk is backlogged.
     reads_nothing: bool,
-    /// What each node had acknowledged and was committed (V11).
+    /// The last committed position that each node acknowledged (V11).
     acknowledged: BTreeMap<NodeId, Position>,
     doubt: Option<Doubt>,
-    /// When the doubt was last raised.
+    /// When `doubt` was last set.
     doubted_at: Micros,
-    /// The last epoch of which two different views were told (V10).
+    /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
     role: Role,
     outputs: Vec<Output>,
-    /// A rule that is broken on purpose.
+    /// The rule that a mutation test breaks on purpose.
     #[cfg(feature = "mutants")]
     mutant: Option<Fault>,
 }
 
 impl Replica {
-    /// A node as its process starts.
+    /// Creates the replica at process start.
     #[must_use]
     pub fn new(start: Start, now: Micros) -> Self {
         let mut replica = Self {
@@ -293,7 +290,7 @@ impl Replica {
         replica
     }
 
-    /// Takes in one thing that happened at `now`.
+    /// Handles one input that occurred at `now`.
     pub fn step(&mut self, now: Micros, input: Input) {
         self.now = self.now.max(now);
         match input {
@@ -322,8 +319,8 @@ impl Replica {
         self.on_time();
     }
 
-    /// Appends commands to the log of a primary; they are committed later, in order. Returns the index
-    /// of the first.
+    /// Appends commands to a primary's log and returns the index of the first. They commit later,
+    /// in order.
     pub fn propose(&mut self, now: Micros, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
         self.now = self.now.max(now);
         if !self.accepts_proposals() {
@@ -343,7 +340,7 @@ impl Replica {
         Ok(first)
     }
 
-    /// The commands since the last call, in order.
+    /// Takes the outputs produced since the last call, in order.
     pub fn drain(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.outputs)
     }
@@ -372,7 +369,8 @@ impl Replica {
         self.view.as_ref()
     }
 
-    /// Whether proposals are taken: primary of the stored view, and not asked to step down.
+    /// Whether this node accepts proposals: it is primary of the stored view and has not stepped
+    /// down.
     #[must_use]
     pub fn accepts_proposals(&self) -> bool {
         matches!(&self.role, Role::Primary(primary) if !primary.stepped_down)
@@ -388,7 +386,7 @@ impl Replica {
         self.outputs.push(Output::Follow(None));
     }
 
-    // === events that every role shares ===
+    // === inputs common to all roles ===
 
     fn on_durable(&mut self, position: Position) {
         self.log.mark_durable(position);

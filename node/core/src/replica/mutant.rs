@@ -1,41 +1,40 @@
-//! Deliberate faults, to prove that the simulation would notice them (its teeth).
+//! Deliberate protocol bugs for mutation tests, which check that the simulator detects them.
 //!
-//! Compiled out unless the feature `mutants` is on, which nothing but the simulation asks for: without
-//! it [`Replica::has`] is a constant `false`.
+//! Only tests enable the `mutants` feature. Without it, [`Replica::has`] is the constant `false`.
 
 use super::Replica;
 
-/// A rule that is broken on purpose.
+/// A deliberate violation of one protocol rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// V2: entries of a lower epoch than the stored one are taken and acknowledged.
+    /// V2: entries from an epoch below the stored one are accepted and acknowledged.
     AppendOfLowerEpoch,
-    /// V5: a new primary serves although leases it granted may still hold.
+    /// V5: a new primary serves while leases that it granted may still be valid.
     ServeBeforeLeaseIsOver,
-    /// V1: the primary's own disk is enough.
+    /// V1: the primary commits as soon as its own disk has the entry.
     AcknowledgeOnOwnDisk,
-    /// V3: a restarted primary goes on in its epoch.
+    /// V3: a restarted primary resumes in the same epoch.
     ResumeInSameEpoch,
-    /// V3: a node leads a view that can acknowledge as soon as it is told, although this run did not lead
-    /// the epoch before.
+    /// V3: a node leads a view that can acknowledge, although this run did not lead the previous
+    /// epoch.
     LeadUnseenView,
     /// V3: a node leads a view that is for another run of its process.
     RunOverlooked,
-    /// V1: a view with nobody commits.
+    /// V1: entries commit in a view that cannot acknowledge.
     CommitInBareView,
-    /// V4: a node that was promised to be waited for is not, but may be complete.
+    /// V4: the primary does not wait for a pending standby, but may still report it complete.
     PromiseIgnored,
-    /// V4: the commit index is asked for, not the entry that opened the epoch.
+    /// V4: a node counts as complete at the commit index, without the epoch's opening entry.
     CompleteWithPartOfLog,
-    /// V6: an answer to an earlier presentation is acted on.
+    /// V6: a follower acts on the reply to an earlier `Hello`.
     AnswerToEarlierHello,
     /// V2: leases are granted while a higher view is being stored.
     GrantWhileStoring,
-    /// V5: leases of the view's synchronous nodes are enough, those of promised nodes are not asked.
+    /// V5: reads need leases only from the view's synchronous nodes, not from pending standbys.
     LeaseBySynchronousOnly,
-    /// V5: the proof that one former primary ended is taken for all before it.
+    /// V5: proof that one former primary stopped is applied to all earlier primaries.
     ProofTakenForAll,
-    /// V6: a follower cuts what it knows to be committed.
+    /// V6: a follower truncates entries that it knows are committed.
     CutCommitted,
     /// V5: an acknowledgement is not counted as a grant, so that a lease granted to a primary two
     /// epochs ago is forgotten.
@@ -44,14 +43,14 @@ pub enum Mutant {
     AcknowledgedForgotten,
     /// V11: a damaged node may lead.
     DamagedMayLead,
-    /// V11: of a node that is complete, only what this run saw acknowledged is remembered.
+    /// V11: a complete node is checked only against acknowledgements that this run saw.
     CompleteTakenOnTrust,
-    /// V10: another view of the stored epoch is passed over.
+    /// V10: a conflicting view of the stored epoch is ignored.
     ConflictOverlooked,
 }
 
 impl Mutant {
-    /// Every deliberate fault.
+    /// Every mutant.
     #[cfg(feature = "mutants")]
     pub const ALL: [Self; 19] = [
         Self::AppendOfLowerEpoch,
@@ -77,20 +76,20 @@ impl Mutant {
 }
 
 impl Replica {
-    /// Whether this node breaks that rule on purpose.
+    /// Whether `mutant` is enabled on this node.
     #[cfg(feature = "mutants")]
     pub(super) fn has(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
-    /// Whether this node breaks that rule on purpose: never.
+    /// Always `false` without the `mutants` feature.
     #[cfg(not(feature = "mutants"))]
     #[allow(clippy::unused_self)]
     pub(super) const fn has(&self, _mutant: Mutant) -> bool {
         false
     }
 
-    /// Lets this node break a rule from now on. Only for the simulation's test of its own teeth.
+    /// Enables `mutant` on this node. Only for mutation tests.
     #[cfg(feature = "mutants")]
     pub fn mutate(&mut self, mutant: Mutant) {
         self.mutant = Some(mutant);

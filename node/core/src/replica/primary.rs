@@ -1,7 +1,5 @@
-//! The primary's part: whom it waits for, what is committed, when it may answer reads.
-//!
-//! The rules: V1 (commit), V4 (promises), V5 (leases), V8 (stepping down), V11 (what followers once
-//! acknowledged).
+//! The primary role: committing (V1), pending standbys (V4), leases (V5), stepping down (V8) and
+//! tracking acknowledgements (V11).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,51 +11,50 @@ use crate::view::View;
 
 use super::{Fault, Output, ReadTicket, Replica, Role, RoleKind, SessionId, Timing};
 
-/// A primary that has stepped down keeps nothing but its tail to hand over; one that leads keeps all
-/// of this for one epoch.
+/// A primary's state for one epoch. After stepping down, it only replicates the rest of its log.
 #[derive(Debug)]
 pub(super) struct Primary {
     /// The entry that opened the epoch (V6).
     pub open_index: Index,
-    /// Nodes to wait for: the view's synchronous nodes and those promised within the epoch (V4).
+    /// Nodes to wait for: the view's synchronous nodes and this epoch's pending standbys (V4).
     pub wait_for: BTreeSet<NodeId>,
-    /// Nodes that were seen to have everything while being waited for. Never shrinks (V4).
+    /// Nodes that were in sync while being waited for. Never shrinks (V4).
     pub complete: BTreeSet<NodeId>,
-    /// Nodes whose logs lost what they had acknowledged (V11).
+    /// Nodes whose logs lost acknowledged entries (V11).
     pub rolled_back: BTreeSet<NodeId>,
-    /// Streams, by connection.
+    /// Followers, by connection.
     pub peers: BTreeMap<SessionId, Peer>,
-    /// Until when each node lets this primary answer reads (V5).
+    /// When each node's read lease expires (V5).
     pub leases: BTreeMap<NodeId, Micros>,
-    /// Nothing is committed or answered before (V5).
+    /// Nothing is committed or read before this time (V5).
     pub serve_after: Micros,
-    /// Stopped serving for good within the epoch (V8).
+    /// Has stopped serving for the rest of the epoch (V8).
     pub stepped_down: bool,
-    /// When it committed the entry that opened the epoch.
+    /// When the epoch's opening entry was committed.
     pub serving_since: Option<Micros>,
-    /// Reads that wait for proof of primacy, and the last heartbeat that was sent before each came.
+    /// Reads awaiting proof of primacy, each with the last heartbeat sent before it arrived.
     pub reads: BTreeMap<ReadTicket, u64>,
     /// The last heartbeat that each node answered.
     pub answered: BTreeMap<NodeId, u64>,
-    /// When something was last committed, or began to wait.
+    /// The time of the last commit, or when the current writes began to wait.
     pub progress_at: Micros,
     pub heartbeat_sequence: u64,
     pub heartbeat_due: Micros,
-    /// When somebody was last sent one.
+    /// When a heartbeat was last sent to any follower.
     pub heartbeat_sent: Micros,
-    /// When each heartbeat that may still be answered was sent.
+    /// Send times of the heartbeats whose replies can still grant a lease.
     heartbeats_sent: BTreeMap<u64, Micros>,
 }
 
-/// A follower, on one connection, matched in this epoch.
+/// A follower connection that completed the handshake in this epoch.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub node: NodeId,
     pub durable: Index,
-    /// How regularly it answers heartbeats.
+    /// Failure detector for the follower's heartbeat replies.
     pub detector: Detector,
     pub in_snapshot: bool,
-    /// What [`Output::Limit`] last said.
+    /// The last [`Output::Limit`] emitted, as `(upto, commit)`.
     pub limit: (Index, Index),
 }
 
@@ -66,7 +63,7 @@ impl Replica {
         let view = self
             .view
             .as_ref()
-            .expect("a primary has a view: take_role looked at it");
+            .expect("take_role checked that a view is stored");
         Primary {
             open_index: self.log.last().index.next(),
             wait_for: view.synchronous.clone(),
@@ -87,13 +84,13 @@ impl Replica {
         }
     }
 
-    /// When the last lease that may be held by a former primary has run out (V5).
+    /// When the last lease that a former primary may hold expires (V5).
     ///
-    /// This node's own grants are not all of them: a lease may have been granted two epochs ago by the
-    /// node that was promoted first, and this one, promoted after it within the same moment, never
-    /// granted anything. But it acknowledged something to that node, or it would not be complete; and
-    /// that node granted nothing any more when it took the acknowledgement. So an acknowledgement
-    /// counts as a grant. What an earlier run of this process did is not known: its start counts too.
+    /// This node's own grants are not enough. After two promotions in quick succession, the
+    /// intermediate primary may have granted a lease that is still valid, while this node granted
+    /// none. But this node must have acknowledged to the intermediate primary to become complete,
+    /// and that primary had stopped granting by then. So an acknowledgement counts as a grant.
+    /// Process start counts too, because an earlier run's grants are unknown.
     fn leases_end(&self) -> Micros {
         if self.has(Fault::ServeBeforeLeaseIsOver) {
             return Micros(0);
@@ -103,7 +100,7 @@ impl Replica {
         latest.plus(self.timing.lease).plus(self.timing.drift)
     }
 
-    /// Notes that this node granted a lease or acknowledged something in its epoch.
+    /// Records a lease grant or an acknowledgement in the current epoch.
     pub(super) fn note_grant(&mut self) {
         let (now, epoch) = (self.now, self.epoch());
         let counts = self.timing.lease.plus(self.timing.drift);
@@ -111,8 +108,8 @@ impl Replica {
         self.grants.insert(epoch, now);
     }
 
-    /// Whoever led the epoch before `epoch` is proven not to serve any more, and with him all leases of
-    /// that epoch are void (V5). Those of earlier epochs were held by others.
+    /// Drops the grants of the epoch before `epoch`, whose primary is proven to have stopped
+    /// serving (V5). Grants of earlier epochs remain, because other nodes may hold them.
     pub(super) fn forget_grants_before(&mut self, epoch: Epoch) {
         if self.has(Fault::ProofTakenForAll) {
             self.grants.clear();
@@ -120,7 +117,7 @@ impl Replica {
         self.grants.retain(|granted, _| granted.next() != epoch);
     }
 
-    /// Passes the view on to everybody who is connected and has not asked.
+    /// Sends the view to every connected peer that has no `Hello` pending.
     pub(super) fn tell_view(&mut self) {
         let Some(view) = &self.view else { return };
         for (session, hello) in &self.accepted {
@@ -134,8 +131,8 @@ impl Replica {
     /// Appends the entry that opens the epoch (V6).
     pub(super) fn open_epoch(&mut self) {
         let position = Position::new(self.epoch(), self.log.last().index.next());
-        // What was committed here stands in every history there was, so what any of them had beyond it
-        // is bounded by what may be lost.
+        // Entries committed here are part of every history, so the approved loss bounds how far any
+        // history extends beyond them.
         let loss = self.view.as_ref().and_then(|view| view.loss);
         let opening = match loss {
             None => Entry::open(position),
@@ -155,7 +152,8 @@ impl Replica {
         self.refresh_primary();
     }
 
-    /// Takes in what the operator added to a view that is already stored.
+    /// Applies the pending standbys and the stop proof that the operator sent with an already
+    /// stored view.
     pub(super) fn refresh_primary(&mut self) {
         let serve_after = self.leases_end();
         let keeps_promises = !self.has(Fault::PromiseIgnored);
@@ -203,7 +201,8 @@ impl Replica {
             return;
         };
         if durable > last {
-            // Nothing was written there in this epoch: whoever says so is not believed in anything.
+            // The follower acknowledged an index that was never written in this epoch, so
+            // disconnect it.
             primary.peers.remove(&session);
             self.outputs.push(Output::StopStream(session));
             self.outputs.push(Output::Close(session));
@@ -255,7 +254,7 @@ impl Replica {
             return;
         };
         let Some(view) = &self.view else { return };
-        // The gates: a view that can acknowledge, none on its way, and V5 for a new primary.
+        // Requires a view that can acknowledge, no view being stored, and expired leases (V5).
         let may = (view.can_acknowledge() || bare_too) && !conflicted;
         if self.storing.is_some() || !may || self.now < primary.serve_after {
             return;
@@ -270,14 +269,14 @@ impl Replica {
         }
         assert!(
             view.alone || !primary.wait_for.is_empty() || bare_too,
-            "a view that can acknowledge names who is waited for (V1)"
+            "a view that can acknowledge has nodes to wait for (V1)"
         );
         self.commit = durable;
         primary.progress_at = self.now;
         primary.serving_since.get_or_insert(self.now);
         self.outputs.push(Output::Commit(durable));
         for peer in primary.peers.values() {
-            // What the log has given up already is not known by its epoch; less is remembered then.
+            // A released entry's epoch is unknown, so the older record is kept in that case.
             let held = self.log.position_at(peer.durable.min(durable));
             if let Some(held) = held.filter(|_| remembers) {
                 let known = self.acknowledged.entry(peer.node.clone()).or_default();
@@ -287,7 +286,7 @@ impl Replica {
         self.extend_limits();
     }
 
-    /// Notes which of the nodes that are waited for have everything (V4).
+    /// Adds the awaited nodes that are in sync to the complete set (V4).
     fn note_complete(&mut self) {
         let partly = self.has(Fault::CompleteWithPartOfLog);
         let unawaited = self.has(Fault::PromiseIgnored);
@@ -300,8 +299,7 @@ impl Replica {
         } else {
             primary.open_index.max(self.commit)
         };
-        // In a view that cannot acknowledge nothing is added to what must be had, so every follower
-        // is as good as waited for.
+        // A view that cannot acknowledge commits nothing new, so every follower counts as awaited.
         let bare = !view.can_acknowledge() || unawaited;
         for peer in primary.peers.values() {
             if peer.durable >= everything && (bare || primary.wait_for.contains(&peer.node)) {
@@ -310,8 +308,8 @@ impl Replica {
         }
     }
 
-    /// Says how far each stream may go: all of the log for nodes that are waited for, what is
-    /// committed for the others (V1).
+    /// Updates each stream's limit: the whole log for awaited nodes, the commit index for the
+    /// others (V1).
     pub(super) fn extend_limits(&mut self) {
         let last = self.log.last().index;
         let commit = self.commit;
@@ -338,7 +336,7 @@ impl Replica {
         }
     }
 
-    // === time ===
+    // === timers ===
 
     pub(super) fn primary_time(&mut self) {
         self.try_commit();
@@ -361,7 +359,7 @@ impl Replica {
         primary.heartbeat_due = now.plus(heartbeat);
         primary.heartbeat_sequence += 1;
         let sequence = primary.heartbeat_sequence;
-        // An answer that comes later than the lease grants none.
+        // A reply that arrives after the lease length grants nothing.
         primary
             .heartbeats_sent
             .retain(|_, sent| now.since(*sent) < lease);
@@ -393,12 +391,12 @@ impl Replica {
 }
 
 impl Primary {
-    /// The reads that wait, which are somebody else's to answer or refuse now.
+    /// Removes the pending reads. The caller must answer or refuse them.
     pub fn take_reads(&mut self) -> BTreeSet<ReadTicket> {
         std::mem::take(&mut self.reads).into_keys().collect()
     }
 
-    /// What this node and every node that is waited for have on disk.
+    /// The highest index that is durable on this node and on every awaited node.
     pub fn held_by_all(&self, own: Index) -> Index {
         let theirs = self
             .wait_for
@@ -408,7 +406,7 @@ impl Primary {
         theirs.map_or(own, |theirs| theirs.min(own))
     }
 
-    /// What `node` has on disk, by what it said on its present connection.
+    /// The durable index that `node` reported on its current connection.
     pub fn held_by_node(&self, node: &NodeId) -> Index {
         self.peers
             .values()
@@ -416,8 +414,8 @@ impl Primary {
             .map_or(Index(0), |peer| peer.durable)
     }
 
-    /// Whether everything in the log is on every synchronous node, so that a promotion loses not even
-    /// what was never acknowledged (V8).
+    /// Whether the primary has stepped down and every synchronous node has its whole log, so that a
+    /// promotion loses no entry, acknowledged or not (V8).
     pub fn drained(&self, last: Index, view: &View) -> bool {
         self.stepped_down
             && view

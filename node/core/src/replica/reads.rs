@@ -1,4 +1,4 @@
-//! Linearizable reads: answered under a lease, or after a round trip to those who grant it (V5).
+//! Linearizable reads, answered under a lease or after a round trip to the lease grantors (V5).
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,12 @@ use crate::ids::{Micros, NodeId};
 
 use super::{Fault, Output, ReadTicket, Replica, Role};
 
-/// The least pause between heartbeats that reads ask for, however many there are.
+/// Minimum interval between heartbeats triggered by reads, regardless of the read rate.
 const ASKED_AGAIN_AFTER: Micros = Micros::from_millis(5);
 
 impl Replica {
-    /// Until when linearizable reads may be answered without asking anybody, at the commit index; zero
-    /// when they may not (V5).
+    /// Until when linearizable reads may be answered at the commit index without a round trip; zero
+    /// if there is no lease (V5).
     #[must_use]
     pub fn read_lease(&self) -> Micros {
         let none = Micros(0);
@@ -29,7 +29,8 @@ impl Replica {
             .unwrap_or(Micros(u64::MAX))
     }
 
-    /// Who proves by an answer that this node still leads; `None` where nothing may be read at all.
+    /// The nodes whose replies prove that this node is still primary; `None` if it may not serve
+    /// reads.
     fn granters(&self) -> Option<&BTreeSet<NodeId>> {
         let (Role::Primary(primary), Some(view)) = (&self.role, &self.view) else {
             return None;
@@ -52,7 +53,7 @@ impl Replica {
         match &mut self.role {
             Role::Primary(primary) if !primary.stepped_down => {
                 if now >= lease {
-                    // Ask soon rather than at the next heartbeat.
+                    // Send the next heartbeat early.
                     let soon = primary.heartbeat_sent.plus(ASKED_AGAIN_AFTER);
                     primary.heartbeat_due = primary.heartbeat_due.min(soon);
                 }
@@ -62,8 +63,9 @@ impl Replica {
         }
     }
 
-    /// Whoever answers a heartbeat had stored no later view by then. So reads that came before it was sent
-    /// may be answered, however long the answer took: between far places no lease ever holds.
+    /// Releases the reads whose primacy is proven. A node that replies to a heartbeat has stored no
+    /// later view, so the reply covers every read that arrived before the heartbeat was sent,
+    /// however long it took. This matters on links where the round trip exceeds the lease.
     pub(super) fn answer_reads(&mut self) {
         let Some(granters) = self.granters() else {
             return;
@@ -78,7 +80,7 @@ impl Replica {
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
-        // Later reads came after later heartbeats: whoever follows one that waits does, too.
+        // Later reads need later heartbeats, so stop at the first read that must wait.
         while let Some(read) = primary.reads.first_entry() {
             if proven.is_some_and(|proven| proven <= *read.get()) {
                 break;

@@ -1,28 +1,28 @@
-//! What a run of the process may lead (V3).
+//! Which views a process run may lead (V3).
 //!
-//! Primacy belongs to a run, and a view names the one it is for. Whoever stores a view for the first time may
-//! have led it all the same: an earlier run did, on a volume that was put back since. Then two entries could
-//! come to stand at the same place of two logs of one epoch. And a view in which something can be acknowledged
-//! is led only by whoever came to it from the one before.
+//! Primacy belongs to one run, which the view names. After a volume rollback, a view can look new
+//! although an earlier run was its primary. Leading it again could put different entries at the
+//! same position in two logs. Also, a run may lead a view that can acknowledge only if it led the
+//! previous epoch.
 
 use crate::view::View;
 
 use super::{Doubt, Fault, Replica, Role};
 
-/// What this run is to the stored view.
+/// Whether this process run may lead the stored view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// An earlier run stored it, or it is for another one.
+    /// An earlier run stored the view, or the view names another run.
     AnotherRun,
-    /// This run stored it, and may lead if it is named.
+    /// This run stored the view, and may lead if the view names this node.
     Own,
-    /// This run stored it and is named, but did not lead the epoch before, and writes could be
-    /// acknowledged at once: an earlier run may have done that already.
+    /// This run stored the view and is its primary, but did not lead the previous epoch. The view
+    /// can acknowledge, so an earlier run may already have acknowledged writes in it.
     NotLedBefore,
 }
 
 impl Replica {
-    /// What this run will be to `next`, which it has just stored.
+    /// This run's eligibility for `next`, which it has just stored.
     pub(super) fn standing_in(&self, next: &View) -> Standing {
         if next.primary == self.node && !self.is_for_this_run(next) {
             return Standing::AnotherRun;
@@ -42,12 +42,12 @@ impl Replica {
         overlooked || view.run.is_empty() || view.run == self.run
     }
 
-    /// Whether this run may lead the stored view, if that names this node.
+    /// Whether this run may lead the stored view, provided that the view names this node.
     pub(super) fn may_lead(&self) -> bool {
         self.standing == Standing::Own || self.has(Fault::ResumeInSameEpoch)
     }
 
-    /// Why this run does not lead although it has stored the view. A later view ends that.
+    /// Why this run does not lead a view that it stored. A later view clears the reason.
     pub(super) fn doubt_of_standing(&self) -> Option<Doubt> {
         let view = self.view.as_ref()?;
         (self.standing == Standing::NotLedBefore)

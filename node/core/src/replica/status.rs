@@ -1,5 +1,5 @@
-//! What a node says of itself: the facts that the operator's decisions and the status rest on. Reading
-//! it changes nothing.
+//! A read-only summary of the replica, on which the operator bases its decisions and the cluster
+//! status.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::view::View;
 use super::primary::Peer;
 use super::{Replica, Role, SessionId};
 
-/// What a node is.
+/// A node's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleKind {
     /// No view is stored.
@@ -20,59 +20,59 @@ pub enum RoleKind {
     Follower,
     /// Primary of its view.
     Primary,
-    /// Named primary by a view that is for an earlier run of the process, or that one may have led: only a
-    /// later view can make it primary (V3).
+    /// Named primary by a view that is for an earlier process run, or that an earlier run may have
+    /// led. Only a later view can make it primary (V3).
     Restarted,
     /// Was primary and has stepped down within the epoch (V8).
     SteppedDown,
 }
 
-/// Why a node does not take part fully.
+/// Why a node refuses to participate fully.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// It was told the view of another cluster.
+    /// The node received a view of another cluster.
     ForeignView {
         /// The other cluster.
         cluster_id: ClusterId,
     },
-    /// The primary says that it belongs to another cluster.
+    /// The primary rejected the node as belonging to another cluster.
     RejectedAsForeign,
-    /// Its log ends before what it once acknowledged (V11).
+    /// The log ends before entries that the node once acknowledged (V11).
     RolledBack,
-    /// Its primary lacks entries that this node knows to be committed (V6, V11).
+    /// The primary lacks entries that this node knows are committed (V6, V11).
     PrimaryLacksCommitted {
-        /// Where the logs part.
+        /// The last common index.
         start: Index,
-        /// What is committed.
+        /// This node's commit index.
         commit: Index,
     },
-    /// It holds committed entries of a history that was given up by consent.
+    /// The node holds committed entries of a history that a data-loss approval abandoned.
     GivenUp {
-        /// The epoch of the view with the consent.
+        /// The epoch of the view that carries the approval.
         epoch: Epoch,
     },
-    /// Two different views of one epoch have reached it (V10). It acknowledges and grants nothing in
-    /// that epoch.
+    /// The node received two different views of one epoch (V10). It acknowledges and grants nothing
+    /// in that epoch.
     ConflictingView {
-        /// The epoch.
+        /// The affected epoch.
         epoch: Epoch,
     },
-    /// It is named primary of a view in which it may acknowledge, and has not led the epoch before in
-    /// this run of its process (V3). It waits for a later view.
+    /// The node is named primary of a view that can acknowledge, but this process run did not lead
+    /// the previous epoch (V3). It waits for a later view.
     NotLedBefore {
-        /// The epoch.
+        /// The affected epoch.
         epoch: Epoch,
     },
-    /// Its log is damaged below what was known to be durable.
+    /// The log is damaged below the index known to be durable.
     DamagedLog {
         /// What recovery found.
         what: String,
     },
-    /// Its state was lost, and its log does not go back far enough to rebuild it.
+    /// The state was lost, and the log does not go back far enough to rebuild it.
     LostState {
-        /// What the state has.
+        /// The state's applied position.
         applied: Position,
-        /// Where the log begins.
+        /// The position before the log's first entry.
         base: Position,
     },
 }
@@ -94,8 +94,8 @@ impl Doubt {
         }
     }
 
-    /// Whether it is about the view or its primary, while the node itself has everything it ever
-    /// acknowledged, and may lead in a later view.
+    /// Whether the problem lies with the view or its primary. The node itself then has every write
+    /// that it acknowledged, and may lead a later view.
     #[must_use]
     pub fn is_about_view(&self) -> bool {
         matches!(
@@ -111,74 +111,77 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ForeignView { cluster_id } => {
-                write!(f, "was told a view of cluster {cluster_id}, which is not its own")
+                write!(f, "received a view of another cluster, {cluster_id}")
             }
             Self::RejectedAsForeign => f.write_str("the primary belongs to another cluster"),
             Self::RolledBack => f.write_str(
-                "the log ends before what this volume once acknowledged: it was rolled back, cloned \
-                 or restored (V11)",
+                "the log ends before entries that this volume acknowledged: the volume was \
+                 rolled back, cloned or restored (V11)",
             ),
             Self::PrimaryLacksCommitted {
                 start: Index(0),
                 commit,
             } => write!(
                 f,
-                "the primary's log has nothing in common with this one and ends before the committed \
-                 {commit}: the primary's volume was rolled back (V6, V11)"
+                "the primary's log has nothing in common with this one and ends before commit \
+                 index {commit}: the primary's volume was rolled back (V6, V11)"
             ),
             Self::PrimaryLacksCommitted { start, commit } => write!(
                 f,
-                "the primary's log parts from this one at {start}, before the committed {commit}: \
-                 the primary's volume was rolled back (V6, V11)"
+                "the primary's log diverges from this one after index {start}, before commit \
+                 index {commit}: the primary's volume was rolled back (V6, V11)"
             ),
             Self::GivenUp { epoch } => write!(
                 f,
-                "this volume holds committed writes that were given up by consent in epoch {epoch}"
+                "this volume holds committed writes that were abandoned by the data-loss \
+                 approval in epoch {epoch}"
             ),
             Self::ConflictingView { epoch } => write!(
                 f,
-                "two different views of epoch {epoch} were told: the view object was restored or \
+                "received two different views of epoch {epoch}: the view object was restored or \
                  tampered with (V10)"
             ),
             Self::NotLedBefore { epoch } => write!(
                 f,
-                "epoch {epoch} lets it acknowledge, and this run of its process did not lead the epoch \
-                 before: an earlier run may have written there; it waits for a later epoch (V3)"
+                "named primary of epoch {epoch}, which can acknowledge, but this process did not \
+                 lead the previous epoch; an earlier process may have written in it, so the node \
+                 waits for a later epoch (V3)"
             ),
             Self::DamagedLog { what } => write!(f, "the commit log is damaged: {what}"),
             Self::LostState { applied, base } => write!(
                 f,
-                "the state was lost: it has everything up to {applied}, and the log begins after {base}"
+                "the state was lost: it is applied up to {applied}, but the log starts after \
+                 {base}"
             ),
         }
     }
 }
 
-/// How the primary looks from a follower.
+/// The state of a follower's link to its primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
-    /// Messages arrive.
+    /// Messages are arriving.
     Up,
-    /// Nothing arrives.
+    /// No messages are arriving.
     Silent,
-    /// Nobody listens there.
+    /// The connection was refused.
     Refused,
-    /// It answers that it does not lead in this view.
+    /// The peer replied that it is not primary in this view.
     NotPrimary,
 }
 
 /// The primary, as a follower sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrimaryLink {
-    /// How it looks.
+    /// The link's state.
     pub state: LinkState,
-    /// Since when nothing has come from it.
+    /// Time since the last message.
     pub silent: Micros,
     /// The suspicion level of that silence, times 1000.
     pub phi_milli: u64,
-    /// It is silent for so long, and so surprisingly, that it counts as lost.
+    /// The failure detector considers the primary lost.
     pub lost: bool,
-    /// For how long its writes have waited, by its own account.
+    /// How long the primary says its writes have been waiting.
     pub stuck: Micros,
 }
 
@@ -189,41 +192,41 @@ pub struct PrimaryLink {
     reason = "independent facts of a report, not states"
 )]
 pub struct PeerStatus {
-    /// The follower.
+    /// The follower's ID.
     pub node: NodeId,
     /// Its connection, if it has one.
     pub session: Option<SessionId>,
-    /// What it has on disk, by what it said in this epoch.
+    /// The durable index that it reported in this epoch.
     pub durable: Index,
-    /// Since when nothing has come from it.
+    /// Time since the last message.
     pub silent: Micros,
     /// The suspicion level of that silence, times 1000.
     pub phi_milli: u64,
     /// The primary waits for it (V4).
     pub awaited: bool,
-    /// It has everything (V4). Never taken back within an epoch.
+    /// It is in sync (V4). Never reverts within an epoch.
     pub complete: bool,
-    /// It is being filled from a snapshot.
+    /// It is resyncing from a snapshot.
     pub in_snapshot: bool,
-    /// Its log lost what it had acknowledged (V11).
+    /// Its log lost acknowledged entries (V11).
     pub rolled_back: bool,
 }
 
-/// Writes that wait.
+/// Writes that are waiting to commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteStall {
-    /// Since when nothing was committed although something waits.
+    /// How long writes have waited without any commit.
     pub waiting: Micros,
-    /// This node's own disk has not finished.
+    /// This node's own disk has not synced the next entry.
     pub local_disk: bool,
-    /// Nodes that have not acknowledged.
+    /// Nodes that have not acknowledged the next entry.
     pub nodes: Vec<NodeId>,
 }
 
-/// All of it at one moment.
+/// The replica's state at one instant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// What the node is.
+    /// The node's role.
     pub role: RoleKind,
     /// The stored view.
     pub view: Option<View>,
@@ -231,15 +234,15 @@ pub struct Status {
     pub first: Index,
     /// The last entry of the log.
     pub last: Position,
-    /// How far the log is on disk.
+    /// The highest durable index.
     pub durable: Index,
-    /// What is known to be committed.
+    /// The commit index.
     pub commit: Index,
-    /// Writes and linearizable reads are answered.
+    /// The node serves writes and linearizable reads.
     pub serving: bool,
-    /// Since when, if they are.
+    /// How long it has been serving; zero if it is not.
     pub serving_for: Micros,
-    /// Since when the view is stored.
+    /// Time since the view was stored.
     pub view_stored_for: Micros,
     /// Stepped down, with nothing left to replicate (V8).
     pub drained: bool,
@@ -247,17 +250,17 @@ pub struct Status {
     pub peers: Vec<PeerStatus>,
     /// The primary, on a follower.
     pub primary_link: Option<PrimaryLink>,
-    /// Writes that wait, on a primary.
+    /// Waiting writes, on a primary.
     pub write_stall: Option<WriteStall>,
-    /// Why the node does not take part fully.
+    /// Why the node refuses to participate fully.
     pub doubt: Option<Doubt>,
-    /// No recent primary has compared logs with this run of the process, nor was it one: if the disk lost what it had
-    /// called synced, nobody has noticed (V11).
+    /// This process run has neither led nor had its log matched by a recent primary, so a loss of
+    /// fsynced data would be undetected (V11).
     pub log_unconfirmed: bool,
 }
 
 impl Replica {
-    /// What this node is.
+    /// This node's role.
     #[must_use]
     pub fn role_kind(&self) -> RoleKind {
         match &self.role {
@@ -269,7 +272,8 @@ impl Replica {
         }
     }
 
-    /// Whether writes and linearizable reads are answered: [`Status::serving`] without the rest.
+    /// Whether the node serves writes and linearizable reads. Cheaper than computing
+    /// [`Status::serving`].
     #[must_use]
     pub fn serves(&self) -> bool {
         let can = self.view.as_ref().is_some_and(View::can_acknowledge);
@@ -277,8 +281,8 @@ impl Replica {
             if can && !primary.stepped_down && primary.serving_since.is_some())
     }
 
-    /// Whether it still leads the stored view while one that names another primary is on its way to the disk:
-    /// nothing that it takes in from now on is ever acknowledged, however long the disk needs.
+    /// Whether this node is still primary while it stores a view that names another. No write
+    /// accepted from now on will be acknowledged, however long the store takes.
     #[must_use]
     pub fn gives_way(&self) -> bool {
         let led = matches!(self.role, Role::Primary(_));
@@ -288,15 +292,15 @@ impl Replica {
             .is_some_and(|next| next.primary != self.node)
     }
 
-    /// Whether a node that is waited for has not everything yet, so that every acknowledgement may be
-    /// news for the operator.
+    /// Whether any acknowledgement may change what the operator sees: an awaited node is not in
+    /// sync yet, or the primary has stepped down. The simulator paces its reports by this.
     #[must_use]
     pub fn expects_news(&self) -> bool {
         matches!(&self.role, Role::Primary(primary)
             if !primary.wait_for.is_subset(&primary.complete) || primary.stepped_down)
     }
 
-    /// Everything that is reported, as of the last step.
+    /// The replica's status as of the last step.
     #[must_use]
     pub fn status(&self, now: Micros) -> Status {
         let now = self.now.max(now);
@@ -327,7 +331,7 @@ impl Replica {
                 status.serving = since.is_some();
                 status.serving_for = since.map_or(Micros(0), |since| now.since(since));
                 let last = self.log.last().index;
-                // Whoever waits for a write is answered only once this node has it on disk too.
+                // Pending writes are answered only once they are durable on this node too.
                 status.drained = self.log.durable() >= last
                     && self
                         .view
@@ -400,7 +404,7 @@ impl Replica {
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "bounded just before, and suspicion is never negative"
+    reason = "clamped to a non-negative range that fits"
 )]
 fn phi_milli(detector: &Detector, now: Micros) -> u64 {
     (detector.phi(now) * 1_000.0).clamp(0.0, 1e9) as u64

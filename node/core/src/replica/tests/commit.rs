@@ -1,4 +1,4 @@
-//! V1: what is committed, and when.
+//! V1: when entries are committed.
 
 use super::*;
 
@@ -105,7 +105,7 @@ fn writes_that_wait_are_reported_with_those_they_wait_for() {
     let mut node = serving_primary();
     node.proposes("w");
     node.after(300);
-    let stall = node.replica.status(node.now).write_stall.expect("it waits");
+    let stall = node.replica.status(node.now).write_stall.expect("a write is waiting");
     assert!(stall.local_disk);
     assert_eq!(stall.nodes, [id("b")]);
     assert_eq!(stall.waiting, Micros::from_millis(300));
@@ -118,17 +118,17 @@ fn a_disk_that_hangs_before_the_entry_that_opens_the_epoch_is_named() {
     node.comes_to_lead(&view);
     node.meets(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 2, 1);
-    let stall = node.replica.status(node.now).write_stall.expect("it waits");
+    let stall = node.replica.status(node.now).write_stall.expect("a write is waiting");
     assert!(stall.local_disk);
     assert_eq!(stall.nodes, [id("b")]);
 }
 
-/// `b` answers the next heartbeats of [`serving_primary`] but is not heard after so many.
+/// Lets `b` reply to the next `heartbeats` heartbeats of [`serving_primary`].
 fn answered(node: &mut Node, heartbeats: u64) {
     for _ in 0..heartbeats {
         let said = node.after(100);
         let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = said.last() else {
-            panic!("a heartbeat is due: {said:?}");
+            panic!("expected a heartbeat: {said:?}");
         };
         let reply = Message::HeartbeatReply {
             epoch: Epoch(2),
@@ -149,7 +149,7 @@ fn the_silence_of_a_follower_is_reported_with_how_surprising_it_is() {
         (peer.silent.as_millis(), peer.phi_milli)
     };
     let (silent, phi) = phi_after(100);
-    assert!(silent == 100 && phi < 1_000, "as always: {phi}");
+    assert!(silent == 100 && phi < 1_000, "a normal interval: {phi}");
     let (silent, phi) = phi_after(1_400);
     assert!(silent == 1_500 && phi > 8_000, "lost: {phi}");
 }

@@ -1,10 +1,10 @@
-//! V11, foreign clusters, and what a node in doubt does not do.
+//! Refusals: rolled-back volumes (V11), conflicting views (V10) and foreign clusters.
 
 use super::*;
 
 fn damaged() -> Doubt {
     Doubt::DamagedLog {
-        what: "a bit".into(),
+        what: "bit flip".into(),
     }
 }
 
@@ -32,7 +32,7 @@ fn v11_another_tail_of_the_same_length_is_not_what_was_acknowledged() {
     let mut node = serving_primary();
     node.step(Input::Closed(SessionId(1)));
     node.step(Input::Released(Index(2)));
-    // The primary has given up the entry itself; it remembers where and in which epoch it stood.
+    // The primary has released the entry, but remembers its index and epoch.
     let said = node.meets(
         2,
         hello("b", &paired(2, "a", &["b"]), &[(1, 1), (1, 2), (1, 3)]),
@@ -65,7 +65,7 @@ fn v11_a_damaged_node_says_so_when_it_presents_itself() {
     node.adopts(&paired(2, "a", &["c"]));
     let said = node.step(Input::Connected(SessionId(9)));
     let [Output::Send(_, Message::Hello(hello))] = said.as_slice() else {
-        panic!("it presents itself: {said:?}");
+        panic!("expected a Hello: {said:?}");
     };
     assert!(hello.damaged);
 }
@@ -143,12 +143,12 @@ fn a_silent_connection_is_given_up_so_that_another_is_made() {
     let mut node = matched_follower();
     assert_eq!(node.after(999), []);
     assert_eq!(node.after(1), [Output::Close(SessionId(9))]);
-    assert_eq!(node.after(100), [], "once is enough");
+    assert_eq!(node.after(100), [], "closed only once");
 }
 
 #[test]
 fn v11_a_restarted_primary_knows_what_a_complete_node_must_have() {
-    // What this run saw acknowledged is nothing; what is applied was committed, and so `b` had it.
+    // This run saw no acknowledgements, but applied entries were committed, so `b` had them.
     let view = paired(2, "a", &["b"]);
     let mut node = found("a")
         .view(view)
@@ -214,7 +214,7 @@ fn v11_a_replica_that_lags_is_not_taken_for_a_volume_that_was_rolled_back() {
     ));
 }
 
-/// A follower that was filled by a snapshot at 5, and a primary whose log ends before.
+/// The follower was resynced from a snapshot at index 5, and the primary's log ends before that.
 #[test]
 fn a_follower_with_nothing_in_common_that_knows_more_is_told_so() {
     let mut node = serving_primary();
@@ -238,12 +238,12 @@ fn a_follower_with_nothing_in_common_that_knows_more_is_told_so() {
 fn a_follower_that_is_told_so_doubts_its_primary() {
     let mut node = matched_follower();
     node.hears(9, Message::Reject(RejectReason::LacksCommitted));
-    let doubt = node.doubt().expect("it doubts");
+    let doubt = node.doubt().expect("a refusal is reported");
     assert!(doubt.is_about_view() && !doubt.bars_primacy());
     assert!(doubt.to_string().contains("nothing in common"), "{doubt}");
 }
 
-/// `c` leads epoch 3 by a consent to losing what `a` and `b` have acknowledged beyond it.
+/// `c` is force-promoted in epoch 3, losing the later writes that `a` and `b` acknowledged.
 fn lossy() -> View {
     let view = paired(2, "a", &["b"]).promote_with_loss(id("c"), Index(9));
     View {
@@ -420,7 +420,7 @@ fn v11_what_a_deposed_primary_confirmed_does_not_count_in_later_views() {
 fn v11_a_primary_that_was_put_back_with_its_memory_begins_anew_when_a_follower_knows_more() {
     for name in ["b", "c"] {
         let mut node = serving_primary();
-        node.proposes("at the place of what it has forgotten");
+        node.proposes("overwrites a lost entry");
         node.durable(2, 3);
         let mut follower = hello(name, &paired(2, "a", &["b"]), &[(1, 1), (2, 2), (2, 3)]);
         follower.commit = Index(2);

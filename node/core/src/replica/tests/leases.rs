@@ -1,4 +1,4 @@
-//! V5: leases, who grants them, and for how long a new primary holds back.
+//! V5: granting leases, and how long a new primary waits for them to expire.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn reply(node: &mut Node, session: u64, epoch: u64, sequence: u64) {
     );
 }
 
-/// The number of the heartbeat among these commands.
+/// The sequence number of the heartbeat among `outputs`.
 fn beat(outputs: &[Output]) -> u64 {
     outputs
         .iter()
@@ -97,7 +97,8 @@ fn v5_the_proof_that_the_former_primary_ended_frees_the_promoted_node_for_good()
 fn v5_a_proof_frees_from_the_epoch_it_is_about_and_no_other() {
     let mut node = matched_follower();
     node.heartbeat(9, 2, 1);
-    // c, who was to lead epoch 3, is proven dead; a, who led epoch 2, may hold b's lease yet.
+    // c, the primary of epoch 3, is proven dead; a, the primary of epoch 2, may still hold b's
+    // lease.
     node.adopts(&bare(3, "c", &["b", "c"]));
     node.told(&bare(4, "b", &["b", "c"]), &[], true);
     node.step(Input::ViewStored(Epoch(4)));
@@ -112,9 +113,9 @@ fn v5_a_proof_frees_from_the_epoch_it_is_about_and_no_other() {
     assert_eq!(node.replica.commit(), last.index);
 }
 
-/// a leads epoch 2 with b and holds b's lease. b is promoted in 3 and gets c as its synchronous node in
-/// 4; c is promoted in 5: all within one lease. a still answers reads by b's lease, and c itself never
-/// granted anything to anybody.
+/// a leads epoch 2 and holds a lease from b. Within that lease, b is promoted in epoch 3, c becomes
+/// its synchronous node in 4, and c is promoted in 5. a still serves reads under b's lease,
+/// although c never granted one.
 #[test]
 fn v5_a_lease_that_another_node_granted_two_epochs_ago_is_waited_for_too() {
     let mut node = found("c").log(&[(1, 1), (2, 2)]).settled();
@@ -174,16 +175,16 @@ fn a_follower_learns_how_regularly_heartbeats_come() {
     let mut node = matched_follower();
     let link = |node: &Node| {
         let status = node.replica.status(node.now);
-        status.primary_link.expect("a follower has one")
+        status.primary_link.expect("a follower has a primary link")
     };
     for sequence in 1..=200 {
         node.after(100);
         node.heartbeat(9, 2, sequence);
     }
-    assert!(!link(&node).lost, "20 s of heartbeats are no silence");
+    assert!(!link(&node).lost, "20 s of regular heartbeats");
     assert!(link(&node).phi_milli < 1_000, "{:?}", link(&node));
     node.after(1_400);
-    assert!(!link(&node).lost, "shorter than the least silence");
+    assert!(!link(&node).lost, "below the minimum silence");
     node.after(200);
     assert!(link(&node).lost);
 }

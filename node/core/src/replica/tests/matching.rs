@@ -1,4 +1,4 @@
-//! V6: finding the last common entry, cutting, following the stream; snapshots.
+//! V6: log matching, truncation, streaming and snapshots.
 
 use super::*;
 
@@ -50,7 +50,7 @@ fn v11_a_doubt_about_a_primary_ends_when_another_leads() {
     node.adopts(&paired(2, "a", &["b"]));
     node.welcomed(9, 2, at(1, 1));
     node.adopts(&paired(3, "a", &["b"]));
-    assert!(node.doubt().is_some(), "the same primary leads");
+    assert!(node.doubt().is_some(), "the primary is unchanged");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn v6_an_answer_to_an_earlier_presentation_is_not_acted_on() {
     assert_eq!(node.replica.log().last(), at(1, 2));
 }
 
-/// The number of the last presentation, if this is one.
+/// The attempt number of the `Hello` among `said`, if there is one.
 fn presented(said: &[Output]) -> Option<u64> {
     let hello = |output: &Output| matches!(output, Output::Send(_, Message::Hello(_)));
     said.iter().any(hello).then(|| attempt_of(said))
@@ -106,7 +106,7 @@ fn between_far_places_the_answer_to_a_presentation_is_waited_for() {
                 break;
             }
         }
-        let within = matched.expect("it is matched in the end");
+        let within = matched.expect("the handshake eventually succeeds");
         assert!(within <= 4 * round_trip_ms, "{round_trip_ms}: {within} ms");
     }
 }
@@ -115,7 +115,7 @@ fn between_far_places_the_answer_to_a_presentation_is_waited_for() {
 fn a_new_connection_does_not_make_a_far_node_impatient_again() {
     let mut node = found("b").log(&[(1, 1)]).settled();
     node.adopts(&paired(2, "a", &["b"]));
-    // A snapshot that answers an earlier presentation ends the connection. This answer takes 350 ms.
+    // A snapshot that answers a stale `Hello` closes the connection. Each reply takes 350 ms.
     let taken_on = (9..20).find(|session| {
         let session = SessionId(*session);
         let attempt = attempt_of(&node.step(Input::Connected(session)));
@@ -128,7 +128,7 @@ fn a_new_connection_does_not_make_a_far_node_impatient_again() {
         }
         taken
     });
-    assert_eq!(taken_on, Some(10), "it waits longer than 350 ms then");
+    assert_eq!(taken_on, Some(10), "the resend delay then exceeds 350 ms");
 }
 
 #[test]
@@ -242,8 +242,8 @@ fn nothing_is_granted_while_a_snapshot_comes() {
     assert_eq!(node.heartbeat(9, 2, 1), []);
 }
 
-/// A snapshot arrived whole and is being taken in when the primary changes. The new primary must not
-/// match the old log: what it would append, and this node acknowledge, goes with the old log.
+/// The primary changes while a received snapshot is being installed. The new primary must not match
+/// the old log, because entries appended and acknowledged there would be dropped with it.
 #[test]
 fn v1_nothing_is_acknowledged_while_a_snapshot_is_taken_in() {
     let mut node = found("c").log(&[(1, 1)]).settled();
@@ -271,7 +271,7 @@ fn a_snapshot_that_was_not_announced_is_not_taken_in() {
 
 #[test]
 fn a_connection_over_which_a_snapshot_is_taken_in_is_not_given_up_for_silence() {
-    // While the state takes in what came, nothing more is read, heartbeats neither.
+    // During a restore the node reads nothing, not even heartbeats.
     let mut node = found("c").settled();
     node.adopts(&paired(2, "a", &["b"]));
     let said = node.step(Input::Connected(SessionId(9)));
@@ -281,16 +281,16 @@ fn a_connection_over_which_a_snapshot_is_taken_in_is_not_given_up_for_silence() 
     assert_eq!(node.after(5_000), []);
 }
 
-/// Too much waits for this node's disk, so that it reads nothing: heartbeats neither.
+/// The node's disk is backlogged, so it reads nothing, not even heartbeats.
 #[test]
 fn a_node_that_reads_nothing_does_not_call_its_primary_silent() {
     let mut node = matched_follower();
     node.replica.set_reads_nothing(true);
     assert_eq!(node.after(5_000), []);
     let link = node.replica.status(node.now).primary_link;
-    let link = link.expect("it follows");
+    let link = link.expect("a follower has a primary link");
     assert_eq!((link.state, link.lost), (LinkState::Up, false));
     node.replica.set_reads_nothing(false);
-    assert_eq!(node.after(900), [], "it has just begun to listen again");
+    assert_eq!(node.after(900), [], "reading has only just resumed");
     assert_eq!(node.after(100), [Output::Close(SessionId(9))]);
 }

@@ -1,4 +1,4 @@
-//! The core in the manner "a state, one input, the new state and the commands". One file a subject.
+//! Replica tests. Each sets up a state, feeds an input, and checks the new state and the outputs.
 
 mod commit;
 mod doubts;
@@ -16,7 +16,7 @@ use crate::ids::VolumeId;
 use crate::message::RejectReason;
 use crate::view::Loss;
 
-/// When every node starts, far from zero.
+/// The start time of every node, well above zero.
 const START_MS: u64 = 3_600_000;
 
 pub fn at(epoch: u64, index: u64) -> Position {
@@ -54,7 +54,7 @@ pub fn paired(epoch: u64, primary: &str, synchronous: &[&str]) -> View {
     }
 }
 
-/// A view with nobody: it cannot acknowledge.
+/// A view with no synchronous node, which cannot acknowledge.
 pub fn bare(epoch: u64, primary: &str, complete: &[&str]) -> View {
     View {
         synchronous: BTreeSet::new(),
@@ -78,7 +78,7 @@ pub fn outline(positions: &[(u64, u64)]) -> LogOutline {
     log.outline().clone()
 }
 
-/// How a node is found when its process starts.
+/// Builds the state that a node recovers at process start.
 pub struct Found {
     start: Start,
 }
@@ -119,7 +119,7 @@ impl Found {
         self
     }
 
-    /// Starts the process; the commands of the start are dropped.
+    /// Starts the node and drops its initial outputs.
     pub fn started(self) -> Node {
         let mut node = Node {
             now: Micros::from_millis(START_MS),
@@ -129,7 +129,7 @@ impl Found {
         node
     }
 
-    /// Starts the process, and lets more time pass than any lease lasts.
+    /// Starts the node and advances its clock by more than a lease.
     pub fn settled(self) -> Node {
         let mut node = self.started();
         node.after(1_000);
@@ -149,7 +149,7 @@ impl Node {
         self.replica.drain()
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub fn after(&mut self, millis: u64) -> Vec<Output> {
         self.now = self.now.plus(Micros::from_millis(millis));
         self.step(Input::Tick)
@@ -163,14 +163,14 @@ impl Node {
         })
     }
 
-    /// Is told a view and has stored it.
+    /// Pushes `view` and completes storing it.
     pub fn adopts(&mut self, view: &View) -> Vec<Output> {
         self.told(view, &[], false);
         self.step(Input::ViewStored(view.epoch))
     }
 
-    /// Comes to lead `view` by the rules: it leads the epoch before with nobody, and then this one. The
-    /// entry that opens the epoch before is on its disk.
+    /// Makes the node primary of `view` as V3 requires: it first leads the previous epoch with no
+    /// synchronous node, and syncs that epoch's opening entry.
     pub fn comes_to_lead(&mut self, view: &View) -> Vec<Output> {
         let first = View {
             epoch: Epoch(view.epoch.0 - 1),
@@ -198,20 +198,20 @@ impl Node {
     pub fn proposes(&mut self, payload: &'static str) -> Index {
         self.replica
             .propose(self.now, vec![Bytes::from_static(payload.as_bytes())])
-            .expect("it takes proposals")
+            .expect("the node accepts proposals")
     }
 
     pub fn doubt(&self) -> Option<Doubt> {
         self.replica.status(self.now).doubt
     }
 
-    /// A follower with this log connects and presents itself.
+    /// Accepts a follower's connection and delivers its `Hello`.
     pub fn meets(&mut self, session: u64, hello: Hello) -> Vec<Output> {
         self.step(Input::Accepted(SessionId(session)));
         self.hears(session, Message::Hello(hello))
     }
 
-    /// Is welcomed by the primary of `epoch`, on connection `session`, to go on after `start`.
+    /// Connects on `session` and receives a `Welcome` for `epoch` that continues after `start`.
     pub fn welcomed(&mut self, session: u64, epoch: u64, start: Position) -> Vec<Output> {
         let said = self.step(Input::Connected(SessionId(session)));
         let attempt = attempt_of(&said);
@@ -263,7 +263,7 @@ pub fn append(epoch: u64, after: Position, to: u64, commit: u64) -> Message {
     }
 }
 
-/// How `name` presents itself.
+/// The `Hello` of the node `name`.
 pub fn hello(name: &str, view: &View, positions: &[(u64, u64)]) -> Hello {
     Hello {
         cluster_id: cluster(),
@@ -276,7 +276,7 @@ pub fn hello(name: &str, view: &View, positions: &[(u64, u64)]) -> Hello {
     }
 }
 
-/// The number of the presentation among these commands.
+/// The attempt number of the `Hello` among `outputs`.
 pub fn attempt_of(outputs: &[Output]) -> u64 {
     outputs
         .iter()
@@ -284,7 +284,7 @@ pub fn attempt_of(outputs: &[Output]) -> u64 {
             Output::Send(_, Message::Hello(hello)) => Some(hello.attempt),
             _ => None,
         })
-        .expect("it presents itself")
+        .expect("a Hello is sent")
 }
 
 pub fn send(session: u64, message: Message) -> Output {

@@ -1,4 +1,4 @@
-//! V4: who has everything, and who is waited for within an epoch.
+//! V4: pending standbys and the complete set.
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn v4_a_node_is_complete_only_while_it_is_waited_for() {
     let view = paired(2, "a", &["b"]);
     node.meets(2, hello("c", &view, &[(1, 1)]));
     node.acked(2, 2, 2);
-    assert!(!complete(&node, "c"), "nobody promised to wait for it");
+    assert!(!complete(&node, "c"), "c is not a pending standby");
     node.told(&view, &["c"], false);
     assert!(complete(&node, "c"));
 }
@@ -44,7 +44,7 @@ fn v4_a_promise_ends_only_with_the_epoch() {
     node.proposes("w");
     node.durable(2, 3);
     node.acked(1, 2, 3);
-    assert_eq!(node.replica.commit(), Index(2), "it still waits for c");
+    assert_eq!(node.replica.commit(), Index(2), "the primary still waits for c");
     let next = paired(3, "a", &["b"]);
     node.adopts(&next);
     node.durable(3, 4);
@@ -92,7 +92,7 @@ fn v4_a_new_connection_must_acknowledge_anew() {
     assert_eq!(
         node.replica.commit(),
         Index(2),
-        "the old connection says nothing"
+        "acknowledgements on the old connection are ignored"
     );
     node.acked(2, 2, 3);
     assert_eq!(node.replica.commit(), Index(3));
@@ -107,7 +107,7 @@ fn a_newer_connection_closes_the_one_it_replaces() {
         answers.contains(&Output::Close(SessionId(1))),
         "{answers:?}"
     );
-    // A late presentation on the old connection must not leave the new one without a stream.
+    // A late `Hello` on the old connection must not leave the new one open without a stream.
     let answers = node.hears(1, Message::Hello(hello("b", &view, &[(1, 1), (2, 2)])));
     assert!(
         answers.contains(&Output::Close(SessionId(2))),

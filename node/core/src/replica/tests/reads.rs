@@ -2,12 +2,12 @@
 
 use super::*;
 
-/// The lease is proven by `b` at once.
+/// A serving primary that holds a fresh lease from `b`.
 fn with_lease() -> Node {
     let mut node = serving_primary();
     let said = node.after(100);
     let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = said.last() else {
-        panic!("a heartbeat is due: {said:?}");
+        panic!("expected a heartbeat: {said:?}");
     };
     let reply = Message::HeartbeatReply {
         epoch: Epoch(2),
@@ -45,7 +45,7 @@ fn v5_a_read_without_a_lease_asks_at_once_and_waits_for_the_answer() {
     let ticket = ReadTicket(1);
     let said = node.step(Input::Read(ticket));
     let [Output::Send(SessionId(1), Message::Heartbeat { sequence, .. })] = said.as_slice() else {
-        panic!("it asks the synchronous node: {said:?}");
+        panic!("expected a heartbeat to the synchronous node: {said:?}");
     };
     let reply = Message::HeartbeatReply {
         epoch: Epoch(2),
@@ -55,7 +55,7 @@ fn v5_a_read_without_a_lease_asks_at_once_and_waits_for_the_answer() {
     assert_eq!(node.hears(1, reply), [Output::ReadReady(ticket, Index(2))]);
 }
 
-/// The standby is so far away that no answer comes within a lease.
+/// The round trip to the standby is longer than a lease.
 #[test]
 fn v5_a_read_between_far_places_is_answered_by_a_round_trip() {
     let mut node = serving_primary();
@@ -81,7 +81,7 @@ fn v5_a_read_between_far_places_is_answered_by_a_round_trip() {
             },
         )
     };
-    assert_eq!(answers(before[0]), [], "it was sent before the read came");
+    assert_eq!(answers(before[0]), [], "this heartbeat predates the read");
     assert_eq!(answers(asked[0]), [Output::ReadReady(ticket, Index(2))]);
 }
 

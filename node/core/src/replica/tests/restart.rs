@@ -36,8 +36,8 @@ fn v3_a_restarted_primary_leads_in_a_later_epoch() {
     );
 }
 
-/// The volume of `a`, which leads epoch 3 with `b`, is put back to what it was in epoch 2: it does not
-/// know that it ever led epoch 3.
+/// `a` is primary of epoch 3, and its volume is rolled back to epoch 2, so it has no record of
+/// leading epoch 3.
 #[test]
 fn v3_a_node_does_not_begin_to_lead_in_a_view_that_can_acknowledge() {
     for view in [paired(3, "a", &["b"]), alone(3, "a")] {
@@ -74,15 +74,16 @@ fn v3_a_node_that_missed_the_epoch_before_does_not_lead() {
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
 }
 
-/// The volume of `a` is put back to before epoch 3, which an earlier run of its process led with nobody, and
-/// wrote in: were it led again, two entries could stand at one place of two logs.
+/// An earlier run of `a` led epoch 3 without a synchronous node and wrote entries; then its volume
+/// is rolled back. Leading epoch 3 again could put different entries at the same position in two
+/// logs.
 #[test]
 fn v3_a_view_with_nobody_is_led_by_one_run_only() {
     let mut node = found("a")
         .view(paired(2, "b", &["a"]))
         .log(&[(1, 1), (2, 2)])
         .settled();
-    let before = bare(3, "a", &["a", "b"]).led_by("run before");
+    let before = bare(3, "a", &["a", "b"]).led_by("earlier run");
     node.adopts(&before);
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
     assert_eq!(node.replica.log().last(), at(2, 2), "nothing is written");

@@ -1,4 +1,4 @@
-//! V8: a primary that stops serving before another takes over.
+//! V8: a primary steps down before another takes over.
 
 use super::*;
 

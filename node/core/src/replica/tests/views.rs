@@ -1,4 +1,4 @@
-//! Which views are adopted, and what a node becomes by them.
+//! View adoption and the resulting roles.
 
 use super::*;
 
@@ -174,9 +174,9 @@ fn a_primary_gives_way_before_the_view_that_names_another_is_on_its_disk() {
     let mut node = serving_primary();
     assert!(!node.replica.gives_way());
     node.told(&paired(3, "a", &["b"]), &[], false);
-    assert!(!node.replica.gives_way(), "it goes on leading");
+    assert!(!node.replica.gives_way(), "it remains primary");
     node.told(&bare(4, "b", &["a", "b"]), &[], false);
     assert!(node.replica.gives_way());
     node.step(Input::ViewStored(Epoch(4)));
-    assert!(!node.replica.gives_way(), "it follows");
+    assert!(!node.replica.gives_way(), "it is a follower now");
 }
