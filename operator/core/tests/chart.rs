@@ -1,144 +1,122 @@
-//! The chart: helm's own lint, what it renders for some values (compared with files), and what its
-//! schema refuses.
+//! Lints and renders the Helm chart, and checks that its schema rejects invalid values.
 //!
-//! Needs a `helm`: named by `STANDBY_HELM`, on the path, or in the cache of `cargo xtask`. Without one
-//! the tests fail where `CI` is set and say so elsewhere. Run with `STANDBY_REWRITE_GOLDEN=1` to write
-//! the files.
+//! These tests need `helm` and fail without it. They use `STANDBY_HELM` if it is set, and otherwise
+//! search `PATH` and the cache of `cargo xtask`.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const RELEASE: [&str; 4] = [
-    "standby",
-    "--namespace",
-    "standby-system",
-    "--kube-version=1.34.0",
-];
+use crate::support::assert_snapshot;
 
-fn chart() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../charts/standby")
+/// The files in `charts/standby/tests/values`.
+const VALUES_FILES: [&str; 3] = ["default", "full", "minimal"];
+
+fn find_helm() -> PathBuf {
+    if let Some(helm) = env::var_os("STANDBY_HELM") {
+        return helm.into();
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path)
+        .chain(cached_helm_directories())
+        .map(|directory| directory.join("helm"))
+        .find(|file| file.is_file())
+        .expect(
+            "helm not found: run `cargo xtask test`, which builds it, or install helm on PATH, \
+             or set STANDBY_HELM to its path",
+        )
 }
 
-fn helm() -> Option<PathBuf> {
-    let named = std::env::var_os("STANDBY_HELM").map(PathBuf::from);
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|folder| folder.join("helm"));
-    let cache = std::env::var_os("XDG_CACHE_HOME")
+/// The directories in which `cargo xtask` has built helm.
+fn cached_helm_directories() -> Vec<PathBuf> {
+    let cache = env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
-        .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache")));
-    let built = cache
-        .map(|cache| cache.join("standby/bin"))
+        .or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".cache")));
+    let entries = cache.and_then(|cache| std::fs::read_dir(cache.join("standby/bin")).ok());
+    entries
         .into_iter()
-        .flat_map(|folder| {
-            let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-            entries
-                .filter(|entry| entry.file_name().to_string_lossy().starts_with("helm-"))
-                .map(|entry| entry.path().join("helm"))
-                .collect::<Vec<_>>()
-        });
-    let found = named
-        .into_iter()
-        .chain(on_path)
-        .chain(built)
-        .find(|file| file.is_file());
-    assert!(
-        found.is_some() || std::env::var_os("CI").is_none(),
-        "no helm: set STANDBY_HELM, or run `cargo xtask up` once, which builds it"
-    );
-    if found.is_none() {
-        eprintln!("no helm found, nothing checked: set STANDBY_HELM or run `cargo xtask up` once");
-    }
-    found
+        .flatten()
+        .flatten()
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("helm-"))
+        .map(|entry| entry.path())
+        .collect()
 }
 
-fn run(helm: &Path, arguments: &[&str]) -> Output {
-    // Nothing of the person's own helm setup, and nothing left in it.
-    let home = std::env::temp_dir().join("standby-helm-test");
-    Command::new(helm)
+/// Runs helm in the chart's directory. A temporary home isolates it from the user's configuration
+/// and from other runs.
+fn helm(arguments: &[&str]) -> Output {
+    let binary = find_helm();
+    let home = tempfile::tempdir().expect("create a helm home");
+    Command::new(&binary)
         .args(arguments)
-        .current_dir(chart())
-        .env("HELM_CACHE_HOME", home.join("cache"))
-        .env("HELM_CONFIG_HOME", home.join("config"))
-        .env("HELM_DATA_HOME", home.join("data"))
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../charts/standby"))
+        .env("HELM_CACHE_HOME", home.path().join("cache"))
+        .env("HELM_CONFIG_HOME", home.path().join("config"))
+        .env("HELM_DATA_HOME", home.path().join("data"))
         .output()
-        .expect("helm can be started")
+        .unwrap_or_else(|error| panic!("cannot run {}: {error}", binary.display()))
 }
 
-fn text(output: &Output) -> String {
+fn printed(output: &Output) -> String {
     let all = [output.stdout.as_slice(), output.stderr.as_slice()].concat();
-    String::from_utf8(all).expect("helm prints text")
+    String::from_utf8(all).expect("helm prints UTF-8")
 }
 
-fn render(helm: &Path, values: &str, more: &[&str]) -> String {
-    let file = format!("tests/values/{values}.yaml");
-    let fixed = [
-        &["template"],
-        &RELEASE[..1],
-        &["."],
-        &RELEASE[1..],
-        &["--values", &file],
-    ]
-    .concat();
-    let output = run(helm, &[fixed.as_slice(), more].concat());
-    assert!(output.status.success(), "{}", text(&output));
-    String::from_utf8(output.stdout).expect("helm prints text")
+fn render(values: &str, extra_arguments: &[&str]) -> String {
+    let values = format!("--values=tests/values/{values}.yaml");
+    let arguments = [
+        "template",
+        "standby",
+        ".",
+        "--namespace=standby-system",
+        "--kube-version=1.34.0",
+        &values,
+    ];
+    let output = helm(&[&arguments, extra_arguments].concat());
+    assert!(output.status.success(), "{}", printed(&output));
+    String::from_utf8(output.stdout).expect("helm prints UTF-8")
 }
 
 #[test]
-fn helm_finds_nothing_wrong_with_the_chart() {
-    let Some(helm) = helm() else { return };
-    for values in ["default", "everything", "least"] {
+fn chart_passes_helm_lint() {
+    for values in VALUES_FILES {
         let file = format!("tests/values/{values}.yaml");
-        let output = run(&helm, &["lint", ".", "--strict", "--values", &file]);
-        assert!(output.status.success(), "{}", text(&output));
+        let output = helm(&["lint", ".", "--strict", "--values", &file]);
+        assert!(output.status.success(), "{}", printed(&output));
     }
 }
 
 #[test]
-fn what_is_rendered_is_what_the_files_say() {
-    let Some(helm) = helm() else { return };
-    for values in ["default", "everything", "least"] {
-        let path = chart().join(format!("tests/golden/{values}.yaml"));
-        // The custom resources are compared by the tests of the API crate.
-        let yaml = render(&helm, values, &["--set", "crds.install=false"]);
-        if std::env::var_os("STANDBY_REWRITE_GOLDEN").is_some() {
-            std::fs::write(&path, &yaml).expect("the folder can be written");
-        }
-        let file = std::fs::read_to_string(&path).unwrap_or_default();
-        assert!(
-            file == yaml,
-            "{} is not what helm renders: look at it, then run with STANDBY_REWRITE_GOLDEN=1",
-            path.display()
-        );
+fn rendered_manifests_match_the_snapshots() {
+    for values in VALUES_FILES {
+        // The API crate's tests cover the CRDs.
+        let yaml = render(values, &["--set", "crds.install=false"]);
+        assert_snapshot("chart", values, &yaml);
     }
 }
 
 #[test]
-fn the_custom_resources_come_along_and_stay_unless_told_otherwise() {
-    let Some(helm) = helm() else { return };
-    let with = render(&helm, "default", &[]);
+fn crds_are_installed_and_kept_by_default() {
+    let default = render("default", &[]);
     for name in ["standbyclusters.standby.dev", "standbyviews.standby.dev"] {
         let kept = format!("  annotations:\n    helm.sh/resource-policy: keep\n  name: {name}\n");
-        assert!(with.contains(&kept), "{name} would go with the release");
+        assert!(default.contains(&kept), "uninstalling would delete {name}");
     }
-    let bare = render(&helm, "default", &["--set", "crds.keep=false"]);
-    assert!(!bare.contains("helm.sh/resource-policy"));
-    assert_eq!(bare.matches("kind: CustomResourceDefinition").count(), 2);
-    assert!(!render(&helm, "least", &[]).contains("CustomResourceDefinition"));
+    let unkept = render("default", &["--set", "crds.keep=false"]);
+    assert!(!unkept.contains("helm.sh/resource-policy"));
+    assert_eq!(unkept.matches("kind: CustomResourceDefinition").count(), 2);
+    assert!(!render("minimal", &[]).contains("CustomResourceDefinition"));
 }
 
 #[test]
-fn with_a_list_of_namespaces_the_operator_may_elsewhere_only_let_go_of_clusters() {
-    let Some(helm) = helm() else { return };
-    let all = render(&helm, "everything", &["--set", "crds.install=false"]);
-    let documents = all
+fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
+    let manifests = render("full", &["--set", "crds.install=false"]);
+    let roles: Vec<&str> = manifests
         .split("\n---\n")
-        .filter(|text| text.contains("\nkind: ClusterRole\n"));
-    let operator: Vec<&str> = documents
-        .filter(|text| !text.contains("aggregate-to"))
+        .filter(|text| text.contains("\nkind: ClusterRole\n") && !text.contains("aggregate-to"))
         .collect();
-    assert_eq!(operator.len(), 1);
-    for right in [
+    assert_eq!(roles.len(), 1);
+    for permission in [
         "secrets",
         "pods",
         "volumeclaims",
@@ -146,20 +124,20 @@ fn with_a_list_of_namespaces_the_operator_may_elsewhere_only_let_go_of_clusters(
         "update",
         "delete",
     ] {
-        let granted = operator[0].lines().any(|line| {
+        let granted = roles[0].lines().any(|line| {
             let line = line.trim_start();
-            !line.starts_with('#') && line.contains(right)
+            !line.starts_with('#') && line.contains(permission)
         });
-        assert!(!granted, "{right} in the whole of Kubernetes");
+        assert!(!granted, "{permission} is granted cluster-wide");
     }
-    // A namespace that is deleted takes the operator's role in it along, and would wait for ever for these.
-    let to_let_go = "resources: [standbyclusters, standbyviews]\n  verbs: [get, patch]\n";
-    assert!(operator[0].contains(to_let_go), "{}", operator[0]);
+    // Deleting a namespace deletes the operator's Role in it. Without this rule the finalizers
+    // would then block the deletion forever.
+    let rule = "resources: [standbyclusters, standbyviews]\n  verbs: [get, patch]\n";
+    assert!(roles[0].contains(rule), "{}", roles[0]);
 }
 
 #[test]
-fn wrong_values_are_refused_with_their_name() {
-    let Some(helm) = helm() else { return };
+fn invalid_values_are_rejected_by_name() {
     for (value, name) in [
         ("replicaCount=0", "/replicaCount"),
         ("replicaCuont=2", "replicaCuont"),
@@ -173,8 +151,9 @@ fn wrong_values_are_refused_with_their_name() {
             "Set metrics.service=true",
         ),
     ] {
-        let output = run(&helm, &["template", "standby", ".", "--set", value]);
-        assert!(!output.status.success(), "{value} was taken");
-        assert!(text(&output).contains(name), "{value}: {}", text(&output));
+        let output = helm(&["template", "standby", ".", "--set", value]);
+        assert!(!output.status.success(), "{value} was accepted");
+        let message = printed(&output);
+        assert!(message.contains(name), "{value}: {message}");
     }
 }

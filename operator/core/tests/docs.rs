@@ -1,38 +1,25 @@
-//! What docs/operating.md calls by name exists: conditions' reasons, states, faults and Events. A word of
-//! the documentation that no source knows is a word that nobody will ever see.
+//! Checks the condition reasons, states, faults and Events in the manual against the code.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-const GUIDE: &str = include_str!("../../../docs/operating.md");
+use standby_api::reasons::EventReason;
 
-fn sources(folder: &Path, text: &mut String) {
-    let entries = std::fs::read_dir(folder).expect("a folder of sources");
-    let paths: Vec<PathBuf> = entries
-        .map(|entry| entry.expect("an entry").path())
-        .collect();
-    for path in paths {
-        if path.is_dir() {
-            sources(&path, text);
-        } else if path.extension().is_some_and(|kind| kind == "rs") {
-            text.push_str(&std::fs::read_to_string(&path).expect("a source"));
-        }
-    }
-}
+use crate::support::{manual_sections, read_files};
 
-/// The text of the sections with those headings, up to the next heading of any level.
-fn sections(headings: &[&str]) -> String {
-    let mut inside = false;
-    let lines = GUIDE.lines().filter(|line| {
-        if line.starts_with('#') {
-            inside = headings.contains(&line.trim_start_matches(['#', ' ']));
-        }
-        inside
-    });
-    lines.collect::<Vec<_>>().join("\n")
-}
+/// The headings of the sections that document the status, on any page under `docs/`.
+const STATUS_HEADINGS: [&str; 5] = [
+    "Status",
+    "What the status says",
+    "Conditions",
+    "Fields",
+    "Events",
+];
 
-/// Words in backticks that are made like a reason: `FailoverBlocked`.
+/// Words in those sections that Kubernetes defines.
+const CONDITION_STATUSES: [&str; 3] = ["True", "False", "Unknown"];
+
+/// The `CamelCase` words in backticks, such as `FailoverBlocked`.
 fn reasons(text: &str) -> BTreeSet<&str> {
     let is_reason = |word: &&str| {
         word.starts_with(|c: char| c.is_ascii_uppercase())
@@ -46,48 +33,46 @@ fn reasons(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Kinds and values that stand in the same sections and are not ours.
-const OTHERS: [&str; 3] = ["True", "False", "Unknown"];
-
-fn known() -> BTreeSet<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut text = String::new();
-    for folder in ["src", "../src", "../api/src"] {
-        sources(&root.join(folder), &mut text);
-    }
-    text.split(|c: char| !c.is_ascii_alphanumeric())
+/// Every word in the sources of the operator, its core and its API.
+fn source_words() -> BTreeSet<String> {
+    let sources: Vec<String> = ["src", "../src", "../api/src"]
+        .into_iter()
+        .flat_map(|directory| read_files(Path::new(directory), "rs"))
+        .collect();
+    sources
+        .iter()
+        .flat_map(|source| source.split(|c: char| !c.is_ascii_alphanumeric()))
         .map(str::to_owned)
         .collect()
 }
 
 #[test]
-fn every_reason_and_event_of_the_guide_is_in_the_sources() {
-    let text = sections(&["Conditions", "What the status says", "Fields", "Events"]);
-    let named = reasons(&text);
-    assert!(named.len() > 30, "the sections were not found: {named:?}");
-    let known = known();
-    let unknown: Vec<_> = named
+fn every_documented_reason_exists_in_the_code() {
+    let text = manual_sections(&STATUS_HEADINGS);
+    let documented = reasons(&text);
+    assert!(
+        documented.len() > 30,
+        "the sections {STATUS_HEADINGS:?} were not found under docs/"
+    );
+    let known = source_words();
+    let unknown: Vec<_> = documented
         .iter()
-        .filter(|word| !OTHERS.contains(word) && !known.contains(**word))
+        .filter(|word| !CONDITION_STATUSES.contains(word) && !known.contains(**word))
         .collect();
-    assert!(unknown.is_empty(), "no source knows {unknown:?}");
+    assert!(unknown.is_empty(), "documented but unknown: {unknown:?}");
 }
 
 #[test]
-fn every_event_that_is_told_is_in_the_guide() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut text = String::new();
-    for folder in ["src", "../src"] {
-        sources(&root.join(folder), &mut text);
-    }
-    let guide = sections(&["Events"]);
-    let documented = reasons(&guide);
-    let told: BTreeSet<&str> = text
-        .split(".tell(")
-        .skip(1)
-        .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split('"').next())
+fn every_event_reason_is_documented() {
+    let text = manual_sections(&["Events"]);
+    let documented = reasons(&text);
+    let missing: Vec<_> = EventReason::ALL
+        .map(EventReason::as_str)
+        .into_iter()
+        .filter(|reason| !documented.contains(reason))
         .collect();
-    assert!(told.len() > 5, "no Event was found in the sources");
-    let missing: Vec<_> = told.difference(&documented).collect();
-    assert!(missing.is_empty(), "the guide does not name {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "no \"Events\" section under docs/ lists {missing:?}"
+    );
 }

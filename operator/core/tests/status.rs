@@ -9,7 +9,7 @@ use standby_operator_core::observe::{Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
 use standby_operator_core::status::{Moment, differs, status};
 
-use crate::support::{ObservationExt, healthy_view, id, observed};
+use crate::support::{ObservationExt, healthy_view, id, manual_sections, observed};
 
 fn moment(seconds: i64) -> Moment {
     Moment {
@@ -395,7 +395,7 @@ fn the_only_copy_that_is_damaged_has_a_way_out() {
     let status = seen(&observation, &mut Memory::default(), None, moment(1));
     let section = "The only copy is damaged";
     assert!(status.options[0].cost.contains(section));
-    assert!(include_str!("../../../docs/not-ready.md").contains(&format!("## {section}")));
+    assert!(!manual_sections(&[section]).is_empty());
 }
 
 #[test]

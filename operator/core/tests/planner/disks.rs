@@ -4,7 +4,7 @@ use standby_core::Micros;
 use standby_operator_core::memory::Memory;
 use standby_operator_core::plan::{Phase, plan};
 
-use crate::support::{ObservationExt, healthy_view, id, observed};
+use crate::support::{ObservationExt, deletes_pods, healthy_view, id, observed};
 
 const NOW: Micros = Micros::from_millis(100_000);
 
@@ -34,7 +34,7 @@ fn a_deleted_claim_on_a_hung_disk_does_not_wait_for_another_hung_disk() {
     assert!(plan.contains("- delete pod db-3"), "{plan}");
     assert!(!plan.contains("- delete pod db-2"), "{plan}");
     observation.lose(1);
-    assert!(!observation.first_plan(NOW).deletes_pods());
+    assert!(!deletes_pods(&observation.first_plan(NOW)));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_full_follower_mounts_its_grown_volume_anew_while_a_standby_is_missing() {
             observation.claim_of(2).grows_when_mounted = grown.then_some(long_ago);
             memory.observe(&observation, now);
             let plan = plan(&observation, &mut memory, now);
-            assert_eq!(plan.deletes_pods(), goes, "{plan}");
+            assert_eq!(deletes_pods(&plan), goes, "{plan}");
         }
     }
 }

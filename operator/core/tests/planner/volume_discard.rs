@@ -6,7 +6,7 @@ use standby_operator_core::memory::Memory;
 use standby_operator_core::observe::{HostFacts, Observation, WriteStall};
 use standby_operator_core::plan::{Action, Notice, Phase, Plan, plan};
 
-use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
+use crate::support::{ObservationExt, cluster_id, deletes_pods, healthy_view, id, observed};
 
 /// What is different.
 type Happens = fn(&mut Observation);
@@ -75,7 +75,7 @@ fn a_deleted_claim_on_a_dead_host_does_not_wait_for_another_dead_host() {
     assert!(!plan.contains("- delete pod db-2"), "{plan}");
     observation.lose(1);
     assert!(
-        !planned(&observation).deletes_pods(),
+        !deletes_pods(&planned(&observation)),
         "it may be the last copy"
     );
 }

@@ -2,23 +2,12 @@
 //! look at it, then run with `STANDBY_REWRITE_GOLDEN=1`.
 
 use standby_operator_core::plan::Phase;
-use std::path::Path;
 
 use super::{Host, Sim, Volume};
+use crate::support::assert_snapshot;
 
-fn golden(name: &str, sim: &Sim) {
-    let path =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/replay/{name}.txt"));
-    let story = sim.story();
-    if std::env::var_os("STANDBY_REWRITE_GOLDEN").is_some() {
-        std::fs::write(&path, &story).expect("the folder can be written");
-    }
-    let file = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        file == story,
-        "{} is not what happens:\n{story}",
-        path.display()
-    );
+fn assert_transcript(name: &str, sim: &Sim) {
+    assert_snapshot("replay", name, &sim.story());
 }
 
 fn settled(sim: &mut Sim, phase: Phase) {
@@ -44,7 +33,7 @@ fn a_new_image_reaches_replicas_first_and_the_primary_last() {
     sim.template("2");
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    golden("roll-three", &sim);
+    assert_transcript("rollout_three_nodes", &sim);
 }
 
 #[test]
@@ -54,7 +43,7 @@ fn five_nodes_roll_one_by_one() {
     sim.template("2");
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    golden("roll-five", &sim);
+    assert_transcript("rollout_five_nodes", &sim);
 }
 
 #[test]
@@ -64,7 +53,7 @@ fn two_nodes_roll_although_nobody_can_stand_in() {
     sim.template("2");
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    golden("roll-two", &sim);
+    assert_transcript("rollout_two_nodes", &sim);
 }
 
 #[test]
@@ -74,7 +63,7 @@ fn a_single_node_is_replaced_where_it_stands() {
     sim.template("2");
     settled(&mut sim, Phase::Alone);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    golden("roll-one", &sim);
+    assert_transcript("rollout_single_node", &sim);
 }
 
 #[test]
@@ -83,7 +72,7 @@ fn a_single_node_that_was_put_back_is_given_a_new_epoch() {
     sim.say("the volume is put back while the node is down");
     sim.put_back("db-1");
     settled(&mut sim, Phase::Alone);
-    golden("put-back-one", &sim);
+    assert_transcript("rolled_back_single_node", &sim);
 }
 
 #[test]
@@ -95,7 +84,7 @@ fn a_standby_that_the_primary_does_not_hear_is_replaced_and_stays_a_replica() {
     sim.say("it arrives again");
     sim.unheard.clear();
     settled(&mut sim, Phase::Healthy);
-    golden("unheard-three", &sim);
+    assert_transcript("partition_standby", &sim);
 }
 
 #[test]
@@ -105,7 +94,7 @@ fn a_standby_that_the_primary_does_not_hear_stays_if_nobody_can_take_its_place()
     sim.mute("db-2");
     sim.mute("db-3");
     settled(&mut sim, Phase::Healthy);
-    golden("unheard-all", &sim);
+    assert_transcript("partition_all_followers", &sim);
 }
 
 #[test]
@@ -131,7 +120,7 @@ fn a_new_image_that_does_not_start_stops_at_the_first_replica_and_a_better_one_g
     sim.template("good");
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "good"));
-    golden("roll-stopped", &sim);
+    assert_transcript("rollout_broken_image", &sim);
 }
 
 #[test]
@@ -150,7 +139,7 @@ fn a_rolling_change_waits_for_its_window_and_an_ordered_restart_does_not() {
     sim.window(true);
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    golden("roll-window", &sim);
+    assert_transcript("rollout_maintenance_window", &sim);
 }
 
 #[test]
@@ -163,7 +152,7 @@ fn one_node_becomes_three_and_one_again() {
     sim.scale(1);
     settled(&mut sim, Phase::Alone);
     assert_eq!((sim.pods.len(), sim.claims.len()), (1, 1));
-    golden("scale", &sim);
+    assert_transcript("scale", &sim);
 }
 
 #[test]
@@ -193,7 +182,7 @@ fn a_primary_above_the_number_asked_for_hands_over_before_it_goes() {
     sim.scale(1);
     settled(&mut sim, Phase::Alone);
     assert_eq!(sim.primary(), "db-1");
-    golden("scale-down-primary", &sim);
+    assert_transcript("scale_down_primary", &sim);
 }
 
 #[test]
@@ -205,21 +194,21 @@ fn the_claim_of_every_node_can_be_deleted_at_once_without_loss() {
     }
     settled(&mut sim, Phase::Healthy);
     assert_eq!(sim.copies(), 3);
-    golden("claims-deleted", &sim);
+    assert_transcript("pvcs_deleted", &sim);
 }
 
 #[test]
 fn a_lost_volume_is_replaced_by_an_empty_one_that_is_filled() {
     for (which, name) in [
-        ("db-3", "volume-lost-replica"),
-        ("db-1", "volume-lost-primary"),
+        ("db-3", "volume_lost_replica"),
+        ("db-1", "volume_lost_primary"),
     ] {
         let mut sim = Sim::new(3);
         sim.say(&format!("the volume of {which} is lost"));
         sim.lose_volume(which);
         settled(&mut sim, Phase::Healthy);
         assert_eq!(sim.copies(), 3);
-        golden(name, &sim);
+        assert_transcript(name, &sim);
     }
 }
 
@@ -236,7 +225,7 @@ fn a_host_that_is_gone_with_its_volume_is_replaced_once_others_have_everything()
     sim.pass(60_000);
     settled(&mut sim, Phase::Healthy);
     assert_eq!(sim.pods.len(), 3);
-    golden("host-gone", &sim);
+    assert_transcript("host_gone", &sim);
 }
 
 /// The host of a node is gone for good, and somebody has deleted its Node object.
@@ -350,7 +339,7 @@ fn pods_on_a_cordoned_host_move_when_their_volume_can() {
             .values()
             .all(|pod| pod.host.as_ref() != Some(&host))
     );
-    golden("cordon-movable", &sim);
+    assert_transcript("cordon_movable_volumes", &sim);
 }
 
 #[test]
@@ -364,7 +353,7 @@ fn the_primary_leaves_a_cordoned_host_even_when_its_volume_cannot() {
     settled(&mut sim, Phase::Healthy);
     assert_ne!(sim.primary(), primary);
     assert_eq!(sim.pods.len(), 3);
-    golden("cordon-local", &sim);
+    assert_transcript("cordon_local_volumes", &sim);
 }
 
 #[test]
@@ -376,7 +365,7 @@ fn a_drained_primary_hands_over() {
     sim.host(&host, |_| Host::Cordoned);
     sim.delete_pod(&primary);
     settled(&mut sim, Phase::Healthy);
-    golden("drain", &sim);
+    assert_transcript("drain", &sim);
 }
 
 #[test]
@@ -387,7 +376,7 @@ fn all_pods_can_be_deleted_at_once() {
         sim.delete_pod(name);
     }
     settled(&mut sim, Phase::Healthy);
-    golden("pods-deleted", &sim);
+    assert_transcript("pods_deleted", &sim);
 }
 
 #[test]
@@ -402,7 +391,7 @@ fn a_zone_with_primary_and_standby_is_lost_and_comes_back() {
     sim.host(&one, |_| Host::Ready);
     sim.host(&two, |_| Host::Ready);
     settled(&mut sim, Phase::Healthy);
-    golden("zone-lost", &sim);
+    assert_transcript("zone_lost", &sim);
 }
 
 #[test]
@@ -419,7 +408,7 @@ fn a_cluster_sleeps_and_wakes_with_everything() {
     settled(&mut sim, Phase::Healthy);
     assert!(sim.recorded.clone().map(|v| v.epoch) > epoch);
     assert!(sim.acknowledged > written);
-    golden("hibernate", &sim);
+    assert_transcript("hibernate", &sim);
 }
 
 #[test]
@@ -461,21 +450,21 @@ fn adopted(instances: u32) -> Sim {
 
 #[test]
 fn volumes_that_were_kept_are_adopted_by_a_new_cluster_of_the_same_name() {
-    golden("adopt", &adopted(3));
+    assert_transcript("adopt", &adopted(3));
 }
 
 #[test]
 fn a_smaller_cluster_asks_every_volume_that_was_kept_before_it_lets_go_of_some() {
     let sim = adopted(2);
     assert_eq!((sim.pods.len(), sim.claims.len()), (2, 3));
-    golden("adopt-fewer", &sim);
+    assert_transcript("adopt_fewer_nodes", &sim);
 }
 
 #[test]
 fn a_larger_cluster_fills_new_volumes_beside_those_that_were_kept() {
     let sim = adopted(4);
     assert_eq!(sim.copies(), 4);
-    golden("adopt-more", &sim);
+    assert_transcript("adopt_more_nodes", &sim);
 }
 
 #[test]
@@ -487,7 +476,7 @@ fn a_fenced_replica_does_not_stand_in_for_the_synchronous_node() {
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
     assert_ne!(sim.primary(), "db-3");
-    golden("roll-fenced", &sim);
+    assert_transcript("rollout_fenced_replica", &sim);
 }
 
 #[test]
@@ -510,7 +499,7 @@ fn a_foreign_volume_is_refused_and_kept() {
     sim.pass(600_000);
     settled(&mut sim, Phase::Healthy);
     assert!(sim.volumes.contains_key(&volume));
-    golden("foreign-volume", &sim);
+    assert_transcript("foreign_volume", &sim);
 }
 
 #[test]
@@ -520,5 +509,5 @@ fn claims_grow_with_the_specification() {
     sim.cluster.upkeep.storage_bytes = 2 << 30;
     settled(&mut sim, Phase::Healthy);
     assert!(sim.claims.values().all(|claim| claim.bytes == 2 << 30));
-    golden("grow", &sim);
+    assert_transcript("pvc_expansion", &sim);
 }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
@@ -13,12 +12,12 @@ use standby_api::{NodeRole, StandbyCluster};
 use standby_core::{ClusterId, NodeId, View};
 use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};
-use standby_operator_core::resources::{
-    meta, network_policy, pod, pod_disruption_budget, view, volume_claim,
-};
+use standby_operator_core::resources::{meta, network_policy, pdb, pod, pvc, view};
 use standby_operator_core::spec::validate::{
     Invalid, Settings, ValidatedCluster, for_failover, validate,
 };
+
+use crate::support::assert_snapshot;
 
 fn settings() -> Settings {
     Settings {
@@ -82,21 +81,11 @@ fn full() -> ValidatedCluster {
     }))
 }
 
-fn golden(name: &str, object: &impl Serialize) {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/golden")
-        .join(name);
-    // By way of JSON, so that keys are sorted and absent fields stay absent.
-    let value = serde_json::to_value(object).expect("an object is JSON");
-    let yaml = serde_yaml::to_string(&value).expect("JSON is YAML");
-    if std::env::var_os("STANDBY_REWRITE_GOLDEN").is_some() {
-        std::fs::write(&path, &yaml).expect("the folder can be written");
-    }
-    let file = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        file == yaml,
-        "{name} has changed: look at it, then run with STANDBY_REWRITE_GOLDEN=1\n{yaml}"
-    );
+fn assert_yaml(name: &str, object: &impl Serialize) {
+    // Convert to JSON first, so that keys are sorted and absent fields stay absent.
+    let value = serde_json::to_value(object).expect("serialize to JSON");
+    let yaml = serde_yaml::to_string(&value).expect("serialize to YAML");
+    assert_snapshot("resources", name, &yaml);
 }
 
 fn target(pod: &str, last: u8, role: NodeRole) -> Target {
@@ -129,36 +118,21 @@ fn led_to(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str> {
 #[test]
 fn the_objects_of_a_minimal_cluster() {
     let cluster = minimal();
-    golden(
-        "pod.yaml",
-        &pod::pod(&cluster, "db-1", Some(NodeRole::Primary)),
-    );
-    golden(
-        "persistentvolumeclaim.yaml",
-        &volume_claim::volume_claim(&cluster, "db-1"),
-    );
-    golden(
-        "service-rw.yaml",
-        &service::service(&cluster, Access::ReadWrite),
-    );
-    golden(
-        "poddisruptionbudget.yaml",
-        &pod_disruption_budget::pod_disruption_budget(&cluster, 2),
-    );
-    golden(
-        "networkpolicy.yaml",
-        &network_policy::network_policy(&cluster),
-    );
+    assert_yaml("pod", &pod::pod(&cluster, "db-1", Some(NodeRole::Primary)));
+    assert_yaml("pvc", &pvc::volume_claim(&cluster, "db-1"));
+    assert_yaml("service_rw", &service::service(&cluster, Access::ReadWrite));
+    assert_yaml("pdb", &pdb::pod_disruption_budget(&cluster, 2));
+    assert_yaml("network_policy", &network_policy::network_policy(&cluster));
     let first = View::first(cluster.id.clone(), NodeId::new("db-1", "00000000000000a1"))
         .led_by("b0f5a7d1c2e34f60");
-    golden("standbyview.yaml", &view::view(&cluster, &first, None));
+    assert_yaml("view", &view::view(&cluster, &first, None));
     let [_, primary, _] = targets();
-    golden(
-        "endpointslice-rw.yaml",
+    assert_yaml(
+        "endpoint_slice_rw",
         &endpoint_slice::read_write(&cluster, Family::V4, Some(&primary)),
     );
-    golden(
-        "endpointslice-ro.yaml",
+    assert_yaml(
+        "endpoint_slice_ro",
         &endpoint_slice::read(&cluster, Access::ReadOnly, Family::V4, &targets()),
     );
 }
@@ -166,13 +140,10 @@ fn the_objects_of_a_minimal_cluster() {
 #[test]
 fn the_objects_of_a_cluster_with_every_field() {
     let cluster = full();
-    golden("full-pod.yaml", &pod::pod(&cluster, "db-2", None));
-    golden(
-        "full-persistentvolumeclaim.yaml",
-        &volume_claim::volume_claim(&cluster, "db-2"),
-    );
-    golden(
-        "full-networkpolicy.yaml",
+    assert_yaml("full_pod", &pod::pod(&cluster, "db-2", None));
+    assert_yaml("full_pvc", &pvc::volume_claim(&cluster, "db-2"));
+    assert_yaml(
+        "full_network_policy",
         &network_policy::network_policy(&cluster),
     );
 }
@@ -195,7 +166,7 @@ fn the_read_write_service_leads_to_the_primary_or_nowhere() {
 }
 
 #[test]
-#[should_panic(expected = "only the primary is announced for writes")]
+#[should_panic(expected = "only the primary may be published for writes")]
 fn nothing_but_the_primary_is_ever_announced_for_writes() {
     let [replica, _, _] = targets();
     let _ = endpoint_slice::read_write(&minimal(), Family::V4, Some(&replica));
@@ -338,14 +309,14 @@ fn the_same_amount_written_otherwise_restarts_nothing() {
 }
 
 /// If this fails, the pod that is built has changed. Decide whether running pods shall be replaced for
-/// it: then raise `pod::FORM`. Put the new hash here either way.
+/// it: then raise `pod::LAYOUT_VERSION`. Put the new hash here either way.
 #[test]
 fn whether_a_changed_pod_restarts_every_cluster_is_a_decision() {
     let spec = pod::pod(&minimal(), "db-1", None).spec;
     let text = serde_json::to_vec(&spec).expect("json");
     let hash = sha2::Sha256::digest(text);
     let start = [0xa0, 0x63, 0xb1, 0x4b, 0xf5, 0x17, 0x7c, 0xd2];
-    assert_eq!((pod::FORM, &hash[..8]), (1, start.as_slice()));
+    assert_eq!((pod::LAYOUT_VERSION, &hash[..8]), (1, start.as_slice()));
     assert!(built_from(&minimal()).starts_with("1-"));
 }
 
@@ -368,7 +339,7 @@ fn retained_volumes_have_no_owner_and_keep_their_identity() {
         Some(ClusterId("an-earlier-one".into())),
     )
     .expect("the resource is valid");
-    let claim = volume_claim::volume_claim(&adopted, "db-1");
+    let claim = pvc::volume_claim(&adopted, "db-1");
     assert_eq!(claim.metadata.owner_references, None);
     assert_eq!(
         claim.metadata.annotations.unwrap()["standby.dev/cluster-id"],

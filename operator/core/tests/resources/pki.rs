@@ -4,8 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, Time};
 use serde_json::{Value, json};
+use standby_operator_core::resources::ca_rotation::{self, Step};
 use standby_operator_core::resources::pki::{Authority, Issued, Renewal, Subject};
-use standby_operator_core::resources::rotation::{self, Step};
 use standby_operator_core::resources::secret;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 use x509_parser::extensions::GeneralName;
@@ -165,7 +165,7 @@ fn a_secret_that_somebody_emptied_is_filled_again() {
         Authority::from_secret(&empty)
             .unwrap_err()
             .to_string()
-            .contains("has no key tls.crt")
+            .contains("key tls.crt of Secret")
     );
 }
 
@@ -258,15 +258,15 @@ fn trusts(bundle: &str, issued: &Issued) -> bool {
 fn while_a_ca_is_replaced_everybody_trusts_everybody() {
     let mut at = now();
     let mut stored = secret::authority(&cluster(), &authority());
-    assert_eq!(rotation::due(&stored, at), None);
+    assert_eq!(ca_rotation::due(&stored, at), None);
     let annotations = stored.metadata.annotations.get_or_insert_default();
     annotations.insert("standby.dev/rotate-ca".into(), "true".into());
     let first = Authority::from_secret(&stored).expect("a CA");
     let mut before = first.issue(&NODE, at).expect("it is issued");
     let mut steps = Vec::new();
     for _ in 0..20 {
-        if let Some(step) = rotation::due(&stored, at) {
-            let patch = rotation::patch(&stored, step, "db", "shop", at).expect("a patch");
+        if let Some(step) = ca_rotation::due(&stored, at) {
+            let patch = ca_rotation::patch(&stored, step, "db", "shop", at).expect("a patch");
             stored = patched(&stored, &patch);
             steps.push(step);
             let ca = Authority::from_secret(&stored).expect("a CA");
@@ -303,9 +303,9 @@ fn while_a_ca_is_replaced_everybody_trusts_everybody() {
 #[test]
 fn a_ca_is_replaced_by_itself_when_two_thirds_of_its_time_have_passed() {
     let stored = secret::authority(&cluster(), &authority());
-    assert_eq!(rotation::due(&stored, now() + days(2_400)), None);
+    assert_eq!(ca_rotation::due(&stored, now() + days(2_400)), None);
     assert_eq!(
-        rotation::due(&stored, now() + days(2_440)),
+        ca_rotation::due(&stored, now() + days(2_440)),
         Some(Step::Introduce)
     );
 }
@@ -319,7 +319,7 @@ fn a_ca_that_was_made_while_every_clock_was_ahead_is_replaced() {
             time: Some(Time(now() + ahead)),
             ..ManagedFieldsEntry::default()
         }]);
-        rotation::due(&stored, now())
+        ca_rotation::due(&stored, now())
     };
     assert_eq!(due(days(1)), None, "clocks differ");
     assert_eq!(due(days(30)), Some(Step::Introduce));
@@ -330,7 +330,7 @@ fn a_ca_that_was_made_while_every_clock_was_ahead_is_replaced() {
 fn the_overlap_of_two_cas_is_as_long_as_it_must_be_though_a_clock_was_behind() {
     let behind = now() - days(40);
     let introduced = |stored: &Secret, step, at| {
-        let patch = rotation::patch(stored, step, "db", "shop", at).expect("a patch");
+        let patch = ca_rotation::patch(stored, step, "db", "shop", at).expect("a patch");
         patched(stored, &patch)
     };
     let stored = secret::authority(&cluster(), &authority());
@@ -340,31 +340,49 @@ fn the_overlap_of_two_cas_is_as_long_as_it_must_be_though_a_clock_was_behind() {
         time: Some(Time(now())),
         ..ManagedFieldsEntry::default()
     }]);
-    assert_eq!(rotation::due(&stored, now() + days(6)), None);
-    assert_eq!(rotation::due(&stored, now() + days(7)), Some(Step::Switch));
+    assert_eq!(ca_rotation::due(&stored, now() + days(6)), None);
+    assert_eq!(
+        ca_rotation::due(&stored, now() + days(7)),
+        Some(Step::Switch)
+    );
 }
 
 #[test]
 fn what_a_clock_that_was_ahead_did_to_a_ca_is_put_right() {
     let ahead = now() + days(3_000);
     let take = |stored: &Secret, step: Step, at: Timestamp| {
-        let patch = rotation::patch(stored, step, "db", "shop", at).expect("a patch");
+        let patch = ca_rotation::patch(stored, step, "db", "shop", at).expect("a patch");
         patched(stored, &patch)
     };
     let ca = Authority::new("db", "shop", ahead).expect("a CA");
     let stored = secret::authority(&cluster(), &ca);
     let introduce = Some(Step::Introduce);
-    assert_eq!(rotation::due(&stored, now()), introduce, "it is not valid");
+    assert_eq!(
+        ca_rotation::due(&stored, now()),
+        introduce,
+        "it is not valid"
+    );
     let stored = take(&stored, Step::Introduce, ahead);
-    assert_eq!(rotation::due(&stored, now()), introduce, "nor is the next");
+    assert_eq!(
+        ca_rotation::due(&stored, now()),
+        introduce,
+        "nor is the next"
+    );
     let stored = take(&stored, Step::Introduce, now());
     let settle = Some(Step::Settle);
-    assert_eq!(rotation::due(&stored, now()), settle);
+    assert_eq!(ca_rotation::due(&stored, now()), settle);
     let stored = take(&stored, Step::Settle, ahead);
-    assert_eq!(rotation::due(&stored, now()), settle, "that day is to come");
+    assert_eq!(
+        ca_rotation::due(&stored, now()),
+        settle,
+        "that day is to come"
+    );
     let stored = take(&stored, Step::Settle, now());
-    assert_eq!(rotation::due(&stored, now()), None);
-    assert_eq!(rotation::due(&stored, now() + days(7)), Some(Step::Switch));
+    assert_eq!(ca_rotation::due(&stored, now()), None);
+    assert_eq!(
+        ca_rotation::due(&stored, now() + days(7)),
+        Some(Step::Switch)
+    );
 }
 
 #[test]
@@ -373,7 +391,7 @@ fn every_step_of_a_rotation_issues_every_certificate_anew() {
     let ca = Authority::from_secret(&stored).expect("a CA");
     let leaf = secret::node(&cluster(), "db-1", &ca.issue(&NODE, now()).expect("issued"));
     let step = Step::Introduce;
-    let patch = rotation::patch(&stored, step, "db", "shop", now()).expect("a patch");
+    let patch = ca_rotation::patch(&stored, step, "db", "shop", now()).expect("a patch");
     let both = Authority::from_secret(&patched(&stored, &patch)).expect("a CA");
     assert_eq!(
         both.renewal(&leaf, &NODE, now()),

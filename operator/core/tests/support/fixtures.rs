@@ -1,0 +1,281 @@
+//! Observations for tests: a cluster of three, healthy unless a test changes it.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
+
+use standby_operator_core::detect::{Loss, Thresholds};
+use standby_operator_core::memory::Memory;
+use standby_operator_core::observe::{
+    ClaimFacts, ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
+    Observation, Peer, PodFacts, PrimaryLink, Recorded, Stream, Upkeep,
+};
+use standby_operator_core::orders::Orders;
+use standby_operator_core::plan::{Action, Plan, plan};
+use standby_operator_core::policy::Policy;
+
+/// What pods are built from.
+pub const TEMPLATE: &str = "1-aa";
+
+pub fn id(serial: u32) -> NodeId {
+    NodeId::new(format!("db-{serial}"), format!("{serial:016x}"))
+}
+
+pub fn cluster_id() -> ClusterId {
+    ClusterId("c0ffee".into())
+}
+
+pub fn facts() -> ClusterFacts {
+    ClusterFacts {
+        name: "db".into(),
+        namespace: "shop".into(),
+        id: cluster_id(),
+        generation: 1,
+        wanted: vec!["db-1".into(), "db-2".into(), "db-3".into()],
+        deleting: false,
+        retain_volumes: false,
+        may_go_alone: false,
+        automatic: true,
+        thresholds: Thresholds::default(),
+        replace_after: Micros::from_millis(60_000),
+        write_stuck: Micros::from_millis(3_000),
+        orders: Orders::default(),
+        policy: Policy::default(),
+        hibernated: false,
+        had_view: false,
+        upkeep: Upkeep {
+            built_from: TEMPLATE.into(),
+            ..Upkeep::default()
+        },
+    }
+}
+
+pub fn pod(serial: u32) -> PodFacts {
+    PodFacts {
+        uid: format!("pod-{serial}"),
+        ip: Some(format!("10.0.0.{serial}")),
+        host: Some(format!("host-{serial}")),
+        zone: Some(format!("zone-{serial}")),
+        container: Container {
+            running: Some(format!("c-{serial}")),
+            ..Container::default()
+        },
+        ready: true,
+        built_from: Some(TEMPLATE.into()),
+        ..PodFacts::default()
+    }
+}
+
+pub fn claim(serial: u32) -> ClaimFacts {
+    ClaimFacts {
+        uid: format!("claim-{serial}"),
+        looked_up: true,
+        room_elsewhere: true,
+        owned: true,
+        ..ClaimFacts::default()
+    }
+}
+
+pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
+    NodeReport {
+        at: Micros(0),
+        pod_uid: format!("pod-{serial}"),
+        node: id(serial),
+        cluster_id: cluster_id(),
+        run: "run-1".into(),
+        role: NodeRole::Unassigned,
+        view: view.cloned(),
+        last: Position::new(view.map_or(Epoch(1), |view| view.epoch), Index(10)),
+        durable: Index(10),
+        commit: Index(10),
+        applied: Index(10),
+        serving: false,
+        drained: false,
+        wants_handover: false,
+        peers: Vec::new(),
+        link: None,
+        stall: None,
+        applying: Micros(0),
+        syncing: Micros(0),
+        doubt: String::new(),
+        doubts_view: false,
+        log_unconfirmed: false,
+        wants_switchover_to: None,
+        disk_total_bytes: 1 << 30,
+        disk_free_bytes: 1 << 29,
+        disk_full: false,
+        quota_reached: false,
+        version: "0.1.0".into(),
+    }
+}
+
+pub fn peer(serial: u32) -> Peer {
+    Peer {
+        node: id(serial),
+        connected: true,
+        durable: Index(10),
+        silent: Micros(0),
+        phi: 0.0,
+        awaited: false,
+        complete: false,
+        in_snapshot: false,
+    }
+}
+
+pub fn up() -> PrimaryLink {
+    PrimaryLink {
+        state: LinkState::Up,
+        ..PrimaryLink::default()
+    }
+}
+
+/// `db-1` primary with `db-2` in epoch 2, everybody fine.
+pub fn healthy_view() -> View {
+    View::first(cluster_id(), id(1)).with_synchronous([id(2)].into())
+}
+
+pub fn observed(view: Option<View>) -> Observation {
+    let mut nodes = BTreeMap::new();
+    for serial in 1..=3 {
+        let mut report = report(serial, view.as_ref());
+        match &view {
+            Some(view) if view.primary == id(serial) => {
+                report.role = NodeRole::Primary;
+                report.serving = view.can_acknowledge();
+                report.peers = (1..=3)
+                    .filter(|other| *other != serial)
+                    .map(|other| Peer {
+                        awaited: view.synchronous.contains(&id(other)),
+                        complete: view.synchronous.contains(&id(other)),
+                        ..peer(other)
+                    })
+                    .collect();
+            }
+            Some(_) => {
+                report.role = NodeRole::Follower;
+                report.link = Some(up());
+            }
+            None => {}
+        }
+        let role = view.as_ref().map(|view| {
+            if view.primary == id(serial) {
+                "primary"
+            } else if view.synchronous.contains(&id(serial)) {
+                "synchronous"
+            } else {
+                "replica"
+            }
+        });
+        nodes.insert(
+            format!("db-{serial}"),
+            NodeFacts {
+                pod: Some(PodFacts {
+                    role_label: role.map(Into::into),
+                    ..pod(serial)
+                }),
+                claim: Some(claim(serial)),
+                made_here: true,
+                host: HostFacts::Ready,
+                stream: Stream::Alive,
+                report: Some(report),
+            },
+        );
+    }
+    let recorded = view.map_or(Recorded::Absent, Recorded::View);
+    Observation {
+        cluster: facts(),
+        wall: Timestamp::UNIX_EPOCH,
+        losses: Vec::new(),
+        recorded,
+        nodes,
+    }
+}
+
+/// `db-1` restarted in the recorded epoch, with a log that ends at entry 5.
+pub fn restarted_short() -> Observation {
+    let mut observation = observed(Some(healthy_view()));
+    let said = observation.said(1);
+    said.role = NodeRole::Restarted;
+    said.run = "run-2".into();
+    said.serving = false;
+    said.peers.clear();
+    said.last.index = Index(5);
+    (said.durable, said.commit, said.applied) = (Index(5), Index(3), Index(3));
+    observation
+}
+
+pub fn deletes_pods(plan: &Plan) -> bool {
+    let mut actions = plan.actions.iter();
+    actions.any(|planned| matches!(planned.action, Action::DeletePod { .. }))
+}
+
+/// Shortcuts for changing and planning on a fixture.
+pub trait ObservationExt {
+    /// What an operator that remembers nothing makes of it.
+    fn first_plan(&self, now: Micros) -> Plan;
+    /// A person sets one annotation, and no other.
+    fn order(&mut self, annotation: &str, value: &str);
+    fn facts(&mut self, serial: u32) -> &mut NodeFacts;
+    fn said(&mut self, serial: u32) -> &mut NodeReport;
+    fn pod_of(&mut self, serial: u32) -> &mut PodFacts;
+    fn claim_of(&mut self, serial: u32) -> &mut ClaimFacts;
+    fn lose(&mut self, serial: u32);
+    /// A node knows of commits in the healthy view that its primary lacks (V11).
+    fn knows_more(&mut self, serial: u32);
+    fn link(&mut self, serial: u32, state: LinkState);
+}
+
+impl ObservationExt for Observation {
+    fn first_plan(&self, now: Micros) -> Plan {
+        let mut memory = Memory::default();
+        memory.observe(self, now);
+        plan(self, &mut memory, now)
+    }
+
+    fn order(&mut self, annotation: &str, value: &str) {
+        self.cluster.orders = Orders::read(&[(annotation.to_owned(), value.to_owned())].into());
+    }
+
+    fn facts(&mut self, serial: u32) -> &mut NodeFacts {
+        self.nodes
+            .get_mut(&format!("db-{serial}"))
+            .expect("a node of the fixture")
+    }
+
+    fn said(&mut self, serial: u32) -> &mut NodeReport {
+        self.facts(serial)
+            .report
+            .as_mut()
+            .expect("a report of the fixture")
+    }
+
+    fn pod_of(&mut self, serial: u32) -> &mut PodFacts {
+        self.facts(serial)
+            .pod
+            .as_mut()
+            .expect("a pod of the fixture")
+    }
+
+    fn claim_of(&mut self, serial: u32) -> &mut ClaimFacts {
+        let claim = self.facts(serial).claim.as_mut();
+        claim.expect("a claim of the fixture")
+    }
+
+    fn lose(&mut self, serial: u32) {
+        self.facts(serial).stream = Stream::Lost(Loss::Refused);
+    }
+
+    fn knows_more(&mut self, serial: u32) {
+        let said = self.said(serial);
+        said.last.epoch = healthy_view().epoch;
+        (said.doubt, said.doubts_view) = ("the primary's log parts from this one".into(), true);
+    }
+
+    fn link(&mut self, serial: u32, state: LinkState) {
+        self.said(serial).link = Some(PrimaryLink {
+            state,
+            ..PrimaryLink::default()
+        });
+    }
+}
