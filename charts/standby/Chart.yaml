@@ -1,6 +1,6 @@
 apiVersion: v2
 name: standby
-description: Replicated storage with a synchronous standby, looked after by an operator. Speaks etcd v3.
+description: An operator for etcd v3 compatible storage with a primary, a synchronous standby and read replicas.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,64 +1,64 @@
-# The image of the operator.
+# The operator image.
 image:
-  # Registry and name: where you pushed what operator/Dockerfile makes.
+  # The repository to which you pushed the image built from operator/Dockerfile.
   repository: standby-operator
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   # Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
 
-# The image of storage nodes whose StandbyCluster names none.
+# The storage node image, for StandbyClusters that do not set spec.image.
 nodeImage:
-  # Registry and name: where you pushed what node/Dockerfile makes.
+  # The repository to which you pushed the image built from node/Dockerfile.
   repository: standby-node
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
 
 # Names of Secrets with credentials for pulling the operator's image.
 imagePullSecrets: []
 
-# How many operators run. One leads, the others take over within seconds; with one alone there is no
-# failover while its host is down.
+# The number of operator replicas. One is the leader, and another takes over within seconds if it
+# fails. With a single replica there is no failover while its host is down.
 replicaCount: 2
 
-# The namespaces whose StandbyClusters are looked after. Empty: all of them. With a list, the operator
-# gets rights in these namespaces only, but for letting go of StandbyClusters: it may read and patch them, and
-# their views, by name everywhere, since a namespace that is deleted takes the rights in it along. It also reads
-# hosts, PersistentVolumes and StorageClasses everywhere.
+# The namespaces to watch for StandbyClusters. Empty means all namespaces.
+# With a list, the operator gets Roles in those namespaces only. Cluster-wide it can still read Nodes,
+# PersistentVolumes and StorageClasses, and get and patch StandbyClusters and StandbyViews by name. It
+# needs the latter to remove finalizers, because deleting a namespace also deletes the Role in it.
 watchNamespaces: []
 
-# What is logged: error, warn, info, debug or trace; or a filter such as "info,standby_operator=debug".
+# The log level (error, warn, info, debug or trace), or a filter such as "info,standby_operator=debug".
 logLevel: info
 # json or text.
 logFormat: json
 
-# Replaces the name that every object of this release is named after.
+# Overrides the base name of all objects in this release.
 fullnameOverride: ""
 
 crds:
-  # Whether this release brings the custom resource definitions. Turn it off if they were applied with
-  # kubectl: Helm does not take over what it did not make.
+  # Install the CRDs. Disable this if they were applied with kubectl, because Helm does not adopt
+  # objects that it did not create.
   install: true
-  # Whether they, and with them every StandbyCluster, stay when the release is uninstalled. With false, delete every
-  # StandbyCluster first: nobody is left to end them.
+  # Keep the CRDs, and so all StandbyClusters, when the release is uninstalled. If false, delete all
+  # StandbyClusters first: without the operator, their finalizers are never removed.
   keep: true
 
 serviceAccount:
-  # Whether to make one.
+  # Create a ServiceAccount for the operator.
   create: true
-  # Its name. Empty: made from the release.
+  # The ServiceAccount's name. Defaults to a name derived from the release.
   name: ""
-  # Annotations for it.
+  # Annotations for the ServiceAccount.
   annotations: {}
 
 rbac:
-  # Whether to make roles and bindings for the operator.
+  # Create the operator's roles and bindings.
   create: true
-  # Whether the roles view, edit and admin of Kubernetes include StandbyClusters.
+  # Aggregate StandbyCluster permissions into the built-in view, edit and admin roles.
   aggregate: true
 
-# CPU and memory of each operator. The limit is for up to 500 clusters: 216 MiB were measured at the peak with
-# 1,000 (docs/performance.md). For 1,000 take 512Mi: an operator above its limit is killed.
+# CPU and memory of each operator replica. The memory limit suits up to 500 clusters. For 1,000, use
+# 512Mi to avoid an OOM kill. See docs/performance.md for measurements.
 resources:
   requests:
     cpu: 50m
@@ -66,16 +66,16 @@ resources:
   limits:
     memory: 256Mi
 
-# More labels for the operator's pods.
+# Additional labels for the operator's pods.
 podLabels: {}
 # Annotations for the operator's pods.
 podAnnotations: {}
 # Name of the PriorityClass of the operator's pods.
 priorityClassName: ""
-# Run only on Kubernetes nodes with these labels.
+# Node selector for the operator's pods.
 nodeSelector: {}
-# Taints the operator's pods tolerate. The two here move an operator off a host that is gone after 30
-# seconds instead of Kubernetes' 300.
+# Tolerations for the operator's pods. These two evict a replica from a failed host after 30 seconds
+# instead of the Kubernetes default of 300.
 tolerations:
   - key: node.kubernetes.io/not-ready
     operator: Exists
@@ -85,33 +85,33 @@ tolerations:
     operator: Exists
     effect: NoExecute
     tolerationSeconds: 30
-# Affinity of the operator's pods, beside the spread over hosts and zones that is always there.
+# Affinity for the operator's pods. They are always spread over hosts and zones as well.
 affinity: {}
-# More environment variables of the operator, as in a container.
+# Additional environment variables for the operator, in the format of a container's env.
 extraEnv: []
 
-# Whether a drain leaves one operator running. Only with two or more.
+# Keep one operator replica running during drains. Applies only with two or more replicas.
 podDisruptionBudget:
   enabled: true
 
-# Whether only the operator's HTTP port can be reached.
+# Restrict ingress to the operator's HTTP port.
 networkPolicy:
   enabled: true
 
 metrics:
-  # Whether to make a Service for the operator's metrics.
+  # Create a Service for the operator's metrics.
   service: true
   serviceMonitor:
-    # Whether to make a ServiceMonitor for the operators (needs the Prometheus operator).
+    # Create a ServiceMonitor for the operators (needs the Prometheus operator).
     enabled: false
-    # Between two scrapes.
+    # The scrape interval.
     interval: 15s
-    # More labels, by which a Prometheus selects it.
+    # Additional labels, for the Prometheus selector to match.
     labels: {}
   podMonitor:
-    # Whether to make a PodMonitor for the storage nodes (needs the Prometheus operator).
+    # Create a PodMonitor for the storage nodes. Requires the Prometheus Operator.
     enabled: false
-    # Between two scrapes.
+    # The scrape interval.
     interval: 15s
-    # More labels, by which a Prometheus selects it.
+    # Additional labels, for the Prometheus selector to match.
     labels: {}

@@ -1,4 +1,4 @@
-{{/* The name that every object of this release is named after. */}}
+{{/* The base name of all objects in this release. */}}
 {{- define "standby.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride -}}
@@ -9,15 +9,15 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Labels that select the operator's pods. Storage nodes let these into their control port: keep
-     name and component as they are. */}}
+{{/* Labels that select the operator's pods. Do not change name or component: the storage
+     nodes' NetworkPolicy uses them to allow access to the control port. */}}
 {{- define "standby.selector" -}}
 app.kubernetes.io/name: standby
 app.kubernetes.io/component: operator
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
-{{/* Labels of every object. */}}
+{{/* Labels for all objects. */}}
 {{- define "standby.labels" -}}
 {{ include "standby.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
@@ -41,43 +41,43 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{ .Values.nodeImage.repository }}:{{ .Values.nodeImage.tag | default .Chart.AppVersion }}
 {{- end -}}
 
-{{/* What the operator may do where StandbyClusters live. Each rule says why. Objects are written by
-     server-side apply: patch, and create for what is not there yet. Nothing that only goes with its
-     cluster may be deleted: Kubernetes does that, by owner. */}}
+{{/* The operator's permissions in watched namespaces. Server-side apply needs patch, plus create
+     for new objects. Objects that live as long as their cluster need no delete permission, because
+     Kubernetes garbage-collects them. */}}
 {{- define "standby.rules" -}}
-# What people ask for: read it, and hold it by a finalizer until its volumes are let go of.
+# Read clusters, and keep a finalizer on them until their volumes are released.
 - apiGroups: [standby.dev]
   resources: [standbyclusters]
   verbs: [get, list, watch, patch]
-# Say what is.
+# Write the status.
 - apiGroups: [standby.dev]
   resources: [standbyclusters/status]
   verbs: [patch]
-# Be named as owner of a cluster's objects on API servers that check it.
+# Set owner references on API servers that enforce owner reference permissions.
 - apiGroups: [standby.dev]
   resources: [standbyclusters/finalizers]
   verbs: [update]
-# The recorded view: read live, replaced by compare-and-swap, released with its cluster.
+# Read the recorded view, replace it by compare-and-swap, and remove its finalizer.
 - apiGroups: [standby.dev]
   resources: [standbyviews]
   verbs: [get, list, watch, create, update, patch]
-# Storage nodes: made, labelled with their role, replaced. Their deaths are watched.
+# Create, label and replace storage pods, and watch them for failures.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, create, patch, delete]
-# Their volumes: made, kept or deleted as told, and replaced when their host is gone.
+# Create PVCs, apply the deletion policy, and replace PVCs whose host is gone.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
-# The Services -rw, -ro and -r. Watched, so that one that somebody deletes is made again at once.
+# Create the -rw, -ro and -r Services, and recreate them immediately if they are deleted.
 - apiGroups: [""]
   resources: [services]
   verbs: [list, watch, create, patch]
-# Where they lead: this is how a new primary is announced. Watched, so that nobody else's change stays.
+# Publish the endpoints, including a new primary's, and revert changes made by others.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list, watch, create, patch]
-# OpenShift only: to write addresses of pods into them, and to run as the user that the images name.
+# OpenShift only: write pod addresses to EndpointSlices, and run as the images' user.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
   verbs: [create]
@@ -85,19 +85,19 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   resources: [securitycontextconstraints]
   resourceNames: [nonroot-v2]
   verbs: [use]
-# The cluster's CA and certificates, by name. RBAC cannot tell Secrets apart by label.
+# Read and write the CA and certificates by name. RBAC cannot select Secrets by label.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch]
-# How many storage nodes a drain may take now; a cluster of one has no budget.
+# Limit evictions of storage pods. A single-node cluster has no budget.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, create, patch, delete]
-# Who may reach the storage nodes, unless the cluster wants no policy.
+# Restrict access to storage pods, unless the cluster disables its NetworkPolicy.
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, create, patch, delete]
-# Say what was decided, and why.
+# Emit Events.
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]

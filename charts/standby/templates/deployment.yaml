@@ -10,7 +10,7 @@ spec:
   revisionHistoryLimit: 3
   strategy:
     type: RollingUpdate
-    # The followers are replaced before the leader is missed.
+    # Replace replicas gradually, so that one is ready to take over from the leader.
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
@@ -42,7 +42,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # It holds no data: the lease is given back at once.
+      # The operator holds no data and releases its Lease immediately.
       terminationGracePeriodSeconds: 10
       securityContext:
         runAsNonRoot: true
@@ -80,7 +80,7 @@ spec:
             - name: http
               containerPort: 8080
               protocol: TCP
-          # Neither asks the API server: an operator that cannot reach it must not be restarted for it.
+          # The probes do not contact the API server, so an API outage does not restart the operator.
           startupProbe:
             httpGet:
               path: /healthz
@@ -114,8 +114,8 @@ spec:
             - name: memory
               mountPath: /var/lib/standby-operator
       volumes:
-        # The highest view of each cluster it has seen, some 500 bytes each. It outlives the process, and is
-        # not put back together with the API server's store.
+        # Holds the highest view seen for each cluster, about 500 bytes each. It survives container
+        # restarts and is unaffected by a restore of the API server's store.
         - name: memory
           emptyDir:
             medium: Memory
@@ -132,7 +132,7 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Never all operators on one host: it may be the primary's too.
+      # Keep the replicas off a single host, which might also run a primary.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

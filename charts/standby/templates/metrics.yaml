@@ -42,7 +42,7 @@ spec:
 {{- end }}
 {{- if .Values.metrics.podMonitor.enabled }}
 ---
-# The storage nodes of every cluster.
+# Scrapes the storage nodes of all clusters.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

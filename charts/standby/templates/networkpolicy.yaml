@@ -10,7 +10,7 @@ spec:
   podSelector:
     matchLabels:
       {{- include "standby.selector" . | nindent 6 }}
-  # Outgoing traffic is left alone: where the API server and the storage nodes are is not known here.
+  # Egress is unrestricted: the chart does not know the addresses of the API server or storage nodes.
   policyTypes: [Ingress]
   ingress:
     # Probes and metrics.

@@ -8,7 +8,7 @@ metadata:
     {{- include "standby.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
-  # An operator that is broken anyway blocks no drain.
+  # An unhealthy replica must not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

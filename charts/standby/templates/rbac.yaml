@@ -1,6 +1,6 @@
 {{- if .Values.rbac.create }}
 {{- $name := include "standby.fullname" . }}
-# What does not live in a namespace.
+# Cluster-scoped permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -8,27 +8,27 @@ metadata:
   labels:
     {{- include "standby.labels" . | nindent 4 }}
 rules:
-# The zones of hosts, and whether a host is gone.
+# Read the zone and health of hosts.
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
-# Whether a volume can be used on another host than the one that is gone.
+# Check whether a volume can move to another host when its host is gone.
 - apiGroups: [""]
   resources: [persistentvolumes]
   verbs: [get]
-# Whether volumes can grow.
+# Check whether volumes can be expanded.
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
 {{- if not .Values.watchNamespaces }}
 {{ include "standby.rules" . }}
 {{- else }}
-# A namespace that is deleted takes the role below along, often before its clusters and views have been let go
-# of. Without these it would never go: they are held by finalizers.
+# Deleting a namespace deletes the Role below, often before the finalizers of its clusters and views
+# are removed. Without this rule the namespace would stay in Terminating.
 - apiGroups: [standby.dev]
   resources: [standbyclusters, standbyviews]
   verbs: [get, patch]
-# Whether it is being deleted: its volumes cannot be kept then.
+# Check whether a namespace is being deleted, in which case its volumes cannot be retained.
 - apiGroups: [""]
   resources: [namespaces]
   resourceNames: {{ toJson .Values.watchNamespaces }}
@@ -50,7 +50,7 @@ subjects:
   name: {{ include "standby.serviceAccount" . }}
   namespace: {{ .Release.Namespace }}
 ---
-# What the operators need among themselves, in their own namespace.
+# Permissions in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -59,11 +59,11 @@ metadata:
   labels:
     {{- include "standby.labels" . | nindent 4 }}
 rules:
-# Who leads.
+# Leader election.
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, update]
-# OpenShift only: to run as the user that the image names.
+# OpenShift only: run as the image's user.
 - apiGroups: [security.openshift.io]
   resources: [securitycontextconstraints]
   resourceNames: [nonroot-v2]

@@ -1,5 +1,5 @@
 {{- if .Values.rbac.aggregate }}
-# Whoever may view a namespace may see its clusters.
+# Lets users who can view a namespace see its clusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10,12 +10,12 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
-# Recorded views can be seen; changing one is an act of recovery that nobody gets by a common role.
+# Views are read-only. Editing one is a recovery operation that no built-in role grants.
 - apiGroups: [standby.dev]
   resources: [standbyclusters, standbyclusters/status, standbyclusters/scale, standbyviews]
   verbs: [get, list, watch]
 ---
-# Whoever may edit a namespace may make, scale and delete clusters in it.
+# Lets users who can edit a namespace create, scale and delete clusters in it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

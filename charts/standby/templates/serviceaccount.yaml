@@ -10,6 +10,6 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# The operator's pods ask for the token themselves.
+# The operator's pod spec requests the token explicitly.
 automountServiceAccountToken: false
 {{- end }}
