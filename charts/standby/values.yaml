@@ -102,7 +102,7 @@ metrics:
   # Create a Service for the operator's metrics.
   service: true
   serviceMonitor:
-    # Create a ServiceMonitor for the operators (needs the Prometheus operator).
+    # Create a ServiceMonitor for the operator. Requires the Prometheus Operator.
     enabled: false
     # The scrape interval.
     interval: 15s
