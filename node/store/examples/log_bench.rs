@@ -132,7 +132,7 @@ fn append(log: &mut LogWriter, batch: u64, payload: &Bytes) -> Result<(), Failur
         .collect();
     log.append(&entries)?;
     log.sync()?;
-    log.release_below(Index(last.saturating_sub(KEEP_ENTRIES)))?;
+    log.release_excess(Index(last.saturating_sub(KEEP_ENTRIES)), 0)?;
     Ok(())
 }
 

@@ -9,12 +9,14 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use bytes::Bytes;
+use libtest_mimic::{Arguments, Trial};
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions};
 use standby_store::log::{Log, LogOptions};
 use standby_store::volume::Volume;
 
 const ROUNDS: u64 = 10;
+/// Set in the child process: the directory to write to.
 const DIR: &str = "STANDBY_TEST_KILL_DIR";
 const APPLIED: &[u8] = b"applied";
 
@@ -81,7 +83,7 @@ fn write_until_killed(dir: &Path) -> ! {
         }
         if index % 13 == 0 {
             engine.persist().unwrap();
-            log.release_below(Index(applied(&engine))).unwrap();
+            log.release_excess(Index(applied(&engine)), 0).unwrap();
         }
         if index % 29 == 0 {
             // An unacknowledged tail that is cut again.
@@ -91,22 +93,8 @@ fn write_until_killed(dir: &Path) -> ! {
     }
 }
 
-#[test]
-fn writer_process() {
-    if let Some(dir) = std::env::var_os(DIR) {
-        write_until_killed(Path::new(&dir));
-    }
-}
-
 fn start(dir: &Path) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "writer_process",
-            "--nocapture",
-            "--test-threads",
-            "1",
-        ])
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()
@@ -174,8 +162,7 @@ fn check(dir: &Path, durable: u64) {
     );
 }
 
-#[test]
-fn what_was_reported_durable_survives_being_killed_at_any_moment() {
+fn durable_writes_survive_sigkill() {
     let dir = tempfile::tempdir().unwrap();
     let mut durable = 0;
     for round in 0..ROUNDS {
@@ -185,4 +172,15 @@ fn what_was_reported_durable_survives_being_killed_at_any_moment() {
         check(dir.path(), durable);
     }
     assert!(durable > ROUNDS);
+}
+
+fn main() {
+    if let Some(dir) = std::env::var_os(DIR) {
+        write_until_killed(Path::new(&dir));
+    }
+    let test = Trial::test("durable_writes_survive_sigkill", || {
+        durable_writes_survive_sigkill();
+        Ok(())
+    });
+    libtest_mimic::run(&Arguments::from_args(), vec![test]).exit();
 }

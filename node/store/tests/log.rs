@@ -171,7 +171,7 @@ fn whole_segments_below_are_released_and_their_files_reused() {
             .append(&entries(1 + round / 20, round * 8 + 1..=round * 8 + 8, 900))
             .unwrap();
         writer.sync().unwrap();
-        writer.release_below(Index(round * 8 + 1)).unwrap();
+        writer.release_excess(Index(round * 8 + 1), 0).unwrap();
         most = most.max(disk.names().len());
     }
     assert!(most <= 5, "{most} files");
@@ -195,7 +195,7 @@ fn stale_frames_of_a_recycled_file_never_come_back() {
     for index in 1..=200 {
         writer.append(&entries(1, index..=index, 900)).unwrap();
         writer.sync().unwrap();
-        writer.release_below(Index(index)).unwrap();
+        writer.release_excess(Index(index), 0).unwrap();
         let (_, reader, recovered) = open(&disk.copy());
         assert_eq!((recovered.last, recovered.torn), (at(1, index), None));
         assert_eq!(recovered.damaged, None);
@@ -230,7 +230,7 @@ fn a_reader_goes_on_reading_a_segment_that_is_released_meanwhile() {
             seen
         });
         for round in 0..30_u64 {
-            writer.release_below(Index(round * 2)).unwrap();
+            writer.release_excess(Index(round * 2), 0).unwrap();
             writer
                 .append(&entries(1, 41 + round * 2..=42 + round * 2, 900))
                 .unwrap();

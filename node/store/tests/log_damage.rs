@@ -230,7 +230,7 @@ fn whatever_byte_goes_bad_no_wrong_entry_is_read_and_no_durable_one_goes_unnotic
         writer.append(&entries(1, index..=index, 700)).unwrap();
         writer.sync().unwrap();
         writer
-            .release_below(Index(index.saturating_sub(30)))
+            .release_excess(Index(index.saturating_sub(30)), 0)
             .unwrap();
     }
     // The last entry is known to be durable only by the one after it.

@@ -180,7 +180,7 @@ fn act(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(), LogErr
         }
         Step::Release { back } => {
             let below = model.last().index.0.saturating_sub(*back);
-            log.release_below(Index(below))?;
+            log.release_excess(Index(below), 0)?;
             assert!(log.base().index.0 < below.max(model.base.index.0 + 1));
             model.take_released(log.base());
             Ok(())

@@ -108,17 +108,19 @@ fn removed_pairs_take_no_space_afterwards_and_writes_go_on_meanwhile() {
 struct Mounted<'a>(&'a Path);
 
 impl<'a> Mounted<'a> {
-    /// None where that takes root.
-    fn on(dir: &'a Path, size: &str) -> Option<Self> {
+    /// Mounts a tmpfs of `size` on `dir`, or fails the test with the reason.
+    fn on(dir: &'a Path, size: &str) -> Self {
         let mount = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "none"])
             .arg(dir)
-            .status();
-        if mount.is_ok_and(|status| status.success()) {
-            return Some(Self(dir));
-        }
-        eprintln!("skipped: no file system can be mounted here (needs root)");
-        None
+            .output()
+            .expect("disk-full tests need the `mount` program");
+        assert!(
+            mount.status.success(),
+            "disk-full tests mount a tmpfs, which needs root (CAP_SYS_ADMIN): {}",
+            String::from_utf8_lossy(&mount.stderr).trim()
+        );
+        Self(dir)
     }
 }
 
@@ -131,9 +133,7 @@ impl Drop for Mounted<'_> {
 #[test]
 fn what_a_snapshot_kept_is_let_go_of_before_it_is_looked_for_room() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(_mounted) = Mounted::on(dir.path(), "380m") else {
-        return;
-    };
+    let _mounted = Mounted::on(dir.path(), "380m");
     let engine = open(&dir.path().join("engine"));
     (0..1_600).for_each(|number| write(&engine, number, Some(noise(number))));
     let image = engine.snapshot();
@@ -147,9 +147,7 @@ fn what_a_snapshot_kept_is_let_go_of_before_it_is_looked_for_room() {
 #[test]
 fn a_disk_without_room_for_what_is_left_is_not_filled() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(_mounted) = Mounted::on(dir.path(), "432m") else {
-        return;
-    };
+    let _mounted = Mounted::on(dir.path(), "432m");
     let engine = open(&dir.path().join("engine"));
     let count = fill(&engine, 176 * MIB);
     let refused = engine.reclaim().unwrap();

@@ -5,9 +5,11 @@
 //! [`Engine::persist`]; what a crash takes away, the log gives back.
 
 mod fjall;
+#[cfg(feature = "memory-engine")]
 mod memory;
 
 pub use self::fjall::{FjallEngine, FjallOptions};
+#[cfg(feature = "memory-engine")]
 pub use memory::{Content, MemoryEngine};
 
 use std::ops::Bound;

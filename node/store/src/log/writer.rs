@@ -153,16 +153,8 @@ impl LogWriter {
         })
     }
 
-    /// Gives back whole segments all of whose entries lie below `index`. The base moves up to the
-    /// entry before the first that is kept.
-    ///
-    /// # Errors
-    /// After [`LogError::Io`] the process must end.
-    pub fn release_below(&mut self, index: Index) -> Result<(), LogError> {
-        self.release_excess(index, 0)
-    }
-
-    /// As [`LogWriter::release_below`], as long as the segments take more than `keep_bytes`.
+    /// Releases the oldest segments whose entries all lie below `index`, until the log takes at
+    /// most `keep_bytes`. The base advances to the entry before the first one kept.
     ///
     /// # Errors
     /// After [`LogError::Io`] the process must end.
