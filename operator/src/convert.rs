@@ -45,7 +45,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         applied: Index(report.applied_index),
         serving: report.serving,
         drained: report.drained,
-        wants_handover: report.wants_handover,
+        wants_switchover: report.wants_handover,
         peers: report
             .peers
             .into_iter()
@@ -53,8 +53,8 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
             .collect::<Result<_, _>>()?,
         link: report.primary_link.as_ref().map(link),
         stall: report.write_stall.map(stall).transpose()?,
-        doubt: report.doubt,
-        doubts_view: report.doubts_view,
+        refusal: report.doubt,
+        refuses_view: report.doubts_view,
         log_unconfirmed: report.log_unconfirmed,
         wants_switchover_to: Some(report.wants_switchover_to).filter(|to| !to.is_empty()),
         disk_total_bytes: report.disk_total_bytes,

@@ -61,7 +61,7 @@ impl Candidate {
             tokio::select! {
                 () = tokio::time::sleep(ms(wait.as_millis())) => {}
                 () = stop.cancelled() => {
-                    if election.leads() {
+                    if election.is_leader() {
                         self.release(&election, lease).await;
                     }
                     return Ended::Stopped;
@@ -78,7 +78,7 @@ impl Candidate {
         lease: &mut Option<Lease>,
         leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
-        let Some(left) = election.left(&self.times, self.clock.now()) else {
+        let Some(left) = election.remaining(&self.times, self.clock.now()) else {
             return self.look_and_write(election, lease, leading).await;
         };
         // An answer that comes later than this would come too late: others may lead by then.
@@ -86,7 +86,7 @@ impl Candidate {
         let wait = tokio::time::timeout(ms(left.as_millis()), turn)
             .await
             .ok()??;
-        let left = election.left(&self.times, self.clock.now());
+        let left = election.remaining(&self.times, self.clock.now());
         Some(left.map_or(wait, |left| wait.min(left)))
     }
 
@@ -96,7 +96,7 @@ impl Candidate {
         lease: &mut Option<Lease>,
         leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
-        if !election.leads() {
+        if !election.is_leader() {
             if let Err(error) = self.look(election, lease).await {
                 warn!(%error, "could not read the election's lease");
                 self.readiness.wait(TOPIC, error.to_string());
@@ -109,7 +109,7 @@ impl Candidate {
             Verdict::Lead { wait } | Verdict::Follow { wait } => return Some(wait),
             Verdict::Acquire | Verdict::Renew => {}
         }
-        let first = !election.leads();
+        let first = !election.is_leader();
         match self.write(election, lease).await {
             Ok(()) => {
                 self.readiness.ready(TOPIC);
@@ -141,13 +141,13 @@ impl Candidate {
     }
 
     fn lane(&self, election: &Election, call: Call) -> Lane {
-        Lane::election(election.call_limit(call, &self.times).as_millis())
+        Lane::election(election.call_timeout(call, &self.times).as_millis())
     }
 
     /// Only silence says that the API server may be slow; a refusal is an answer.
     fn failed(&self, election: &mut Election, call: Call, error: &ApiError) {
         if matches!(error, ApiError::Timeout { .. }) {
-            election.timed_out(call, self.clock.now());
+            election.record_timeout(call, self.clock.now());
         }
     }
 
@@ -159,14 +159,14 @@ impl Candidate {
         let (lane, sent) = (self.lane(election, Call::Read), self.clock.now());
         let found = insist(lane, "read the lease", || self.leases.get_opt(&self.name)).await;
         let found = found.inspect_err(|error| self.failed(election, Call::Read, error))?;
-        election.read(&self.times, sent, self.clock.now());
+        election.record_read(&self.times, sent, self.clock.now());
         if let Some(found) = &found {
             let spec = found.spec.clone().unwrap_or_default();
             let holder = spec.holder_identity.unwrap_or_default();
             let seconds = spec.lease_duration_seconds.unwrap_or(0);
             let duration = Micros::from_millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
             let version = found.metadata.resource_version.as_deref().unwrap_or("");
-            election.saw(&holder, version, duration, self.clock.now());
+            election.observe(&holder, version, duration, self.clock.now());
         }
         *lease = found;
         Ok(())
@@ -194,7 +194,7 @@ impl Candidate {
             .resource_version
             .clone()
             .unwrap_or_default();
-        election.wrote(
+        election.record_write(
             &self.identity,
             &version,
             &self.times,

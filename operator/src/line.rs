@@ -103,7 +103,7 @@ impl Line {
     }
 
     /// Waits until a call may be made; it is under way until the turn is dropped. None: it waited too long.
-    pub async fn turn(&self, rank: Rank) -> Option<Turn<'_>> {
+    pub async fn turn(&self, rank: Rank) -> Option<RolloutStep<'_>> {
         let wanted = Wanted::new(&self.wanted, rank);
         let place = self.places[rank as usize].acquire();
         let place = timeout(ms(API_LINE_MS), place).await.ok()?;
@@ -113,7 +113,7 @@ impl Line {
         // Whoever has let others pass for so long goes too: nobody waits for ever behind failovers that
         // follow each other, or that the API server does not answer.
         let _ = timeout(ms(API_PASS_MS), passed).await;
-        Some(Turn {
+        Some(RolloutStep {
             line: self,
             place: Some(place),
             wanted,
@@ -123,14 +123,14 @@ impl Line {
 }
 
 /// The right to make one call.
-pub struct Turn<'a> {
+pub struct RolloutStep<'a> {
     line: &'a Line,
     place: Option<SemaphorePermit<'a>>,
     wanted: Wanted<'a>,
     begun: Instant,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for RolloutStep<'_> {
     fn drop(&mut self) {
         let Some(place) = self.place.take() else {
             return;

@@ -90,8 +90,8 @@ impl Patience {
 /// The host of a node that runs, by what Kubernetes says of both. One that hears no primary is not ready: that says nothing
 /// here.
 fn runs_on(facts: &NodeFacts) -> Option<&str> {
-    let runs = |pod: &&PodFacts| pod.container.running.is_some() && !pod.container.ended;
-    let pod = facts.staying_pod().filter(runs)?;
+    let runs = |pod: &&PodFacts| pod.container.running.is_some() && !pod.container.exited;
+    let pod = facts.active_pod().filter(runs)?;
     pod.host
         .as_deref()
         .filter(|_| facts.host == HostFacts::Ready)

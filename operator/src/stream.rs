@@ -320,7 +320,7 @@ impl Task {
                 || heard
                     .report
                     .as_ref()
-                    .is_none_or(|before| report.is_news(before));
+                    .is_none_or(|before| report.differs_significantly(before));
             heard.report = Some(report);
             news
         };

@@ -4,7 +4,7 @@
 use standby_core::{Epoch, NodeId, View};
 
 use crate::judge;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, NodeReport, NodeRole, Observation};
 
 /// Whether a node could be promoted now without losing anything, and why.
@@ -21,7 +21,7 @@ pub struct CandidateVerdict {
 }
 
 /// How a node's volume is known to have been put back to an earlier state, if it is.
-pub(crate) fn put_back(memory: &Memory, view: &View, report: &NodeReport) -> Option<String> {
+pub(crate) fn put_back(memory: &Tracker, view: &View, report: &NodeReport) -> Option<String> {
     let committed = memory.lacks(view, report)?;
     Some(format!(
         "its log ends at {}, and entries up to {committed} were committed: its volume was put back to an \
@@ -33,15 +33,15 @@ pub(crate) fn put_back(memory: &Memory, view: &View, report: &NodeReport) -> Opt
 /// Why a complete node that reports must not lead all the same.
 pub(crate) fn barred(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     report: &NodeReport,
 ) -> Option<String> {
-    if observation.cluster.orders.fences(&report.node.name) {
+    if observation.cluster.requests.fences(&report.node.name) {
         return Some("it is fenced".into());
     }
-    if !report.doubt.is_empty() && !report.doubts_view {
-        return Some(format!("it refuses: {}", report.doubt));
+    if !report.refusal.is_empty() && !report.refuses_view {
+        return Some(format!("it refuses: {}", report.refusal));
     }
     if report.epoch() > view.epoch.max(Epoch(1)) {
         return Some(format!(
@@ -76,7 +76,7 @@ fn fenced_with_more<'a>(
             .node(&node.name)
             .and_then(|facts| facts.report.as_ref());
         let longer = said.is_some_and(|other| other.node == **node && other.last > report.last);
-        report.may_be_shortened(view) && longer && observation.cluster.orders.fences(&node.name)
+        report.may_be_shortened(view) && longer && observation.cluster.requests.fences(&node.name)
     };
     view.complete
         .iter()
@@ -87,7 +87,7 @@ fn fenced_with_more<'a>(
 /// Nodes that could be promoted, the best first. `itself`: the old primary is one of them.
 pub(crate) fn promotable(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     itself: bool,
 ) -> Vec<NodeId> {
@@ -101,7 +101,7 @@ pub(crate) fn promotable(
                 return None;
             }
             // A node that is about to go is the last resort.
-            let going = !observation.node(&node.name)?.stays() || report.wants_handover;
+            let going = !observation.node(&node.name)?.stays() || report.wants_switchover;
             let rank = match (
                 going,
                 view.synchronous.contains(node),
@@ -123,7 +123,7 @@ pub(crate) fn promotable(
 /// The best of [`promotable`].
 pub(crate) fn best(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     itself: bool,
 ) -> Option<NodeId> {
@@ -134,7 +134,7 @@ pub(crate) fn best(
 
 /// Judges every node there is, in order of their names.
 #[must_use]
-pub fn candidates(observation: &Observation, memory: &Memory) -> Vec<CandidateVerdict> {
+pub fn candidates(observation: &Observation, memory: &Tracker) -> Vec<CandidateVerdict> {
     let Some(view) = observation.view() else {
         return observation
             .nodes
@@ -156,7 +156,7 @@ pub fn candidates(observation: &Observation, memory: &Memory) -> Vec<CandidateVe
 
 fn candidate(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     name: &str,
     facts: &NodeFacts,
@@ -169,8 +169,8 @@ fn candidate(
     };
     let recorded = view.complete.iter().find(|node| node.name == name);
     let Some(report) = facts.live() else {
-        let pod = facts.pod.as_ref().filter(|pod| !pod.container.ended);
-        let waits = pod.map(|pod| pod.waits.clone());
+        let pod = facts.pod.as_ref().filter(|pod| !pod.container.exited);
+        let waits = pod.map(|pod| pod.waiting_reason.clone());
         let why = waits
             .filter(|waits| !waits.is_empty())
             .or_else(|| judge::gone_for_operator(facts))

@@ -3,8 +3,8 @@
 use standby_api::{Deletion, Durability, FailoverMode, StandbyCluster};
 
 use crate::detect::Thresholds;
-use crate::observe::{ClusterFacts, Upkeep};
-use crate::orders::Orders;
+use crate::observe::{ClusterFacts, DesiredResources};
+use crate::orders::Requests;
 use crate::resources::{meta, pod};
 use crate::spec::validate::ValidatedCluster;
 
@@ -20,7 +20,7 @@ pub fn wanted(cluster: &ValidatedCluster) -> Vec<String> {
 /// What the planner needs of a cluster: the specification in force, and what its resource says now.
 #[must_use]
 pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> ClusterFacts {
-    let orders = object.metadata.annotations.as_ref().map(Orders::read);
+    let orders = object.metadata.annotations.as_ref().map(Requests::read);
     // Volumes are kept even if that was asked for in an edit that is wrong elsewhere, and so not in
     // force: its author counts on it, and what is deleted does not come back.
     let retain = object.spec.storage.deletion_policy == Deletion::Retain;
@@ -41,8 +41,8 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             silence_max: cluster.detection.silence_max,
         },
         replace_after: cluster.replace_after,
-        write_stuck: cluster.detection.stuck_writes,
-        orders: orders.unwrap_or_default(),
+        stuck_write_timeout: cluster.detection.stuck_writes,
+        requests: orders.unwrap_or_default(),
         policy: cluster.policy.clone(),
         hibernated: cluster.hibernated,
         // The status keeps the epoch of a view that was lost.
@@ -50,7 +50,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             .status
             .as_ref()
             .is_none_or(|status| status.epoch.is_some()),
-        upkeep: Upkeep {
+        desired: DesiredResources {
             built_from: pod::built_from(cluster),
             storage_bytes: cluster.storage.size_bytes,
         },

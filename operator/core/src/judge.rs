@@ -93,7 +93,7 @@ pub fn doubters<'a>(
         .iter()
         .filter(|node| **node != view.primary)
         .filter_map(|node| observation.live(node))
-        .filter(|report| report.doubts_view && report.epoch() == view.epoch)
+        .filter(|report| report.refuses_view && report.epoch() == view.epoch)
 }
 
 /// The nodes that are not complete any more and know of committed entries which the primary of `view` lacks: these are
@@ -104,7 +104,7 @@ pub fn outside_doubters<'a>(
 ) -> impl Iterator<Item = &'a NodeReport> {
     let reports = observation.nodes.values().filter_map(NodeFacts::live);
     reports.filter(|report| {
-        report.doubts_view && report.epoch() == view.epoch && !view.complete.contains(&report.node)
+        report.refuses_view && report.epoch() == view.epoch && !view.complete.contains(&report.node)
     })
 }
 
@@ -120,7 +120,7 @@ fn failed(reason: FailureReason, why: impl Into<String>) -> Primary {
 pub fn primary(observation: &Observation, view: &View) -> Primary {
     let name = &view.primary.name;
     if let Some(report) = doubters(observation, view).next() {
-        let why = format!("{} refuses {name}: {}", report.node.name, report.doubt);
+        let why = format!("{} refuses {name}: {}", report.node.name, report.refusal);
         return failed(FailureReason::LacksCommitted, why);
     }
     let Some(facts) = observation.node(name) else {
@@ -132,10 +132,10 @@ pub fn primary(observation: &Observation, view: &View) -> Primary {
     let Some(pod) = &facts.pod else {
         return failed(FailureReason::PodGone, format!("pod {name} does not exist"));
     };
-    if pod.over || pod.container.ended {
+    if pod.finished || pod.container.exited {
         let why = format!(
             "Kubernetes reports the container of {name} as terminated ({})",
-            pod.container.ended_why
+            pod.container.exit_reason
         );
         return failed(FailureReason::ContainerTerminated, why);
     }
@@ -181,7 +181,7 @@ fn unreachable_primary(observation: &Observation, view: &View, loss: &str) -> Pr
             confirmed = true;
         }
         words.push(format!("{}: {}", node.name, link_in_words(&link)));
-        if !confirms && link.commits_stuck >= observation.cluster.write_stuck {
+        if !confirms && link.commits_stuck >= observation.cluster.stuck_write_timeout {
             let why = format!(
                 "{name} cannot be reached and its commits have not moved for {} ms, as {} sees them",
                 link.commits_stuck.as_millis(),
@@ -281,8 +281,8 @@ fn reporting_primary(observation: &Observation, view: &View, report: &NodeReport
     let behind = report.epoch() < view.epoch;
     let restarted = report.role == NodeRole::Restarted;
     // A doubt about the view it has adopted ends with the next one.
-    if !report.doubt.is_empty() && !(report.doubts_view && (behind || restarted)) {
-        let why = format!("{name} refuses its role: {}", report.doubt);
+    if !report.refusal.is_empty() && !(report.refuses_view && (behind || restarted)) {
+        let why = format!("{name} refuses its role: {}", report.refusal);
         return failed(FailureReason::InDoubt, why);
     }
     if behind {
@@ -296,8 +296,8 @@ fn reporting_primary(observation: &Observation, view: &View, report: &NodeReport
     match report.role {
         NodeRole::Restarted => {
             let mut why = format!("the process of {name} restarted in epoch {}", view.epoch);
-            if !report.doubt.is_empty() {
-                why = format!("{why}: {}", report.doubt);
+            if !report.refusal.is_empty() {
+                why = format!("{why}: {}", report.refusal);
             }
             return failed(FailureReason::Restarted, why);
         }
@@ -327,7 +327,7 @@ fn reporting_primary(observation: &Observation, view: &View, report: &NodeReport
 /// then nobody may hear anybody.
 fn cut_off(observation: &Observation, view: &View, report: &NodeReport) -> Option<String> {
     let least = observation.cluster.thresholds.silence_min;
-    let limit = Micros::from_millis(limits::CUT_OFF_MS).max(least);
+    let limit = Micros::from_millis(limits::PRIMARY_ISOLATED_MS).max(least);
     let lost = |node: &&NodeReport| {
         let link = node.link.filter(|link| link_lost(observation, link));
         node.epoch() == view.epoch && link.is_some_and(|link| link.silent >= limit)
@@ -360,7 +360,7 @@ fn cut_off(observation: &Observation, view: &View, report: &NodeReport) -> Optio
 /// Whether a node says that its log or its state has stood still for too long, whatever its role.
 #[must_use]
 pub fn disk_hangs(observation: &Observation, report: &NodeReport) -> bool {
-    report.syncing >= observation.cluster.write_stuck || report.applying >= state_stuck(observation)
+    report.syncing >= observation.cluster.stuck_write_timeout || report.applying >= state_stuck(observation)
 }
 
 /// Whether the node of this name says that its disk is full or hangs.
@@ -371,13 +371,13 @@ pub fn has_bad_disk(observation: &Observation, name: &str) -> bool {
 }
 
 fn state_stuck(observation: &Observation) -> Micros {
-    let limit = observation.cluster.write_stuck;
+    let limit = observation.cluster.stuck_write_timeout;
     Micros(limit.0.saturating_mul(limits::STATE_STUCK_TIMES))
 }
 
 /// Whether the primary itself says that its disk holds up the writes, or their answers.
 fn stuck(observation: &Observation, view: &View, report: &NodeReport) -> Option<String> {
-    let (name, limit) = (&report.node.name, observation.cluster.write_stuck);
+    let (name, limit) = (&report.node.name, observation.cluster.stuck_write_timeout);
     let own_disk = |stall: &&WriteStall| stall.local_disk && stall.waiting >= limit;
     if let Some(stall) = report.stall.as_ref().filter(own_disk)
         && !view.synchronous.is_empty()
@@ -390,7 +390,7 @@ fn stuck(observation: &Observation, view: &View, report: &NodeReport) -> Option<
     // Before it has a standby writes wait anyway, and say nothing of its disk. But nobody can be filled from one that hangs.
     let could_lead = |node: &NodeId| {
         let other = observation.live(node);
-        other.is_some_and(|other| other.doubt.is_empty() && !disk_hangs(observation, other))
+        other.is_some_and(|other| other.refusal.is_empty() && !disk_hangs(observation, other))
     };
     if !view.can_acknowledge() && report.syncing >= limit && view.complete.iter().any(could_lead) {
         let hung_ms = report.syncing.as_millis();

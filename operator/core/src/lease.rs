@@ -143,7 +143,7 @@ pub struct Seen {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Election {
     /// The lease as last seen; none when there is no such object yet.
-    pub seen: Option<Seen>,
+    pub observed: Option<Seen>,
     /// When our last successful write of the lease was *sent*: others time us from a later moment.
     renewed: Option<Micros>,
     reads: Stretch,
@@ -157,9 +157,9 @@ pub struct Election {
 
 impl Election {
     /// Takes in a look at the lease. The same version seen again does not restart its time.
-    pub fn saw(&mut self, holder: &str, version: &str, duration: Micros, now: Micros) {
-        let same = self.seen.as_ref().filter(|seen| seen.version == version);
-        self.seen = Some(Seen {
+    pub fn observe(&mut self, holder: &str, version: &str, duration: Micros, now: Micros) {
+        let same = self.observed.as_ref().filter(|seen| seen.version == version);
+        self.observed = Some(Seen {
             holder: holder.to_owned(),
             version: version.to_owned(),
             duration,
@@ -169,21 +169,21 @@ impl Election {
 
     /// Whether we have taken the lease; [`evaluate`] says when it is lost.
     #[must_use]
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.renewed.is_some()
     }
 
     /// Takes in that a read, sent at `sent`, was answered.
-    pub fn read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
+    pub fn record_read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
         self.reads = self.reads.eased(times, now.since(sent));
         // Who follows writes nothing, and would never learn that writes are quick again.
-        if !self.leads() && now.since(self.stretched).as_millis() >= LEASE_STRETCH_KEPT_MS {
+        if !self.is_leader() && now.since(self.stretched).as_millis() >= LEASE_STRETCH_KEPT_MS {
             self.writes = Stretch::default();
         }
     }
 
     /// Takes in our own successful write, sent at `sent`.
-    pub fn wrote(
+    pub fn record_write(
         &mut self,
         me: &str,
         version: &str,
@@ -191,7 +191,7 @@ impl Election {
         sent: Micros,
         now: Micros,
     ) {
-        self.saw(me, version, self.duration(times), now);
+        self.observe(me, version, self.duration(times), now);
         self.renewed = Some(sent);
         let eased = self.writes.eased(times, now.since(sent));
         self.quick_writes = if eased < self.writes {
@@ -206,9 +206,9 @@ impl Election {
 
     /// Takes in that a call was not answered within its limit. A leader gets no more time: if only its own way to the
     /// API server is slow, another should lead.
-    pub fn timed_out(&mut self, call: Call, now: Micros) {
+    pub fn record_timeout(&mut self, call: Call, now: Micros) {
         match call {
-            _ if self.leads() => {}
+            _ if self.is_leader() => {}
             Call::Read => self.reads = self.reads.doubled(),
             Call::Write => (self.writes, self.stretched) = (self.writes.doubled(), now),
         }
@@ -216,7 +216,7 @@ impl Election {
 
     /// How long the next call of this kind may take.
     #[must_use]
-    pub fn call_limit(&self, call: Call, times: &LeaseTimes) -> Micros {
+    pub fn call_timeout(&self, call: Call, times: &LeaseTimes) -> Micros {
         match call {
             Call::Read => self.reads.call_limit(times),
             Call::Write => self.writes.call_limit(times),
@@ -231,7 +231,7 @@ impl Election {
 
     /// For how long we may still lead without renewing; none when we do not lead.
     #[must_use]
-    pub fn left(&self, times: &LeaseTimes, now: Micros) -> Option<Micros> {
+    pub fn remaining(&self, times: &LeaseTimes, now: Micros) -> Option<Micros> {
         let age = now.since(self.renewed?);
         Some(self.writes.of(times.renew_deadline).since(age))
     }
@@ -261,7 +261,7 @@ pub enum Verdict {
 /// Decides for `me` at `now`.
 #[must_use]
 pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) -> Verdict {
-    let holds = election.seen.as_ref().is_some_and(|seen| seen.holder == me);
+    let holds = election.observed.as_ref().is_some_and(|seen| seen.holder == me);
     if let Some(renewed) = election.renewed {
         let age = now.since(renewed);
         if !holds || age >= election.writes.of(times.renew_deadline) {
@@ -274,7 +274,7 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
             wait: times.renew_every.since(age),
         };
     }
-    let Some(seen) = &election.seen else {
+    let Some(seen) = &election.observed else {
         return Verdict::Acquire;
     };
     // Our own name from an earlier life: nobody else uses it, so there is nobody to wait for.

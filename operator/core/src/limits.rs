@@ -10,9 +10,9 @@ pub const BLOCKED_BEFORE_WITHDRAWN_MS: u64 = 1_000;
 /// For so long after a planned move was recorded the read-write address stays the old primary's, which
 /// passes requests on, unless the next one serves before, in milliseconds: what hosts do to follow a change
 /// would slow down what writers wait for.
-pub const ANNOUNCED_WITHIN_MS: u64 = 500;
+pub const PUBLISH_DELAY_MAX_MS: u64 = 500;
 /// For so long everything else lets the steps of a failover or planned move go first, in milliseconds.
-pub const WRITERS_FIRST_MS: u64 = 1_000;
+pub const FAILOVER_PRIORITY_MS: u64 = 1_000;
 /// Read leases of one epoch are over so long after the next one was recorded, in milliseconds: 300 and 30 of the nodes
 /// (V5), and the time in which they adopt it.
 pub const LEASES_OVER_MS: u64 = 400;
@@ -24,7 +24,7 @@ pub const DRAIN_MAX_MS: u64 = 5_000;
 pub const ALONE_AFTER_MS: u64 = 5_000;
 /// A primary that the operator hears and no other node does is replaced after this, in milliseconds, or after
 /// `detection.silenceMinMs` if that is longer.
-pub const CUT_OFF_MS: u64 = 3_000;
+pub const PRIMARY_ISOLATED_MS: u64 = 3_000;
 /// A follower that is waited for and from which the primary has heard nothing for so long is watched more
 /// closely, in milliseconds: it answers a heartbeat ten times a second.
 pub const SILENT_PEER_MS: u64 = 500;
@@ -34,17 +34,17 @@ pub const AWAIT_NODES_MAX: usize = 3;
 pub const HEAL_LAG_ENTRIES_MAX: u64 = 10_000;
 /// How long an operator that has just taken over waits for nodes to speak before it fails over in a view
 /// that none of them has confirmed, in milliseconds.
-pub const CONFIRM_MAX_MS: u64 = 3_000;
+pub const TAKEOVER_GRACE_MS: u64 = 3_000;
 /// The same where a node has confirmed the view, in milliseconds, and at most `detection.silenceMaxMs`: a node that was
 /// away when later views were adopted confirms an older one that was put back. Whoever knows a later one may just be
 /// starting, and the operator tries again to reach it only after up to half a second.
-pub const CONFIRM_OTHERS_MAX_MS: u64 = 1_500;
+pub const TAKEOVER_GRACE_CONFIRMED_MS: u64 = 1_500;
 /// The most entries beyond those known to exist that a consent to loss may name.
 pub const LOSS_BEYOND_KNOWN_MAX: u64 = 1_000_000_000;
 /// So many more entries than anybody heard of may stand in a history that was given up: what was acknowledged after the
 /// last report, and what a primary went on with that nobody could reach. At 20,000 writes a second that takes 39 days; a
 /// longer jump of revisions costs nothing.
-pub const UNHEARD_ENTRIES: u64 = 1 << 36;
+pub const UNREPORTED_ENTRIES_MAX: u64 = 1 << 36;
 /// How far above the highest known epoch a recovery without everybody goes on, so that nodes which could
 /// not be asked are below it.
 pub const RECOVERY_EPOCH_MARGIN: u64 = 1_000;
@@ -73,10 +73,10 @@ pub const ADOPT_MAX_MS: u64 = 10_000;
 pub const POD_STUCK_MS: u64 = 300_000;
 /// For so long a node that is being filled, with interruptions, keeps another's old volume from being given up, in
 /// milliseconds.
-pub const FILL_SHIELD_MS: u64 = 3_600_000;
+pub const RESYNC_GRACE_MS: u64 = 3_600_000;
 /// How long a mounted file system may take to follow its volume, in milliseconds, before its pod is
 /// replaced to mount it anew. Most drivers enlarge it by themselves, when the kubelet next looks at the pod.
-pub const FILE_SYSTEM_GROWS_MS: u64 = 300_000;
+pub const FILE_SYSTEM_RESIZE_MS: u64 = 300_000;
 /// How long new pods of nodes that have everything may take to start before nobody counts on them any
 /// more and a person is called, in milliseconds.
 pub const STARTING_MAX_MS: u64 = 60_000;

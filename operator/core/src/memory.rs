@@ -41,7 +41,7 @@ pub struct Failover {
     /// The node reported itself primary.
     pub promoted: Option<Micros>,
     /// The read-write address was written.
-    pub announced: Option<Micros>,
+    pub published: Option<Micros>,
     /// Writes go again: the node serves in a view that can acknowledge.
     pub synchronous: Option<Micros>,
 }
@@ -74,7 +74,7 @@ impl Since {
 
 /// The planner's memory of one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Memory {
+pub struct Tracker {
     /// The process last seen as primary.
     pub holder: Option<Holder>,
     /// Processes before it that may still hold a read lease.
@@ -87,9 +87,9 @@ pub struct Memory {
     /// was put back (V10).
     pub highest_view: Option<View>,
     /// The last epoch that a node confirmed: it has adopted exactly the recorded view.
-    pub confirmed: Option<Epoch>,
+    pub confirmed_epoch: Option<Epoch>,
     /// The last epoch that this operator recorded itself: nothing later was recorded then.
-    pub recorded: Option<Epoch>,
+    pub recorded_epoch: Option<Epoch>,
     /// Since when the current epoch has been looked at.
     pub in_epoch: Since,
     /// The highest index that may have been acknowledged, as reports have told.
@@ -97,18 +97,18 @@ pub struct Memory {
     /// The most that nodes said to be committed.
     pub committed: Option<Committed>,
     /// The runs of complete nodes that were seen with all of that.
-    pub whole: BTreeMap<NodeId, String>,
+    pub intact_runs: BTreeMap<NodeId, String>,
     /// Nodes that know of committed entries which a primary lacks (V11): the claim of the volume that has them, and
     /// the epoch in which that was told. It outlives their pods.
-    pub doubting: BTreeMap<String, (String, Epoch)>,
+    pub refusing: BTreeMap<String, (String, Epoch)>,
     /// Since when the primary has heard each node that its view does not name, and when it did last.
-    pub heard: BTreeMap<String, (Micros, Micros)>,
+    pub catching_up: BTreeMap<String, (Micros, Micros)>,
     /// Since when the cluster has been healthy in the current epoch.
     pub healthy: Since,
     /// Since when a node has kept up that is farther from the primary than its standby.
     pub farther: Since,
     /// When failovers on suspicion were recorded, the oldest first.
-    pub suspected: Vec<Micros>,
+    pub suspicion_failovers: Vec<Micros>,
     /// Since when there has been a suspicion that changes nothing.
     pub suspicion: Since,
     /// Since when something has been wrong with the primary.
@@ -128,10 +128,10 @@ pub struct Memory {
     /// For whom a rolling change waits, and since when.
     pub turn_waits: Option<(String, Micros)>,
     /// When each node failed last as primary.
-    pub failed: BTreeMap<String, Micros>,
+    pub last_failed: BTreeMap<String, Micros>,
 }
 
-impl Memory {
+impl Tracker {
     /// Takes in who is primary. Called with every observation, before planning.
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.saw_adopted(observation);
@@ -139,7 +139,7 @@ impl Memory {
             return;
         };
         self.forget_given_up(observation, view);
-        self.saw_recorded(view);
+        self.observe_recorded_view(view);
         self.follow_views(view.epoch);
         self.in_epoch.note(true, view.epoch, now);
         for report in observation.nodes.values().filter_map(NodeFacts::live) {
@@ -148,7 +148,7 @@ impl Memory {
                 .as_ref()
                 .is_some_and(|known| known.agrees_with(view))
             {
-                self.confirmed = Some(view.epoch);
+                self.confirmed_epoch = Some(view.epoch);
                 self.saw_committed(observation, view, report);
             }
             self.highest = self.highest.max(crate::plan::known(view, report));
@@ -169,35 +169,35 @@ impl Memory {
     /// when it was last being filled.
     fn saw_others(&mut self, observation: &Observation, view: &View, now: Micros) {
         for (name, facts) in &observation.nodes {
-            let claim = facts.claim.as_ref().map(|claim| &claim.uid);
+            let claim = facts.pvc.as_ref().map(|claim| &claim.uid);
             let Some(report) = facts.live() else {
-                let noted = self.doubting.get(name);
+                let noted = self.refusing.get(name);
                 if noted.is_some_and(|(noted, _)| claim.is_some_and(|claim| claim != noted)) {
-                    self.doubting.remove(name);
+                    self.refusing.remove(name);
                 }
                 continue;
             };
             match claim {
-                Some(claim) if report.doubts_view => {
+                Some(claim) if report.refuses_view => {
                     let noted = (claim.clone(), view.epoch);
-                    self.doubting.insert(name.clone(), noted);
+                    self.refusing.insert(name.clone(), noted);
                 }
-                _ => drop(self.doubting.remove(name)),
+                _ => drop(self.refusing.remove(name)),
             }
         }
-        let has_claim = |facts: &NodeFacts| facts.claim.is_some();
-        self.doubting
+        let has_claim = |facts: &NodeFacts| facts.pvc.is_some();
+        self.refusing
             .retain(|name, _| observation.nodes.get(name).is_some_and(has_claim));
         let primary = observation.live(&view.primary);
         let peers = primary.into_iter().flat_map(|primary| &primary.peers);
         for peer in peers.filter(|peer| !view.complete.contains(&peer.node)) {
             if judge::peer_alive(observation, peer) {
-                let heard = self.heard.entry(peer.node.name.clone());
+                let heard = self.catching_up.entry(peer.node.name.clone());
                 heard.or_insert((now, now)).1 = now;
             }
         }
         let complete = |name: &String| view.complete.iter().any(|node| node.name == *name);
-        self.heard
+        self.catching_up
             .retain(|name, _| observation.nodes.contains_key(name) && !complete(name));
     }
 
@@ -208,13 +208,13 @@ impl Memory {
         let nodes = observation.nodes.values();
         for view in nodes.filter_map(|facts| facts.live()?.view.as_ref()) {
             if Some(view.epoch) > recorded && ours(view) && self.highest_view.iter().all(ours) {
-                self.saw_recorded(&view.clone().without_loss());
+                self.observe_recorded_view(&view.clone().without_loss());
             }
         }
     }
 
     /// Takes in a view that is recorded, or once was.
-    pub fn saw_recorded(&mut self, view: &View) {
+    pub fn observe_recorded_view(&mut self, view: &View) {
         let known = self.highest_view.as_ref();
         if known.is_none_or(|known| view.supersedes(known)) {
             self.highest_view = Some(view.clone());
@@ -244,16 +244,16 @@ impl Memory {
 
     /// How many failovers on suspicion were recorded within the time that the limit speaks of.
     #[must_use]
-    pub fn suspicions(&self, observation: &Observation, now: Micros) -> usize {
+    pub fn recent_suspicion_failovers(&self, observation: &Observation, now: Micros) -> usize {
         let within = observation.cluster.policy.limit.within;
-        let recent = self.suspected.iter().filter(|at| now.since(**at) < within);
+        let recent = self.suspicion_failovers.iter().filter(|at| now.since(**at) < within);
         recent.count()
     }
 
     /// A failover was decided: starts its clock, unless it is the one already running.
     pub fn failover_decided(&mut self, failover: Failover) {
         if failover.reason != FailureReason::Handover {
-            self.failed.insert(failover.old.clone(), failover.detected);
+            self.last_failed.insert(failover.old.clone(), failover.detected);
         }
         let running = self
             .failover
@@ -271,13 +271,13 @@ impl Memory {
     /// once and the next up to a second later. After a failure that ends with the announcement, since then only
     /// the old primary's read lease is waited for (V5).
     #[must_use]
-    pub fn writers_wait(&self, phase: Phase, now: Micros) -> bool {
-        let limit = Micros::from_millis(limits::WRITERS_FIRST_MS);
+    pub fn failover_has_priority(&self, phase: Phase, now: Micros) -> bool {
+        let limit = Micros::from_millis(limits::FAILOVER_PRIORITY_MS);
         let just = |at: Option<Micros>| at.is_some_and(|at| now.since(at) < limit);
         let moving = self.failover.as_ref().is_some_and(|failover| {
             let done = match failover.reason {
                 FailureReason::Handover => failover.synchronous,
-                _ => failover.announced,
+                _ => failover.published,
             };
             // One that goes on by itself keeps its address.
             failover.old != failover.new && done.is_none() && just(failover.recorded)
@@ -291,7 +291,7 @@ impl Memory {
     /// before it lives and passes requests on.
     #[must_use]
     pub fn is_taking_over(&self, observation: &Observation, now: Micros) -> bool {
-        let limit = Micros::from_millis(limits::ANNOUNCED_WITHIN_MS);
+        let limit = Micros::from_millis(limits::PUBLISH_DELAY_MAX_MS);
         self.failover.as_ref().is_some_and(|failover| {
             let old = observation.node(&failover.old);
             failover.reason == FailureReason::Handover
@@ -303,28 +303,28 @@ impl Memory {
 
     /// A view was recorded at `now`.
     pub fn view_recorded(&mut self, view: &View, now: Micros) {
-        self.recorded = Some(view.epoch);
+        self.recorded_epoch = Some(view.epoch);
         if let Some(failover) = &mut self.failover
             && view.epoch == failover.from.next()
         {
             failover.new.clone_from(&view.primary.name);
             if failover.recorded.is_none() && failover.reason.is_suspicion() {
-                self.suspected.push(now);
+                self.suspicion_failovers.push(now);
                 // More than the highest limit are never counted.
-                let surplus = self.suspected.len().saturating_sub(SUSPICIONS_MAX);
-                self.suspected.drain(..surplus);
+                let surplus = self.suspicion_failovers.len().saturating_sub(SUSPICIONS_MAX);
+                self.suspicion_failovers.drain(..surplus);
             }
             failover.recorded.get_or_insert(now);
         }
     }
 
     /// The read-write address of `primary` was written at `now`.
-    pub fn announced(&mut self, primary: &str, now: Micros) {
+    pub fn endpoint_published(&mut self, primary: &str, now: Micros) {
         if let Some(failover) = &mut self.failover
             && failover.recorded.is_some()
             && failover.new == primary
         {
-            failover.announced.get_or_insert(now);
+            failover.published.get_or_insert(now);
         }
     }
 }

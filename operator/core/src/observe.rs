@@ -11,7 +11,7 @@ use standby_api::DataLoss;
 
 use crate::detect::{Loss, Thresholds};
 use crate::limits;
-use crate::orders::Orders;
+use crate::orders::Requests;
 use crate::policy::Policy;
 
 /// What the user asked for, as far as the planner needs it.
@@ -44,9 +44,9 @@ pub struct ClusterFacts {
     /// A pod whose host has been gone for so long is replaced.
     pub replace_after: Micros,
     /// Writes waiting for so long mean a stuck disk.
-    pub write_stuck: Micros,
+    pub stuck_write_timeout: Micros,
     /// What people order by annotations.
-    pub orders: Orders,
+    pub requests: Requests,
     /// What the specification says about moves.
     pub policy: Policy,
     /// `hibernated`: no pods are wanted.
@@ -54,12 +54,12 @@ pub struct ClusterFacts {
     /// A view was once recorded for this resource, or nothing says that none was.
     pub had_view: bool,
     /// What pods and claims should be like.
-    pub upkeep: Upkeep,
+    pub desired: DesiredResources,
 }
 
 /// What pods and claims should be like, and when they may be changed for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Upkeep {
+pub struct DesiredResources {
     /// What a pod made now would be built from (annotation `standby.dev/built-from`).
     pub built_from: String,
     /// The size of the volumes that is asked for.
@@ -86,18 +86,18 @@ pub struct Container {
     /// and the one before.
     pub terminated: BTreeSet<String>,
     /// The current container has ended and no other has started.
-    pub ended: bool,
+    pub exited: bool,
     /// Why, in the runtime's words.
-    pub ended_why: String,
+    pub exit_reason: String,
     /// The last thing it said before that, if it ended by an error.
-    pub last_words: String,
+    pub termination_message: String,
 }
 
 impl Container {
     /// Whether it runs, or has ever run in this pod.
     #[must_use]
     pub fn has_started(&self) -> bool {
-        self.running.is_some() || self.ended || !self.terminated.is_empty()
+        self.running.is_some() || self.exited || !self.terminated.is_empty()
     }
 }
 
@@ -113,7 +113,7 @@ pub struct PodFacts {
     /// That host's zone.
     pub zone: Option<String>,
     /// Its phase is `Failed` or `Succeeded`: it will never run again.
-    pub over: bool,
+    pub finished: bool,
     /// Its node container.
     pub container: Container,
     /// Being deleted, since when this operator knows.
@@ -122,7 +122,7 @@ pub struct PodFacts {
     pub host_ready_since: Micros,
     /// Since when this operator knows that its host, which is ready, has not made its volumes or its network ready:
     /// nothing of it can start.
-    pub unprepared_since: Option<Micros>,
+    pub sandbox_pending_since: Option<Micros>,
     /// The kubelet calls it ready.
     pub ready: bool,
     /// The value of the label `standby.dev/role`.
@@ -134,11 +134,11 @@ pub struct PodFacts {
     /// When this operator first saw the pod object.
     pub since: Micros,
     /// When it was made, by Kubernetes' clock.
-    pub made: Option<Timestamp>,
+    pub created_at: Option<Timestamp>,
     /// Why it does not run yet, in Kubernetes' words; empty when it does, or nothing is said.
-    pub waits: String,
+    pub waiting_reason: String,
     /// The volume whose demands on a host it carries.
-    pub follows: Option<String>,
+    pub pinned_volume: Option<String>,
 }
 
 /// A volume claim, as the API shows it.
@@ -147,7 +147,7 @@ pub struct PodFacts {
     clippy::struct_excessive_bools,
     reason = "independent facts, each named"
 )]
-pub struct ClaimFacts {
+pub struct PvcFacts {
     /// The claim object's identity.
     pub uid: String,
     /// Being deleted, or about to be: its owner is gone.
@@ -157,14 +157,14 @@ pub struct ClaimFacts {
     /// Its volume, once it has one.
     pub volume: Option<String>,
     /// Whether it was looked up where that can be used. Until then it counts as bound to the host it was made for.
-    pub looked_up: bool,
+    pub topology_known: bool,
     /// The only host its volume can be used on, when it is bound to one.
     pub bound_to_host: Option<String>,
     /// How that host is, also while no pod is on it.
-    pub home: HostFacts,
+    pub volume_host: HostFacts,
     /// Its pod is on a cordoned host, and another one could take it with this volume, as far as can be told without being
     /// the scheduler.
-    pub room_elsewhere: bool,
+    pub schedulable_elsewhere: bool,
     /// Its volume is lost: Kubernetes knows of none any more.
     pub lost: bool,
     /// The size it asks for; zero when that is not known.
@@ -173,7 +173,7 @@ pub struct ClaimFacts {
     pub expandable: Option<bool>,
     /// The volume has grown, and its file system grows when a pod mounts it anew: since when, by
     /// Kubernetes' clock.
-    pub grows_when_mounted: Option<Timestamp>,
+    pub resize_pending_since: Option<Timestamp>,
 }
 
 /// The host of a pod, as the API shows it.
@@ -328,7 +328,7 @@ pub struct NodeReport {
     /// Stepped down, and every synchronous node has everything (V8).
     pub drained: bool,
     /// It asks for a switchover before it ends.
-    pub wants_handover: bool,
+    pub wants_switchover: bool,
     /// Its followers.
     pub peers: Vec<Peer>,
     /// Its link to the primary.
@@ -340,10 +340,10 @@ pub struct NodeReport {
     /// For so long its log has waited for the disk; zero while that is not long.
     pub syncing: Micros,
     /// Why it refuses to take part; empty when it does not.
-    pub doubt: String,
+    pub refusal: String,
     /// The doubt is about its view or that view's primary, which may lack entries it knows to be
     /// committed (V11). The node itself has them, and may lead in a later view.
-    pub doubts_view: bool,
+    pub refuses_view: bool,
     /// No recent primary has compared logs with this run of the process, nor was it one: what its disk may have lost
     /// nobody has noticed yet (V11).
     pub log_unconfirmed: bool,
@@ -378,7 +378,7 @@ impl NodeReport {
     /// Whether this report, after `before`, may change a plan: anything but the progress of indexes
     /// and of clocks that run as they should. What is timed (a silence, a stall) always may.
     #[must_use]
-    pub fn is_news(&self, before: &Self) -> bool {
+    pub fn differs_significantly(&self, before: &Self) -> bool {
         let limit = Micros::from_millis(limits::SILENT_PEER_MS);
         let unheard = |peer: &Peer| peer.awaited && peer.connected && peer.silent >= limit;
         let timed = self.stall.is_some()
@@ -425,10 +425,10 @@ pub struct NodeFacts {
     /// Its pod.
     pub pod: Option<PodFacts>,
     /// Its volume claim.
-    pub claim: Option<ClaimFacts>,
+    pub pvc: Option<PvcFacts>,
     /// The claim was made for this very resource, and not taken over from an earlier cluster (annotation
     /// `standby.dev/cluster-id`).
-    pub made_here: bool,
+    pub pvc_created_for_cluster: bool,
     /// Its host.
     pub host: HostFacts,
     /// The stream to it.
@@ -449,27 +449,27 @@ impl NodeFacts {
 
     /// The pod, unless it is being deleted.
     #[must_use]
-    pub fn staying_pod(&self) -> Option<&PodFacts> {
+    pub fn active_pod(&self) -> Option<&PodFacts> {
         self.pod.as_ref().filter(|pod| pod.deleting_since.is_none())
     }
 
     /// Whether pod and volume are there to stay: neither is being deleted or lost.
     #[must_use]
     pub fn stays(&self) -> bool {
-        self.staying_pod().is_some() && !self.volume_ends()
+        self.active_pod().is_some() && !self.volume_ends()
     }
 
     /// Whether its volume is lost, or goes with its pod.
     #[must_use]
     pub fn volume_ends(&self) -> bool {
-        let claim = self.claim.as_ref();
+        let claim = self.pvc.as_ref();
         claim.is_some_and(|claim| claim.deleting || claim.lost)
     }
 
     /// Whether its claim is being deleted, and its pod is all that keeps the volume.
     #[must_use]
     pub fn holds_deleted_claim(&self) -> bool {
-        self.pod.is_some() && self.claim.as_ref().is_some_and(|claim| claim.deleting)
+        self.pod.is_some() && self.pvc.as_ref().is_some_and(|claim| claim.deleting)
     }
 
     /// For how long the pod's host, or the only one its volume can be used on, has been away; zero
@@ -477,16 +477,16 @@ impl NodeFacts {
     #[must_use]
     pub fn host_away(&self, now: Micros) -> Micros {
         let home = self
-            .claim
+            .pvc
             .as_ref()
-            .map_or(HostFacts::Unknown, |claim| claim.home);
+            .map_or(HostFacts::Unknown, |claim| claim.volume_host);
         self.host.away(now).max(home.away(now))
     }
 
     /// Whether the only host its volume can be used on, or else the pod's host, is gone for good.
     #[must_use]
     pub fn host_gone(&self) -> bool {
-        let home = self.claim.as_ref().map(|claim| claim.home);
+        let home = self.pvc.as_ref().map(|claim| claim.volume_host);
         let known = home.filter(|home| *home != HostFacts::Unknown);
         matches!(known.unwrap_or(self.host), HostFacts::Gone(_))
     }
@@ -574,7 +574,7 @@ impl Observation {
     pub fn wanted_or_running(&self) -> Vec<String> {
         let nodes = self.nodes.iter();
         let others =
-            nodes.filter(|(name, facts)| facts.staying_pod().is_some() && !self.wanted(name));
+            nodes.filter(|(name, facts)| facts.active_pod().is_some() && !self.wanted(name));
         let wanted = self.cluster.wanted.iter();
         wanted
             .chain(others.map(|(name, _)| name))

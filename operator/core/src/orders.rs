@@ -114,13 +114,13 @@ pub struct Given {
 
 /// Every order on one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Orders {
+pub struct Requests {
     /// Promote this node: `failover.mode: Manual`.
     pub promote: Option<NodeOrder>,
     /// Hand the role over, to this node or to [`names::SWITCHOVER_ANY`].
     pub switchover: Option<NodeOrder>,
     /// Promote a node that may lack writes.
-    pub accept_loss: Option<LossConsent>,
+    pub accept_data_loss: Option<LossConsent>,
     /// Continue a lost view without everybody.
     pub accept_recovery: Option<RecoveryConsent>,
     /// Pods that get no role.
@@ -138,7 +138,7 @@ const BY_LENGTH_MAX: usize = 256;
 /// The longest `why` of a consent: the schema's limit.
 const WHY_LENGTH_MAX: usize = 1_000;
 
-impl Orders {
+impl Requests {
     /// Reads the orders among the annotations of a `StandbyCluster`. One that cannot be understood is
     /// listed with what is wrong, and otherwise ignored.
     #[must_use]
@@ -171,7 +171,7 @@ impl Orders {
                 let more = "\"node\":\"db-3\",\"losesUpTo\":1234,";
                 let consent: LossConsent = json(value, more)?;
                 within(&consent.by, &consent.why)?;
-                self.accept_loss = Some(consent);
+                self.accept_data_loss = Some(consent);
             }
             names::ANNOTATION_ACCEPT_RECOVERY => {
                 let consent: RecoveryConsent = json(value, "")?;

@@ -11,7 +11,7 @@ use crate::observe::{LinkState, NodeReport, NodeRole, Observation, Stream};
 /// itself must not empty the Services.
 #[must_use]
 pub fn may_read(observation: &Observation, name: &str) -> bool {
-    let fenced = observation.cluster.orders.fences(name);
+    let fenced = observation.cluster.requests.fences(name);
     let Some(facts) = observation.node(name).filter(|_| !fenced) else {
         return false;
     };
@@ -22,7 +22,7 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
     }
     let hears_others = observation.nodes.values().any(|one| one.live().is_some());
     let lost = hears_others && matches!(facts.stream, Stream::Lost(_));
-    !lost && facts.staying_pod().is_some_and(|pod| pod.ready)
+    !lost && facts.active_pod().is_some_and(|pod| pod.ready)
 }
 
 /// Whether a node answers reads, by what it says of itself.
@@ -32,7 +32,7 @@ fn answers_reads(report: &NodeReport) -> bool {
         // A follower that has lost its primary still answers serializable reads. One that was never filled, or
         // takes in a snapshot, has applied nothing and answers none.
         NodeRole::Follower => {
-            report.doubt.is_empty()
+            report.refusal.is_empty()
                 && report.applied > Index(0)
                 && report
                     .link

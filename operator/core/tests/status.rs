@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
 use standby_operator_core::detect::Loss;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
 use standby_operator_core::status::{Moment, differs, status};
@@ -20,7 +20,7 @@ fn moment(seconds: i64) -> Moment {
 
 fn seen(
     observation: &Observation,
-    memory: &mut Memory,
+    memory: &mut Tracker,
     before: Option<&StandbyClusterStatus>,
     at: Moment,
 ) -> StandbyClusterStatus {
@@ -41,7 +41,7 @@ fn conditions(status: &StandbyClusterStatus) -> Vec<String> {
 fn a_state_at_its_quota_is_said_and_nothing_is_being_changed() {
     let mut observation = observed(Some(healthy_view()));
     observation.said(1).quota_reached = true;
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(
         conditions(&status),
         [
@@ -60,7 +60,7 @@ fn a_state_at_its_quota_is_said_and_nothing_is_being_changed() {
 #[test]
 fn a_wrong_specification_stalls_once_and_is_no_reason_to_write_again() {
     let observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, moment(1).now);
     let plan = plan(&observation, &mut memory, moment(1).now);
     let look = |before, at| {
@@ -80,7 +80,7 @@ fn writes_that_wait_for_a_node_which_refuses_need_a_person() {
     observation.lose(2);
     observation.said(1).peers.clear();
     observation.knows_more(3);
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[4], "Stalled=True PrimaryLacksCommitted");
     assert_eq!(status.options[0].action, "add");
 }
@@ -89,7 +89,7 @@ fn writes_that_wait_for_a_node_which_refuses_need_a_person() {
 fn a_healthy_cluster_is_ready_available_and_safe() {
     let status = seen(
         &observed(Some(healthy_view())),
-        &mut Memory::default(),
+        &mut Tracker::default(),
         None,
         moment(1),
     );
@@ -111,7 +111,7 @@ fn a_healthy_cluster_is_ready_available_and_safe() {
 fn a_cluster_that_lacks_a_replica_says_for_whom_it_waits() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Waiting for db-3"));
     assert_eq!(conditions(&status)[0], "Ready=False NodesNotHealthy");
     assert_eq!(status.nodes_ready.as_deref(), Some("2/3"));
@@ -123,8 +123,8 @@ fn why_kubernetes_does_not_start_a_node_says_more_than_a_refused_connection() {
     observation.lose(3);
     let pod = observation.pod_of(3);
     pod.container.running = None;
-    pod.waits = "ErrImagePull: no such image".into();
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    pod.waiting_reason = "ErrImagePull: no such image".into();
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     let row = &status.nodes[2];
     assert_eq!(row.reason, "ErrImagePull: no such image");
     assert_eq!(row.promotable_reason, "ErrImagePull: no such image");
@@ -135,8 +135,8 @@ fn a_failover_that_is_blocked_says_so_in_every_condition() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
-    observation.pod_of(1).container.ended = true;
-    let status = seen(&observation, &mut Memory::default(), None, moment(100));
+    observation.pod_of(1).container.exited = true;
+    let status = seen(&observation, &mut Tracker::default(), None, moment(100));
     assert_eq!(
         conditions(&status),
         [
@@ -153,7 +153,7 @@ fn a_failover_that_is_blocked_says_so_in_every_condition() {
 fn a_primary_that_only_the_operator_lost_leaves_availability_unknown() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.conditions[1].status, "Unknown");
     assert!(status.conditions[1].message.contains("that is no failure"));
 }
@@ -161,7 +161,7 @@ fn a_primary_that_only_the_operator_lost_leaves_availability_unknown() {
 #[test]
 fn an_unchanged_status_keeps_its_times_and_progress_of_indexes_is_no_difference() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let first = seen(&observation, &mut memory, None, moment(1));
     let second = seen(&observation, &mut memory, Some(&first), moment(60));
     assert_eq!(first, second);
@@ -173,15 +173,15 @@ fn an_unchanged_status_keeps_its_times_and_progress_of_indexes_is_no_difference(
 
 #[test]
 fn a_failover_is_kept_with_the_times_of_its_steps() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     let noticed = Micros::from_millis(10_000);
     let _ = plan(&observation, &mut memory, noticed);
     let promoted = healthy_view().promote(id(2));
     memory.view_recorded(&promoted, Micros::from_millis(10_012));
-    memory.announced("db-2", Micros::from_millis(10_020));
+    memory.endpoint_published("db-2", Micros::from_millis(10_020));
     let done = promoted.with_synchronous([id(3)].into());
     memory.view_recorded(&done, Micros::from_millis(10_030));
     let mut after = observed(Some(done));
@@ -211,7 +211,7 @@ fn a_cluster_that_sleeps_is_neither_ready_nor_stalled() {
         facts.report = None;
         facts.stream = standby_operator_core::observe::Stream::None;
     }
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Hibernated"));
     assert_eq!(
         conditions(&status),
@@ -228,8 +228,8 @@ fn a_cluster_that_sleeps_is_neither_ready_nor_stalled() {
 #[test]
 fn a_rolling_change_is_said_and_is_no_failure() {
     let mut observation = observed(Some(healthy_view()));
-    observation.cluster.upkeep.built_from = "1-bb".into();
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    observation.cluster.desired.built_from = "1-bb".into();
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(
         status.phase.as_deref(),
         Some("Rolling change: db-3 is next, 3 pods left")
@@ -253,8 +253,8 @@ fn a_paused_cluster_says_so_and_what_would_be_done() {
     let mut observation = observed(Some(healthy_view()));
     observation.order(names::ANNOTATION_PAUSED, "true");
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    observation.pod_of(1).container.exited = true;
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Paused"));
     let said = conditions(&status);
     assert_eq!(said[0], "Ready=False Paused");
@@ -275,7 +275,7 @@ fn a_paused_cluster_says_so_and_what_would_be_done() {
 fn an_order_keeps_its_outcome_and_time_until_something_changes() {
     let mut observation = observed(Some(healthy_view()));
     observation.order(names::ANNOTATION_SWITCHOVER, "db-9@2");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let first = seen(&observation, &mut memory, None, moment(1));
     assert_eq!(first.orders[0].outcome, OrderOutcome::Refused);
     assert_eq!(first.orders[0].reason, "there is no node db-9");
@@ -302,7 +302,7 @@ fn an_order_keeps_its_outcome_and_time_until_something_changes() {
 fn a_restart_whose_pods_are_gone_is_done_and_one_that_came_too_late_is_void() {
     let mut observation = observed(Some(healthy_view()));
     observation.order(names::ANNOTATION_RESTART, "db-3@pod-3");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let first = seen(&observation, &mut memory, None, moment(1));
     assert_eq!(first.orders[0].outcome, OrderOutcome::Accepted);
     observation.pod_of(3).uid = "another".into();
@@ -325,14 +325,14 @@ fn what_was_lost_by_consent_is_told_for_ever() {
         time: k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(moment(0).wall),
     };
     observation.losses = vec![lost.clone()];
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.data_loss, [lost]);
 }
 
 #[test]
 fn a_silence_that_goes_on_is_no_difference_though_the_words_tell_how_long() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut silent_for = |seconds: i64, before: Option<&StandbyClusterStatus>| {
         observation.facts(3).stream = Stream::Lost(Loss::Silent {
             silence: Micros::from_millis(seconds.unsigned_abs() * 1_000),
@@ -349,7 +349,7 @@ fn a_silence_that_goes_on_is_no_difference_though_the_words_tell_how_long() {
 #[test]
 fn the_epoch_of_a_view_that_was_lost_is_still_told() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let before = seen(&observation, &mut memory, None, moment(1));
     for recorded in [Recorded::Unknown, Recorded::Absent] {
         observation.recorded = recorded;
@@ -367,7 +367,7 @@ fn a_failed_primary_that_waits_for_a_person_is_not_available_and_may_be_restarte
         local_disk: true,
         nodes: Vec::new(),
     });
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False AwaitingPerson");
     assert!(status.options.iter().any(|one| one.action == "restart"));
 }
@@ -378,7 +378,7 @@ fn a_disk_that_hangs_is_told_also_where_nothing_is_failed_over() {
     for serial in [1, 3] {
         observation.said(serial).syncing = Micros::from_millis(3_000);
     }
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False DiskHangs");
     assert_eq!(status.nodes[2].reason, "its disk hangs");
     assert!(!standby_operator_core::readers::may_read(
@@ -391,8 +391,8 @@ fn a_disk_that_hangs_is_told_also_where_nothing_is_failed_over() {
 fn the_only_copy_that_is_damaged_has_a_way_out() {
     let mut observation = observed(Some(healthy_view().go_alone()));
     observation.nodes.retain(|name, _| name == "db-1");
-    observation.said(1).doubt = "its log is damaged".into();
-    let status = seen(&observation, &mut Memory::default(), None, moment(1));
+    observation.said(1).refusal = "its log is damaged".into();
+    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
     let section = "The only copy is damaged";
     assert!(status.options[0].cost.contains(section));
     assert!(!manual_sections(&[section]).is_empty());
@@ -402,15 +402,15 @@ fn the_only_copy_that_is_damaged_has_a_way_out() {
 fn what_may_be_lost_outlives_the_operators_that_heard_of_it() {
     let mut observation = observed(Some(healthy_view()));
     observation.said(1).commit.0 = 500;
-    let mut status = seen(&observation, &mut Memory::default(), None, moment(1));
+    let mut status = seen(&observation, &mut Tracker::default(), None, moment(1));
     for serial in [1, 2] {
         observation.lose(serial);
         observation.facts(serial).report = None;
-        observation.pod_of(serial).over = true;
+        observation.pod_of(serial).finished = true;
     }
     for second in [100, 200] {
-        let mut memory = Memory::default();
-        memory.recall(&status, moment(second));
+        let mut memory = Tracker::default();
+        memory.restore_from_status(&status, moment(second));
         status = seen(&observation, &mut memory, Some(&status), moment(second));
         let offer = status.options.last().expect("the last resort");
         assert_eq!(offer.loses_up_to, Some(500));

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use standby_api::{FailoverStatus, FailoverSteps};
 use standby_core::{Micros, View};
 use standby_operator_core::judge::FailureReason;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{NodeRole, Observation};
 use standby_operator_core::status::Moment;
 
@@ -14,8 +14,8 @@ const NOW: Micros = Micros::from_millis(100_000);
 const LATER: Micros = Micros::from_millis(200_000);
 
 /// `db-1` was seen serving for long.
-fn remembered() -> Memory {
-    let mut memory = Memory::default();
+fn remembered() -> Tracker {
+    let mut memory = Tracker::default();
     let observation = observed(Some(healthy_view()));
     memory.observe(&observation, NOW);
     memory.observe(&observation, LATER);
@@ -54,7 +54,7 @@ fn a_terminated_container_proves_nothing_since_it_may_be_an_earlier_one() {
         &[&healthy_view().promote(id(2))],
         |seen| {
             let container = &mut seen.pod_of(1).container;
-            (container.running, container.ended) = (None, true);
+            (container.running, container.exited) = (None, true);
             container.terminated = ["c-1".to_owned()].into();
         }
     ));
@@ -89,7 +89,7 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
         steps: FailoverSteps::default(),
         total_ms: None,
     };
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let rows = [
         row(FailureReason::WritePathStuck, "2026-03-01T11:59:59Z"),
         row(FailureReason::Unreachable, "2026-03-01T11:59:00Z"),
@@ -100,12 +100,12 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
         failovers: rows.into(),
         ..Default::default()
     };
-    memory.recall(&status, moment);
+    memory.restore_from_status(&status, moment);
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.policy.limit.within = Micros::from_millis(61_000);
-    assert_eq!(memory.suspicions(&observation, NOW), 2);
+    assert_eq!(memory.recent_suspicion_failovers(&observation, NOW), 2);
     let later = NOW.plus(Micros::from_millis(2_000));
-    assert_eq!(memory.suspicions(&observation, later), 1);
+    assert_eq!(memory.recent_suspicion_failovers(&observation, later), 1);
 }
 
 /// Whether the primary of the last of these views would be spared its wait, when each is seen so.

@@ -309,8 +309,8 @@ impl Api {
         if let Some((serial, why)) = &local.ended {
             container.terminated = BTreeSet::from([id(*serial)]);
             if local.proc.is_none() {
-                container.ended = true;
-                container.ended_why.clone_from(why);
+                container.exited = true;
+                container.exit_reason.clone_from(why);
             }
         }
         if local.proc.is_some() {

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use standby_core::replica::Mutant;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::Observation;
 use standby_operator_core::plan::{Action, Plan};
 
@@ -33,7 +33,7 @@ impl OperatorMutant {
     ];
 
     /// Changes what the planner is about to be shown.
-    pub(crate) fn mislead(self, observation: &mut Observation, memory: &mut Memory) {
+    pub(crate) fn mislead(self, observation: &mut Observation, memory: &mut Tracker) {
         let Some(view) = observation.view().cloned() else {
             return;
         };
@@ -53,7 +53,7 @@ impl OperatorMutant {
                     }
                 }
             }
-            Self::NobodyHeardFirst => memory.recorded = Some(view.epoch),
+            Self::NobodyHeardFirst => memory.recorded_epoch = Some(view.epoch),
             Self::EndUnproven => {}
         }
     }
@@ -61,7 +61,7 @@ impl OperatorMutant {
     /// Changes what is about to be carried out.
     pub(crate) fn distort(self, plan: &mut Plan) {
         for planned in &mut plan.actions {
-            if let Action::Push {
+            if let Action::PushView {
                 previous_stopped, ..
             } = &mut planned.action
             {

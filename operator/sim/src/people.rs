@@ -38,7 +38,7 @@ impl World {
             return;
         }
         let phase = self.phase();
-        if phase == Some(Phase::AwaitingPerson) && self.rng.permille(500) {
+        if phase == Some(Phase::AwaitingManualFailover) && self.rng.permille(500) {
             return self.order_promotion();
         }
         if self.api.objects.cluster.spec.hibernated && self.rng.permille(250) {

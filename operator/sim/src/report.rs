@@ -42,7 +42,10 @@ impl Coverage {
         for phase in Phase::ALL {
             let count = self.phases.get(&phase).copied().unwrap_or(0);
             rows.push((phase.to_string(), count));
-            let exits: BTreeSet<Phase> = phase.exits().iter().map(|(_, to)| *to).collect();
+            let exits: BTreeSet<Phase> = standby_operator_core::plan::phase_exits(phase)
+                .iter()
+                .map(|(_, to)| *to)
+                .collect();
             for to in exits {
                 let count = self.moves.get(&(phase, to)).copied().unwrap_or(0);
                 rows.push((format!("{phase} -> {to}"), count));

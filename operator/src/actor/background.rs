@@ -11,7 +11,7 @@ use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
 use standby_operator_core::build::service::{self, Access};
 use standby_operator_core::observe::{HostFacts, NodeFacts, Observation};
-use standby_operator_core::plan::{Action, Notice, Phase, Plan, Planned};
+use standby_operator_core::plan::{Action, Notice, Phase, Plan, PlannedAction};
 use standby_operator_core::status::{differs, status};
 use standby_operator_core::validate::ValidatedCluster;
 use tokio::sync::mpsc;
@@ -59,7 +59,7 @@ pub(super) struct Background {
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
     /// What was carried out last. The caches show it a little later, and plans repeat it until then.
-    acted: Option<(Vec<Planned>, Micros)>,
+    acted: Option<(Vec<PlannedAction>, Micros)>,
 }
 
 impl Background {
@@ -175,7 +175,7 @@ impl Background {
     }
 
     /// Whether exactly this was just carried out, so that the caches may not show it yet.
-    fn just_did(&self, planned: &Planned) -> bool {
+    fn just_did(&self, planned: &PlannedAction) -> bool {
         let now = self.context.clock.now();
         self.acted.as_ref().is_some_and(|(acted, at)| {
             now.since(*at) <= Micros::from_millis(CACHES_BEHIND_MS)
@@ -287,7 +287,7 @@ impl Actor {
         let paused = plan.withheld.is_some() || self.partial;
         let written = background.slices.as_deref().filter(|_| !changed);
         let slices = Slices::to_write(announce::read_slices(cluster, observation), written);
-        let budget = Budget(plan.must_stay);
+        let budget = Budget(plan.min_available);
         let slices_changed = !deleting && !paused && !slices.changed.is_empty();
         let work = Work {
             cluster: cluster.clone(),
@@ -295,7 +295,7 @@ impl Actor {
             actions: plan
                 .actions
                 .iter()
-                .filter(|p| !p.action.is_hot() && !background.just_did(p))
+                .filter(|p| !p.action.is_on_failover_path() && !background.just_did(p))
                 .filter(|p| deleting || self.knows_enough_for(&p.action, observation))
                 .cloned()
                 .collect(),
@@ -314,7 +314,7 @@ impl Actor {
 
     /// Whether enough is known of the specification to carry an action out.
     fn knows_enough_for(&self, action: &Action, observation: &Observation) -> bool {
-        !self.partial || (!self.unread && action.brings_back(observation))
+        !self.partial || (!self.unread && action.restarts_existing_node(observation))
     }
 
     /// Volumes of which it matters now where they can be used: their host is away or about to be
@@ -322,7 +322,10 @@ impl Actor {
     fn unknown_volumes(&self, observation: &Observation) -> Vec<String> {
         let matters = |facts: &NodeFacts, _| {
             let pod = facts.pod.as_ref();
-            let home = facts.claim.as_ref().map_or(facts.host, |claim| claim.home);
+            let home = facts
+                .pvc
+                .as_ref()
+                .map_or(facts.host, |claim| claim.volume_host);
             let away = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
             away(facts.host)
                 || away(home)
@@ -339,7 +342,7 @@ impl Actor {
     /// then: somebody may have changed it.
     fn unknown_classes(&self, observation: &Observation, again: bool) -> Vec<String> {
         let small = |facts: &NodeFacts, wanted| {
-            let claim = facts.claim.as_ref();
+            let claim = facts.pvc.as_ref();
             claim.is_some_and(|claim| claim.requested_bytes < wanted)
         };
         let classes: BTreeSet<String> = self
@@ -359,7 +362,7 @@ impl Actor {
         observation: &Observation,
         matters: fn(&NodeFacts, u64) -> bool,
     ) -> Vec<Arc<PersistentVolumeClaim>> {
-        let wanted = observation.cluster.upkeep.storage_bytes;
+        let wanted = observation.cluster.desired.storage_bytes;
         let mut claims = self.context.stores.claims(&self.key);
         claims.retain(|claim| {
             let name = claim.metadata.name.as_ref();

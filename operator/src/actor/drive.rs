@@ -107,7 +107,7 @@ impl Actor {
         };
         let metrics = &self.context.metrics;
         metrics.views_recorded.inc();
-        if matches!(plan.phase, Phase::FailingOver | Phase::HandingOver) {
+        if matches!(plan.phase, Phase::FailingOver | Phase::SwitchingOver) {
             let fault = self.memory.failover.as_ref().map(|f| f.reason.to_string());
             metrics
                 .failovers
@@ -117,7 +117,7 @@ impl Actor {
         self.memory.view_recorded(view, self.context.clock.now());
         if plan
             .view_to_record()
-            .is_some_and(|(_, basis)| basis.is_recovery())
+            .is_some_and(|(_, precondition)| precondition.is_recovery())
         {
             // The read-write slice was put back too.
             self.announced = None;
@@ -127,7 +127,7 @@ impl Actor {
 
     /// Records the planned view. Whether to go on planning at once.
     async fn record(&mut self, cluster: &ValidatedCluster, plan: &Plan) -> bool {
-        let Some((next, basis)) = plan.view_to_record() else {
+        let Some((next, precondition)) = plan.view_to_record() else {
             return false;
         };
         let losses = self.losses();
@@ -136,7 +136,7 @@ impl Actor {
             &self.key,
             cluster,
             &mut self.held,
-            (next, basis),
+            (next, precondition),
             &losses,
         );
         match recorded.await {
@@ -177,8 +177,8 @@ impl Actor {
             .actions
             .iter()
             .find_map(|planned| match &planned.action {
-                Action::Announce { node, .. } => Some(announce::target(observation, node)),
-                Action::Withdraw => Some(None),
+                Action::PublishEndpoint { node, .. } => Some(announce::target(observation, node)),
+                Action::WithdrawEndpoint => Some(None),
                 _ => None,
             });
         let Some(primary) = wanted else { return };

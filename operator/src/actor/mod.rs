@@ -18,7 +18,7 @@ use std::sync::Arc;
 use kube::ResourceExt;
 use standby_api::{StandbyCluster, StandbyClusterSpec, StandbyClusterStatus};
 use standby_core::{Epoch, Micros};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::Plan;
 use standby_operator_core::validate::{ValidatedCluster, for_failover, validate};
@@ -53,7 +53,7 @@ pub struct Actor {
     streams: BTreeMap<String, NodeStream>,
     seen: FirstSeen,
     volumes: Volumes,
-    memory: Memory,
+    memory: Tracker,
     recorded: Recorded,
     held: Held,
     looked: Option<Micros>,
@@ -103,7 +103,7 @@ impl Actor {
             streams: BTreeMap::new(),
             seen: FirstSeen::default(),
             volumes: Volumes::default(),
-            memory: Memory::default(),
+            memory: Tracker::default(),
             recorded: Recorded::Unknown,
             held: Held::default(),
             looked: None,
@@ -166,7 +166,7 @@ impl Actor {
                     Ok(_) => {
                         let now = self.context.clock.now();
                         if let Some(target) = &announced.primary {
-                            self.memory.announced(&target.pod, now);
+                            self.memory.endpoint_published(&target.pod, now);
                         }
                         self.announced = Some((announced, now));
                     }
@@ -234,7 +234,7 @@ impl Actor {
         self.measure();
         self.tell_all(&plan);
         let now = self.context.clock.now();
-        let writers_first = self.memory.writers_wait(plan.phase, now);
+        let writers_first = self.memory.failover_has_priority(plan.phase, now);
         if !writers_first {
             self.beside(&cluster, &observation, &plan);
         }
@@ -282,7 +282,7 @@ impl Actor {
         if self.uid != uid {
             // Another resource under an old name: nothing known of the old one holds.
             if !self.uid.is_empty() {
-                self.memory = Memory::default();
+                self.memory = Tracker::default();
                 self.recorded = Recorded::Unknown;
                 self.held = Held::default();
                 self.cluster = None;
@@ -292,7 +292,8 @@ impl Actor {
             self.uid = uid;
             self.status.clone_from(&object.status);
             if let Some(status) = &self.status {
-                self.memory.recall(status, self.context.clock.moment());
+                self.memory
+                    .restore_from_status(status, self.context.clock.moment());
             }
         }
     }
@@ -386,7 +387,7 @@ impl Actor {
             let lane = if self.looked.is_none() { FIRST } else { HOT };
             self.recorded = record::read(&self.context, &self.key, &mut self.held, lane).await?;
             if let Some(view) = &remembered {
-                self.memory.saw_recorded(view);
+                self.memory.observe_recorded_view(view);
             }
             self.looked = Some(now);
         }
@@ -423,7 +424,7 @@ impl Actor {
         metrics.step_done("detected", after(Some(failover.detected)));
         metrics.step_done("recorded", after(failover.recorded));
         metrics.step_done("promoted", after(failover.promoted));
-        metrics.step_done("announced", after(failover.announced));
+        metrics.step_done("announced", after(failover.published));
         metrics.step_done("synchronous", after(failover.synchronous));
         info!(
             from = %failover.old, to = %failover.new, fault = %failover.reason,

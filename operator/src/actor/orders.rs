@@ -56,7 +56,7 @@ impl Actor {
             .actions
             .iter()
             .find_map(|planned| match &planned.action {
-                Action::Push {
+                Action::PushView {
                     await_nodes,
                     previous_stopped,
                 } => Some(Arc::new(v1::PushView {

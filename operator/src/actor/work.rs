@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
-use standby_operator_core::plan::{Action, Notice, Planned};
+use standby_operator_core::plan::{Action, Notice, PlannedAction};
 use standby_operator_core::validate::ValidatedCluster;
 use tracing::warn;
 
@@ -31,7 +31,7 @@ pub(super) struct WorkDone {
     /// A slice or the budget was not written, or only perhaps: what stands is not known.
     pub(super) unsure: bool,
     pub(super) volumes: Volumes,
-    pub(super) actions: Vec<Planned>,
+    pub(super) actions: Vec<PlannedAction>,
     /// A step that is tried again after a pause.
     pub(super) failed: Option<&'static str>,
     /// What people must see to.
@@ -77,7 +77,7 @@ pub(super) struct Work {
     pub(super) cluster: Arc<ValidatedCluster>,
     /// The identity that nodes are shown now.
     pub(super) tls: Option<Arc<OperatorTls>>,
-    pub(super) actions: Vec<Planned>,
+    pub(super) actions: Vec<PlannedAction>,
     /// The pods whose certificates are renewed while the cluster is paused.
     pub(super) renews: Option<Vec<String>>,
     pub(super) objects: Option<Vec<String>>,
@@ -163,7 +163,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
 /// With a pod its cluster's CA may have been made anew, if somebody deleted it. Then nodes with new certificates
 /// let in only who shows one of that CA, and the others need new ones too.
 async fn look_at_identity(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
-    let makes_pod = |planned: &Planned| matches!(planned.action, Action::CreatePod { .. });
+    let makes_pod = |planned: &PlannedAction| matches!(planned.action, Action::CreatePod { .. });
     if done.objects.is_some() || !work.actions.iter().any(makes_pod) {
         return;
     }

@@ -38,7 +38,7 @@ fn keeping(refused: &'static str) -> (Context, Kept) {
 }
 
 fn work(actions: impl IntoIterator<Item = Action>) -> Work {
-    let planned = |action| Planned {
+    let planned = |action| PlannedAction {
         action,
         why: "of the test".into(),
     };
@@ -69,7 +69,7 @@ async fn a_name_that_is_taken_keeps_no_later_step_up() {
     let (context, mut server) = context();
     let work = Work {
         volumes: vec!["pv-2".into()],
-        ..work([Action::CreateClaim {
+        ..work([Action::CreatePvc {
             node: "db-1".into(),
         }])
     };

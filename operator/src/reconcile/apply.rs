@@ -17,7 +17,7 @@ use standby_operator_core::build::{
     meta, network_policy, pod as build_pod, pod_disruption_budget, service, volume_claim,
 };
 use standby_operator_core::observe::Recorded;
-use standby_operator_core::plan::{Action, Planned};
+use standby_operator_core::plan::{Action, PlannedAction};
 use standby_operator_core::validate::ValidatedCluster;
 use tracing::{info, warn};
 
@@ -123,14 +123,17 @@ async fn hold(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiEr
 pub async fn actions(
     context: &Context,
     cluster: &ValidatedCluster,
-    planned: &[Planned],
+    planned: &[PlannedAction],
 ) -> Result<(), StepError> {
     let mut first = None;
     let mut unclaimed = BTreeSet::new();
-    for Planned { action, why } in planned.iter().filter(|planned| !planned.action.is_hot()) {
+    for PlannedAction { action, why } in planned
+        .iter()
+        .filter(|planned| !planned.action.is_on_failover_path())
+    {
         match action {
             // Idempotent and repeated in every plan of a deletion.
-            Action::Release | Action::RetainClaims { .. } => {}
+            Action::Release | Action::RetainPvcs { .. } => {}
             _ => info!(%action, %why, "acting"),
         }
         // Whatever was to be kept would be collected with the cluster.
@@ -142,7 +145,7 @@ pub async fn actions(
             continue;
         }
         let failed = one(context, cluster, action).await.err();
-        if let (Action::CreateClaim { node }, Some(_)) = (action, &failed) {
+        if let (Action::CreatePvc { node }, Some(_)) = (action, &failed) {
             unclaimed.insert(node);
         }
         if first.is_none() {
@@ -158,9 +161,9 @@ async fn one(
     action: &Action,
 ) -> Result<(), StepError> {
     match action {
-        Action::CreateClaim { node } => create_claim(context, cluster, node).await?,
-        Action::OwnClaim { node } => own_claim(context, cluster, node, true).await?,
-        Action::RetainClaims { nodes } => {
+        Action::CreatePvc { node } => create_claim(context, cluster, node).await?,
+        Action::OwnPvc { node } => own_claim(context, cluster, node, true).await?,
+        Action::RetainPvcs { nodes } => {
             for node in nodes {
                 let kept = own_claim(context, cluster, node, false).await;
                 // It takes its volumes along, and has taken our right to keep them.
@@ -179,15 +182,15 @@ async fn one(
         Action::DeletePod { node, uid, force } => {
             delete_pod(context, cluster, node, uid, *force).await?;
         }
-        Action::DeleteClaim { node, uid } => delete_claim(context, cluster, node, uid).await?,
-        Action::GrowClaim { node, .. } => grow_claim(context, cluster, node).await?,
+        Action::DeletePvc { node, uid } => delete_claim(context, cluster, node, uid).await?,
+        Action::ExpandPvc { node, .. } => grow_claim(context, cluster, node).await?,
         Action::LabelPod { node, role } => label_pod(context, cluster, node, role).await?,
         Action::Release => release::release(context, cluster).await?,
         Action::RecordView { .. }
-        | Action::Push { .. }
+        | Action::PushView { .. }
         | Action::StepDown { .. }
-        | Action::Announce { .. }
-        | Action::Withdraw => {}
+        | Action::PublishEndpoint { .. }
+        | Action::WithdrawEndpoint => {}
     }
     Ok(())
 }

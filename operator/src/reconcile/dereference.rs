@@ -16,7 +16,7 @@ use serde_json::Value;
 use standby_api::{StandbyView, names};
 use standby_core::{ClusterId, Micros};
 use standby_operator_core::build::{meta, pod::CONTAINER};
-use standby_operator_core::observe::{ClaimFacts, Container, HostFacts, NodeFacts, PodFacts};
+use standby_operator_core::observe::{Container, HostFacts, NodeFacts, PodFacts, PvcFacts};
 use standby_operator_core::validate::bytes;
 
 use crate::context::{Context, Key};
@@ -136,11 +136,11 @@ pub fn nodes(
             let mut facts = claim_facts(&claim, uid, volumes);
             let home = facts.bound_to_host.as_deref();
             let object = home.and_then(|home| context.stores.host_called(home));
-            facts.home = host_facts(home, object.as_deref(), seen, now);
+            facts.volume_host = host_facts(home, object.as_deref(), seen, now);
             let made_for = claim.annotations().get(names::ANNOTATION_CLUSTER_ID);
             let node = nodes.entry(name).or_default();
-            node.made_here = made_for.is_some_and(|id| id == uid);
-            node.claim = Some(facts);
+            node.pvc_created_for_cluster = made_for.is_some_and(|id| id == uid);
+            node.pvc = Some(facts);
         }
     }
     for object in context.stores.pods(key) {
@@ -156,7 +156,7 @@ pub fn nodes(
         let facts = nodes.entry(name).or_default();
         facts.host = host_facts(on.as_deref(), host.as_deref(), seen, now);
         let mut pod = pod_facts(&object, seen, now);
-        pod.unprepared_since = unprepared_since(&object, facts.host, seen, now);
+        pod.sandbox_pending_since = unprepared_since(&object, facts.host, seen, now);
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
         // It would stay when the cluster is deleted: it belonged to a resource that was deleted without it.
         pod.built_from = pod.built_from.filter(|_| owner(&*object).is_some());
@@ -179,24 +179,24 @@ fn owner<K: Resource>(object: &K) -> Option<&str> {
         .map(|owner| owner.uid.as_str())
 }
 
-fn claim_facts(claim: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> ClaimFacts {
+fn claim_facts(claim: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFacts {
     let volume = claim
         .spec
         .as_ref()
         .and_then(|spec| spec.volume_name.as_ref());
     let selected = claim.annotations().get(ANNOTATION_SELECTED_NODE);
     let owner = owner(claim);
-    ClaimFacts {
+    PvcFacts {
         uid: claim.uid().unwrap_or_default(),
         // Kubernetes is about to collect what belonged to an earlier resource of this name.
         deleting: claim.metadata.deletion_timestamp.is_some()
             || owner.is_some_and(|owner| owner != uid),
         owned: owner == Some(uid),
         volume: volume.cloned(),
-        looked_up: volume.is_none_or(|volume| volumes.know(volume)),
+        topology_known: volume.is_none_or(|volume| volumes.know(volume)),
         bound_to_host: volumes.only_host(volume, selected),
-        home: HostFacts::Unknown,
-        room_elsewhere: false,
+        volume_host: HostFacts::Unknown,
+        schedulable_elsewhere: false,
         lost: claim
             .status
             .as_ref()
@@ -204,7 +204,7 @@ fn claim_facts(claim: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> C
         requested_bytes: requested_bytes(claim).unwrap_or_default(),
         expandable: class_of(claim)
             .map_or(Some(false), |class| volumes.expandable.get(class).copied()),
-        grows_when_mounted: since(claim, "FileSystemResizePending"),
+        resize_pending_since: since(claim, "FileSystemResizePending"),
     }
 }
 
@@ -272,19 +272,19 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
             .filter(|ip| !ip.is_empty()),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         zone: None,
-        over: matches!(phase, "Failed" | "Succeeded"),
+        finished: matches!(phase, "Failed" | "Succeeded"),
         container: container(pod),
         deleting_since: deleting.then(|| seen.since(format!("deleting/{uid}"), now)),
-        unprepared_since: None,
+        sandbox_pending_since: None,
         host_ready_since: Micros(0),
         ready,
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
         cordoned: false,
         since: seen.since(format!("pod/{uid}"), now),
-        made: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
-        waits: waits(pod),
-        follows: pod.annotations().get(names::ANNOTATION_VOLUME).cloned(),
+        created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
+        waiting_reason: waits(pod),
+        pinned_volume: pod.annotations().get(names::ANNOTATION_VOLUME).cloned(),
         uid,
     }
 }
@@ -375,10 +375,10 @@ fn container(pod: &Pod) -> Container {
         // Between two runs the kubelet shows `waiting`, and the ended one as the last.
         let waits = state.waiting.is_some().then_some(last).flatten();
         if let Some(end) = state.terminated.as_ref().or(waits) {
-            facts.ended = true;
+            facts.exited = true;
             let reason = end.reason.as_deref().unwrap_or("ended");
-            facts.ended_why = format!("{reason}, exit code {}", end.exit_code);
-            facts.last_words = last_words(end.message.as_deref().unwrap_or_default());
+            facts.exit_reason = format!("{reason}, exit code {}", end.exit_code);
+            facts.termination_message = last_words(end.message.as_deref().unwrap_or_default());
         }
     }
     facts

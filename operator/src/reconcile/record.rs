@@ -7,7 +7,7 @@ use standby_api::{ConsentKind, DataLoss, StandbyView, StandbyViewSpec};
 use standby_core::{View, ViewChange};
 use standby_operator_core::build::view::{join_losses, keep_losses, losses, view as build};
 use standby_operator_core::observe::Recorded;
-use standby_operator_core::plan::{Basis, check_record};
+use standby_operator_core::plan::{Precondition, check_record};
 use standby_operator_core::validate::ValidatedCluster;
 
 use super::StepError;
@@ -96,7 +96,7 @@ pub async fn read(
     })
 }
 
-/// Records `next`, if exactly `basis` is recorded at this moment, and returns what the API server holds then: it
+/// Records `next`, if exactly `precondition` is recorded at this moment, and returns what the API server holds then: it
 /// leaves out what its definitions do not know yet. `known`: every loss that is known of, kept beside the view
 /// with the one that comes with it.
 ///
@@ -107,10 +107,10 @@ pub async fn record(
     key: &Key,
     cluster: &ValidatedCluster,
     held: &mut Held,
-    planned: (&View, &Basis),
+    planned: (&View, &Precondition),
     known: &[DataLoss],
 ) -> Result<(ViewChange, View), StepError> {
-    let (next, basis) = planned;
+    let (next, precondition) = planned;
     let object = match held.object.take() {
         Some(object) => Some(object),
         None => live(context, key, HOT).await?,
@@ -119,11 +119,11 @@ pub async fn record(
         .as_ref()
         .map(|object| parse(key, &object.spec))
         .transpose()?;
-    if !basis.is(recorded.as_ref()) {
+    if !precondition.holds(recorded.as_ref()) {
         return Err(StepError::Superseded);
     }
-    let change = check_record(basis, next)?;
-    if let (Basis::View(_), Some(recorded)) = (basis, &recorded) {
+    let change = check_record(precondition, next)?;
+    if let (Precondition::View(_), Some(recorded)) = (precondition, &recorded) {
         // Against what the API server holds now, not against what was planned with: a breach would
         // lose acknowledged writes.
         let checked = recorded.check_successor(next);
@@ -132,8 +132,8 @@ pub async fn record(
             "about to record a view that breaks a rule: {checked:?}"
         );
     }
-    let losses = join_losses(known, basis.loss().map_or(&[], std::slice::from_ref));
-    let mut made = build(cluster, next, basis.consent(next));
+    let losses = join_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
+    let mut made = build(cluster, next, precondition.approval(next));
     keep_losses(&mut made, &losses);
     let written = write(context, key, made, object).await?;
     let recorded = parse(key, &written.spec)?;

@@ -8,7 +8,7 @@ use standby_core::{ClusterId, NodeId, View, ViewChange};
 use standby_operator_core::build::endpoint_slice::Family;
 use standby_operator_core::build::pki::{Authority, Subject};
 use standby_operator_core::build::secret;
-use standby_operator_core::plan::{Action, Basis, Planned, Recovery};
+use standby_operator_core::plan::{Action, PlannedAction, Precondition, Recovery};
 
 use super::record::Held;
 use super::{StepError, announce, apply, pki, record};
@@ -41,10 +41,17 @@ fn stored(view: &View, version: &str) -> Value {
 async fn record_once(
     context: &Context,
     next: &View,
-    basis: &Basis,
+    precondition: &Precondition,
 ) -> Result<ViewChange, StepError> {
     let (key, cluster, mut held) = (key(), cluster(), Held::default());
-    let recorded = record::record(context, &key, &cluster, &mut held, (next, basis), &[]);
+    let recorded = record::record(
+        context,
+        &key,
+        &cluster,
+        &mut held,
+        (next, precondition),
+        &[],
+    );
     recorded.await.map(|(change, _)| change)
 }
 
@@ -56,10 +63,26 @@ async fn a_second_view_is_written_against_the_answer_to_the_first_without_anothe
     let (one, two) = (first_next.clone(), second_next.clone());
     let run = tokio::spawn(async move {
         let mut held = Held::default();
-        let basis = Basis::View(healthy());
-        record::record(&context, &key(), &cluster(), &mut held, (&one, &basis), &[]).await?;
-        let basis = Basis::View(one);
-        record::record(&context, &key(), &cluster(), &mut held, (&two, &basis), &[]).await
+        let precondition = Precondition::View(healthy());
+        record::record(
+            &context,
+            &key(),
+            &cluster(),
+            &mut held,
+            (&one, &precondition),
+            &[],
+        )
+        .await?;
+        let precondition = Precondition::View(one);
+        record::record(
+            &context,
+            &key(),
+            &cluster(),
+            &mut held,
+            (&two, &precondition),
+            &[],
+        )
+        .await
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     serve(&mut server, 200, stored(&first_next, "42")).await;
@@ -77,8 +100,8 @@ async fn what_the_api_server_left_out_is_told_to_nobody() {
     let planned = next.clone().led_by("run-1");
     let run = tokio::spawn(async move {
         let mut held = Held::default();
-        let basis = Basis::View(healthy());
-        let planned = (&planned, &basis);
+        let precondition = Precondition::View(healthy());
+        let planned = (&planned, &precondition);
         record::record(&context, &key(), &cluster(), &mut held, planned, &[]).await
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
@@ -105,11 +128,11 @@ async fn an_accepted_loss_is_written_with_its_view_and_stays_beside_every_later_
     let (planned, record_of_loss) = (next.clone(), lost.clone());
     let run = tokio::spawn(async move {
         let mut held = Held::default();
-        let basis = Basis::Loss {
+        let precondition = Precondition::DataLoss {
             view: healthy(),
             record: record_of_loss,
         };
-        let planned = (&planned, &basis);
+        let planned = (&planned, &precondition);
         let change = record::record(&context, &key(), &cluster(), &mut held, planned, &[]).await;
         (change, held.losses().to_vec())
     });
@@ -129,8 +152,9 @@ async fn a_promotion_is_written_against_the_version_that_was_read_live() {
     let (context, mut server) = context();
     let next = healthy().promote(node(2));
     let planned = next.clone();
-    let run =
-        tokio::spawn(async move { record_once(&context, &planned, &Basis::View(healthy())).await });
+    let run = tokio::spawn(async move {
+        record_once(&context, &planned, &Precondition::View(healthy())).await
+    });
     let (method, _) = serve(&mut server, 200, stored(&healthy(), "41")).await;
     assert_eq!(method, Method::GET);
     let (method, written) = serve(&mut server, 200, stored(&next, "42")).await;
@@ -147,7 +171,7 @@ async fn nothing_is_written_when_something_else_is_recorded_than_was_planned_wit
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let next = healthy().promote(node(2));
-        record_once(&context, &next, &Basis::View(healthy())).await
+        record_once(&context, &next, &Precondition::View(healthy())).await
     });
     let other = healthy().promote(node(1));
     serve(&mut server, 200, stored(&other, "42")).await;
@@ -161,7 +185,7 @@ async fn a_write_that_lost_the_race_is_planned_anew() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let next = healthy().promote(node(2));
-        record_once(&context, &next, &Basis::View(healthy())).await
+        record_once(&context, &next, &Precondition::View(healthy())).await
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     serve(&mut server, 409, failure(409, "Conflict")).await;
@@ -176,10 +200,10 @@ async fn a_write_that_lost_the_race_is_planned_anew() {
 async fn a_first_view_is_created_and_never_written_over_another() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
-        let once = record_once(&context, &first(), &Basis::Nothing)
+        let once = record_once(&context, &first(), &Precondition::NoView)
             .await
             .is_ok();
-        let twice = record_once(&context, &first(), &Basis::Nothing).await;
+        let twice = record_once(&context, &first(), &Precondition::NoView).await;
         (once, twice)
     });
     serve(&mut server, 404, failure(404, "NotFound")).await;
@@ -195,7 +219,8 @@ async fn a_first_view_is_created_and_never_written_over_another() {
 #[tokio::test]
 async fn a_first_view_that_another_operator_made_meanwhile_is_planned_anew() {
     let (context, mut server) = context();
-    let run = tokio::spawn(async move { record_once(&context, &first(), &Basis::Nothing).await });
+    let run =
+        tokio::spawn(async move { record_once(&context, &first(), &Precondition::NoView).await });
     serve(&mut server, 404, failure(404, "NotFound")).await;
     serve(&mut server, 409, failure(409, "AlreadyExists")).await;
     let error = run.await.expect("it ends").expect_err("it is there");
@@ -212,14 +237,14 @@ async fn a_continued_view_names_its_evidence() {
             loses_up_to: None,
             above: healthy().epoch,
             evidence: "db-1 epoch 2".into(),
-            consent: None,
+            approval: None,
         };
-        let basis = Basis::Nodes {
+        let precondition = Precondition::Recovery {
             recorded: None,
             recovery,
             record: None,
         };
-        record_once(&context, &planned, &basis).await
+        record_once(&context, &planned, &precondition).await
     });
     serve(&mut server, 404, failure(404, "NotFound")).await;
     let (_, made) = serve(&mut server, 201, stored(&next, "1")).await;
@@ -230,9 +255,9 @@ async fn a_continued_view_names_its_evidence() {
 }
 
 async fn carry_out(context: &Context, actions: &[Action]) -> Result<(), StepError> {
-    let planned: Vec<Planned> = actions
+    let planned: Vec<PlannedAction> = actions
         .iter()
-        .map(|action| Planned {
+        .map(|action| PlannedAction {
             action: action.clone(),
             why: "of the test".into(),
         })
@@ -243,7 +268,7 @@ async fn carry_out(context: &Context, actions: &[Action]) -> Result<(), StepErro
 #[tokio::test]
 async fn a_claim_that_the_view_recorded_now_needs_is_not_deleted() {
     let (context, mut server) = context();
-    let delete = Action::DeleteClaim {
+    let delete = Action::DeletePvc {
         node: "db-2".into(),
         uid: "claim-2".into(),
     };
@@ -257,7 +282,7 @@ async fn a_claim_that_the_view_recorded_now_needs_is_not_deleted() {
 #[tokio::test]
 async fn exactly_the_claim_that_was_planned_is_deleted() {
     let (context, mut server) = context();
-    let delete = Action::DeleteClaim {
+    let delete = Action::DeletePvc {
         node: "db-3".into(),
         uid: "claim-3".into(),
     };
@@ -274,7 +299,7 @@ async fn exactly_the_claim_that_was_planned_is_deleted() {
 #[tokio::test]
 async fn a_cluster_is_not_released_while_its_volumes_could_not_be_kept() {
     let (context, mut server) = context();
-    let keep = Action::RetainClaims {
+    let keep = Action::RetainPvcs {
         nodes: vec!["db-1".into()],
     };
     let run = tokio::spawn(async move { carry_out(&context, &[keep, Action::Release]).await });
@@ -311,7 +336,7 @@ async fn a_claim_of_somebody_else_is_left_alone_and_no_pod_uses_it() {
     let (context, mut server) = context();
     let node = || "db-1".to_owned();
     let make = [
-        Action::CreateClaim { node: node() },
+        Action::CreatePvc { node: node() },
         Action::CreatePod { node: node() },
     ];
     let run = tokio::spawn(async move { carry_out(&context, &make).await });
@@ -328,7 +353,7 @@ async fn a_claim_of_somebody_else_is_left_alone_and_no_pod_uses_it() {
 async fn a_claim_that_was_made_a_moment_ago_is_no_failure() {
     let (context, mut server) = context();
     let node = "db-1".to_owned();
-    let make = Action::CreateClaim { node };
+    let make = Action::CreatePvc { node };
     let run = tokio::spawn(async move { carry_out(&context, &[make]).await });
     serve(&mut server, 409, failure(409, "AlreadyExists")).await;
     let ours = json!({"metadata": {"name": "db-1", "labels": {"standby.dev/cluster": "db"}}});
@@ -383,7 +408,7 @@ async fn a_pod_of_somebody_else_is_never_taken_for_the_nodes() {
 #[tokio::test]
 async fn a_claim_grows_to_what_the_specification_says() {
     let (context, mut server) = context();
-    let grow = Action::GrowClaim {
+    let grow = Action::ExpandPvc {
         node: "db-1".into(),
         bytes: 1 << 30,
     };

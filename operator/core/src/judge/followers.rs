@@ -4,7 +4,7 @@ use standby_core::{Micros, NodeId};
 
 use super::{link_in_words, link_lost};
 use crate::observe::{NodeFacts, NodeReport, Observation, Peer, Stream};
-use crate::plan::rolling::{self, Turn};
+use crate::plan::rolling::{self, RolloutStep};
 
 /// How a synchronous node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +53,9 @@ pub fn synchronous(observation: &Observation, primary: &NodeReport, node: &NodeI
             );
             return Synchronous::Failed { why };
         }
-        if !report.doubt.is_empty() {
+        if !report.refusal.is_empty() {
             return Synchronous::Failed {
-                why: format!("{name} refuses: {}", report.doubt),
+                why: format!("{name} refuses: {}", report.refusal),
             };
         }
     }
@@ -97,7 +97,7 @@ pub fn synchronous(observation: &Observation, primary: &NodeReport, node: &NodeI
         };
     }
     let fenced = || {
-        let fenced = observation.cluster.orders.fences(name);
+        let fenced = observation.cluster.requests.fences(name);
         fenced.then(|| format!("{name} is fenced"))
     };
     match ending(observation, name, facts).or_else(fenced) {
@@ -112,10 +112,10 @@ pub(crate) fn ending(observation: &Observation, name: &str, facts: &NodeFacts) -
     if pod.is_some_and(|pod| pod.deleting_since.is_some()) {
         return Some(format!("pod {name} is being deleted"));
     }
-    if facts.claim.as_ref().is_some_and(|claim| claim.deleting) {
+    if facts.pvc.as_ref().is_some_and(|claim| claim.deleting) {
         return Some(format!("the volume claim of {name} is being deleted"));
     }
-    if facts.claim.as_ref().is_some_and(|claim| claim.lost) {
+    if facts.pvc.as_ref().is_some_and(|claim| claim.lost) {
         return Some(format!("the volume of {name} is lost"));
     }
     if !observation.wanted(name) {
@@ -123,7 +123,7 @@ pub(crate) fn ending(observation: &Observation, name: &str, facts: &NodeFacts) -
     }
     match rolling::turn(observation) {
         // Of the primary's turn the planned moves take care.
-        Turn::Relieve {
+        RolloutStep::Demote {
             node,
             synchronous: true,
             why,
@@ -140,9 +140,9 @@ pub(crate) fn gone_for_operator(facts: &NodeFacts) -> Option<String> {
     }
     match (&facts.pod, &facts.stream) {
         (None, _) => Some("its pod does not exist".into()),
-        (Some(pod), _) if pod.over || pod.container.ended => Some(format!(
+        (Some(pod), _) if pod.finished || pod.container.exited => Some(format!(
             "its container has terminated ({})",
-            pod.container.ended_why
+            pod.container.exit_reason
         )),
         (_, Stream::Lost(loss)) => Some(format!("operator: {loss}")),
         (_, Stream::None) => Some("it has no address".into()),
@@ -162,7 +162,7 @@ pub fn peer_alive(observation: &Observation, peer: &Peer) -> bool {
 /// Whether writes have waited for exactly this node longer than a stuck write path may last.
 #[must_use]
 pub fn holds_up_writes(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
-    stalled_by(primary, node).is_some_and(|waiting| waiting >= observation.cluster.write_stuck)
+    stalled_by(primary, node).is_some_and(|waiting| waiting >= observation.cluster.stuck_write_timeout)
 }
 
 /// For how long writes have waited for this node.

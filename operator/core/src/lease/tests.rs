@@ -16,29 +16,29 @@ fn verdict(election: &Election, now: u64) -> Verdict {
 fn a_lease_that_does_not_exist_or_was_released_is_taken_at_once() {
     let mut election = Election::default();
     assert_eq!(verdict(&election, 0), Verdict::Acquire);
-    election.saw("", "7", ms(3_000), ms(0));
+    election.observe("", "7", ms(3_000), ms(0));
     assert_eq!(verdict(&election, 1), Verdict::Acquire);
 }
 
 #[test]
 fn anothers_lease_is_timed_from_when_we_saw_it_change() {
     let mut election = Election::default();
-    election.saw("operator-b", "7", ms(3_000), ms(100));
+    election.observe("operator-b", "7", ms(3_000), ms(100));
     assert_eq!(verdict(&election, 200), Verdict::Follow { wait: ms(500) });
-    election.saw("operator-b", "7", ms(3_000), ms(2_000));
+    election.observe("operator-b", "7", ms(3_000), ms(2_000));
     assert_eq!(verdict(&election, 3_099), Verdict::Follow { wait: ms(1) });
     assert_eq!(verdict(&election, 3_100), Verdict::Acquire);
-    election.saw("operator-b", "8", ms(3_000), ms(3_100));
+    election.observe("operator-b", "8", ms(3_000), ms(3_100));
     assert_eq!(verdict(&election, 3_100), Verdict::Follow { wait: ms(500) });
 }
 
 #[test]
 fn a_holder_renews_in_time_and_gives_up_before_others_may_take_over() {
     let mut election = Election::default();
-    election.wrote(ME, "9", &LeaseTimes::default(), ms(1_000), ms(1_050));
+    election.record_write(ME, "9", &LeaseTimes::default(), ms(1_000), ms(1_050));
     assert_eq!(verdict(&election, 1_400), Verdict::Lead { wait: ms(600) });
     assert_eq!(verdict(&election, 2_000), Verdict::Renew);
-    let left = |now| election.left(&LeaseTimes::default(), ms(now));
+    let left = |now| election.remaining(&LeaseTimes::default(), ms(now));
     assert_eq!((left(3_000), left(4_000)), (Some(ms(200)), Some(Micros(0))));
     assert_eq!(verdict(&election, 3_199), Verdict::Renew);
     assert_eq!(verdict(&election, 3_200), Verdict::Lost);
@@ -49,8 +49,8 @@ fn a_holder_renews_in_time_and_gives_up_before_others_may_take_over() {
 #[test]
 fn a_holder_that_sees_anothers_name_has_lost() {
     let mut election = Election::default();
-    election.wrote(ME, "9", &LeaseTimes::default(), ms(0), ms(0));
-    election.saw("operator-b", "10", ms(3_000), ms(10));
+    election.record_write(ME, "9", &LeaseTimes::default(), ms(0), ms(0));
+    election.observe("operator-b", "10", ms(3_000), ms(10));
     assert_eq!(verdict(&election, 10), Verdict::Lost);
 }
 
@@ -58,15 +58,15 @@ fn a_holder_that_sees_anothers_name_has_lost() {
 fn a_candidate_whose_writes_time_out_asks_for_longer_until_answers_are_quick() {
     let (mut election, times) = (Election::default(), LeaseTimes::default());
     for _ in 0..10 {
-        election.timed_out(Call::Write, ms(0));
+        election.record_timeout(Call::Write, ms(0));
     }
-    assert!(election.call_limit(Call::Write, &times) > ms(10_000));
-    election.wrote(ME, "1", &times, ms(0), ms(10_000));
+    assert!(election.call_timeout(Call::Write, &times) > ms(10_000));
+    election.record_write(ME, "1", &times, ms(0), ms(10_000));
     assert_eq!(election.duration(&times), ms(48_000));
     assert_eq!(verdict(&election, 20_000), Verdict::Renew);
     for shorter in [24_000, 12_000, 6_000, 3_000, 3_000] {
         for _ in 0..LEASE_QUICK_WRITES {
-            election.wrote(ME, "2", &times, ms(20_000), ms(20_010));
+            election.record_write(ME, "2", &times, ms(20_000), ms(20_010));
         }
         assert_eq!(election.duration(&times), ms(shorter));
         assert_eq!(verdict(&election, 20_000 + shorter - 1), Verdict::Lost);
@@ -76,9 +76,9 @@ fn a_candidate_whose_writes_time_out_asks_for_longer_until_answers_are_quick() {
 #[test]
 fn quick_answers_between_slow_ones_shorten_no_lease() {
     let (mut election, times) = (Election::default(), LeaseTimes::default());
-    election.timed_out(Call::Write, ms(0));
+    election.record_timeout(Call::Write, ms(0));
     for took in [10, 1_200].repeat(20) {
-        election.wrote(ME, "1", &times, ms(0), ms(took));
+        election.record_write(ME, "1", &times, ms(0), ms(took));
     }
     assert_eq!(election.duration(&times), ms(6_000));
 }
@@ -86,9 +86,9 @@ fn quick_answers_between_slow_ones_shorten_no_lease() {
 #[test]
 fn a_follower_forgets_that_writes_were_slow_once() {
     let (mut election, times) = (Election::default(), LeaseTimes::default());
-    election.timed_out(Call::Write, ms(0));
+    election.record_timeout(Call::Write, ms(0));
     for (now, asks_for) in [(1_000, 6_000), (LEASE_STRETCH_KEPT_MS, 3_000)] {
-        election.read(&times, ms(now), ms(now));
+        election.record_read(&times, ms(now), ms(now));
         assert_eq!(election.duration(&times), ms(asks_for));
     }
 }
@@ -96,26 +96,26 @@ fn a_follower_forgets_that_writes_were_slow_once() {
 #[test]
 fn a_leader_never_gives_itself_more_time_than_the_others_know_of() {
     let mut election = Election::default();
-    election.wrote(ME, "9", &LeaseTimes::default(), ms(0), ms(10));
-    election.timed_out(Call::Write, ms(0));
+    election.record_write(ME, "9", &LeaseTimes::default(), ms(0), ms(10));
+    election.record_timeout(Call::Write, ms(0));
     assert_eq!(verdict(&election, 2_200), Verdict::Lost);
 }
 
 #[test]
 fn slow_reads_get_more_time_and_make_no_lease_longer() {
     let (mut election, times) = (Election::default(), LeaseTimes::default());
-    election.timed_out(Call::Read, ms(0));
-    assert!(election.call_limit(Call::Read, &times) > ms(LEASE_CALL_MS));
+    election.record_timeout(Call::Read, ms(0));
+    assert!(election.call_timeout(Call::Read, &times) > ms(LEASE_CALL_MS));
     assert_eq!(election.duration(&times), times.duration);
-    election.read(&times, ms(0), ms(10));
-    assert_eq!(election.call_limit(Call::Read, &times), ms(LEASE_CALL_MS));
+    election.record_read(&times, ms(0), ms(10));
+    assert_eq!(election.call_timeout(Call::Read, &times), ms(LEASE_CALL_MS));
 }
 
 #[test]
 fn anothers_lease_lasts_as_long_as_it_asked_for_within_bounds() {
     for (asked, lasts) in [(0, 3_000), (12_000, 12_000), (9_000_000, 48_000)] {
         let mut election = Election::default();
-        election.saw("operator-b", "7", ms(asked), ms(0));
+        election.observe("operator-b", "7", ms(asked), ms(0));
         assert_ne!(verdict(&election, lasts - 1), Verdict::Acquire);
         assert_eq!(verdict(&election, lasts), Verdict::Acquire);
     }

@@ -2,7 +2,7 @@
 
 use standby_core::{Epoch, Index, Micros, View};
 
-use super::Memory;
+use super::Tracker;
 use crate::observe::{NodeFacts, NodeReport, Observation};
 
 /// What is known to be committed.
@@ -42,7 +42,7 @@ fn is_witness(observation: &Observation, view: &View, replica: &NodeReport) -> b
     !loss_after(observation, written) && latest.is_some_and(|latest| latest <= written)
 }
 
-impl Memory {
+impl Tracker {
     pub(super) fn saw_committed(
         &mut self,
         observation: &Observation,
@@ -68,7 +68,7 @@ impl Memory {
     /// otherwise they may have begun after everything had ended, and little may be known. Not those that began after
     /// their logs were last compared with a primary's: more may have been committed than was reported.
     pub(super) fn saw_whole(&mut self, observation: &Observation, view: &View) {
-        self.whole.retain(|node, _| view.complete.contains(node));
+        self.intact_runs.retain(|node, _| view.complete.contains(node));
         let known = self.committed.filter(|known| known.served == view.epoch);
         let Some(known) = known else { return };
         for report in observation.nodes.values().filter_map(NodeFacts::live) {
@@ -77,7 +77,7 @@ impl Memory {
                 && report.at >= known.told_at
                 && known.is_held_by(report);
             if has {
-                self.whole.insert(report.node.clone(), report.run.clone());
+                self.intact_runs.insert(report.node.clone(), report.run.clone());
             }
         }
     }
@@ -88,7 +88,7 @@ impl Memory {
         let another = known.is_some_and(|known| known.cluster_id != view.cluster_id);
         let given_up = |epoch: Epoch| another || loss_after(observation, epoch);
         self.committed = self.committed.filter(|known| !given_up(known.epoch));
-        self.doubting.retain(|_, (_, epoch)| !given_up(*epoch));
+        self.refusing.retain(|_, (_, epoch)| !given_up(*epoch));
     }
 
     /// What was committed and a node's log lacks, although the node had every acknowledged write: its volume
@@ -99,7 +99,7 @@ impl Memory {
         let known = self.committed?;
         let may = view.complete.contains(&report.node)
             && report.at >= known.told_at
-            && self.whole.get(&report.node) != Some(&report.run);
+            && self.intact_runs.get(&report.node) != Some(&report.run);
         (may && !known.is_held_by(report)).then_some(known.index)
     }
 }

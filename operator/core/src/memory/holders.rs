@@ -4,7 +4,7 @@
 
 use standby_core::{Epoch, NodeId, View};
 
-use super::Memory;
+use super::Tracker;
 use crate::observe::{NodeReport, NodeRole, Observation};
 
 /// A process that was seen as primary: one run, in one pod.
@@ -35,7 +35,7 @@ impl Holder {
     }
 }
 
-impl Memory {
+impl Tracker {
     /// Views that somebody else recorded meanwhile may have had primaries of which nothing is known
     /// here: whoever was seen last is not the one before, and proves nothing.
     pub(super) fn follow_views(&mut self, epoch: Epoch) {

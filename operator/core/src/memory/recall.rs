@@ -3,14 +3,14 @@
 use standby_api::{FailoverStatus, StandbyClusterStatus};
 use standby_core::Index;
 
-use super::Memory;
+use super::Tracker;
 use crate::judge::FailureReason;
 use crate::status::Moment;
 
-impl Memory {
+impl Tracker {
     /// Takes over from the status which failovers on suspicion there were before this operator looked
     /// after the cluster, who failed, and what was committed: its nodes may have gone with the last operator.
-    pub fn recall(&mut self, status: &StandbyClusterStatus, moment: Moment) {
+    pub fn restore_from_status(&mut self, status: &StandbyClusterStatus, moment: Moment) {
         let commits = status
             .nodes
             .iter()
@@ -22,11 +22,11 @@ impl Memory {
             reasons.iter().any(|reason| reason.to_string() == row.fault)
         };
         let times = failovers.iter().filter(on_suspicion);
-        self.suspected = times.map(|row| moment.at(row.time.0)).collect();
-        self.suspected.sort_unstable();
+        self.suspicion_failovers = times.map(|row| moment.at(row.time.0)).collect();
+        self.suspicion_failovers.sort_unstable();
         let planned = FailureReason::Handover.to_string();
         for row in failovers.iter().filter(|row| row.fault != planned) {
-            let at = self.failed.entry(row.from.clone()).or_default();
+            let at = self.last_failed.entry(row.from.clone()).or_default();
             *at = moment.at(row.time.0).max(*at);
         }
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use standby_api::names;
 use standby_core::{Epoch, Index};
 
-use super::Orders;
+use super::Requests;
 
-fn read(annotation: &str, value: &str) -> Orders {
-    Orders::read(&BTreeMap::from([(annotation.to_owned(), value.to_owned())]))
+fn read(annotation: &str, value: &str) -> Requests {
+    Requests::read(&BTreeMap::from([(annotation.to_owned(), value.to_owned())]))
 }
 
 fn complaint(annotation: &str, value: &str) -> String {
@@ -34,7 +34,7 @@ fn a_switchover_names_a_pod_and_an_epoch() {
 fn consent_to_loss_is_json_with_every_field() {
     let text =
         r#"{"cluster":"shop/db","epoch":7,"node":"db-3","losesUpTo":120,"by":"a","why":"b"}"#;
-    let consent = read(names::ANNOTATION_ACCEPT_DATA_LOSS, text).accept_loss;
+    let consent = read(names::ANNOTATION_ACCEPT_DATA_LOSS, text).accept_data_loss;
     let consent = consent.expect("understood");
     assert_eq!((consent.up_to(), consent.epoch), (Index(120), 7));
     let missing = r#"{"cluster":"shop/db","epoch":7,"node":"db-3","by":"a","why":"b"}"#;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use standby_core::{Epoch, NodeId, View};
 
-use super::Basis;
+use super::Precondition;
 use crate::observe::Observation;
 
 /// One thing to do.
@@ -17,10 +17,10 @@ pub enum Action {
         /// The view.
         next: View,
         /// What must be recorded at that moment.
-        basis: Basis,
+        precondition: Precondition,
     },
     /// Tell every node the recorded view. Idempotent; sent again only when it changed.
-    Push {
+    PushView {
         /// The nodes the primary shall wait for (V4).
         await_nodes: BTreeSet<NodeId>,
         /// The earlier primaries are proven stopped (V5).
@@ -34,16 +34,16 @@ pub enum Action {
         epoch: Epoch,
     },
     /// Let the read-write Service lead to this node. Idempotent.
-    Announce {
+    PublishEndpoint {
         /// The pod.
         node: String,
         /// Its address.
         address: String,
     },
     /// Let the read-write Service lead nowhere. Idempotent.
-    Withdraw,
+    WithdrawEndpoint,
     /// Make the claim of a node.
-    CreateClaim {
+    CreatePvc {
         /// The node.
         node: String,
     },
@@ -62,21 +62,21 @@ pub enum Action {
         force: bool,
     },
     /// Delete a claim, unless the view recorded at that moment names its node as complete.
-    DeleteClaim {
+    DeletePvc {
         /// The node.
         node: String,
         /// Exactly this claim object.
         uid: String,
     },
     /// Ask for a larger volume.
-    GrowClaim {
+    ExpandPvc {
         /// The node.
         node: String,
         /// So large.
         bytes: u64,
     },
     /// Let a claim go with the cluster.
-    OwnClaim {
+    OwnPvc {
         /// The node.
         node: String,
     },
@@ -88,7 +88,7 @@ pub enum Action {
         role: &'static str,
     },
     /// Let the volumes of these nodes outlive the cluster.
-    RetainClaims {
+    RetainPvcs {
         /// The nodes.
         nodes: Vec<String>,
     },
@@ -101,11 +101,11 @@ impl Action {
     /// Of the hot path the planner tells in its own words.
     pub(super) fn event(&self) -> Option<(&'static str, bool)> {
         match self {
-            Self::CreateClaim { .. } => Some(("ClaimCreated", false)),
+            Self::CreatePvc { .. } => Some(("ClaimCreated", false)),
             Self::CreatePod { .. } => Some(("PodCreated", false)),
             Self::DeletePod { force, .. } => Some(("PodDeleted", *force)),
-            Self::DeleteClaim { .. } => Some(("ClaimDeleted", true)),
-            Self::GrowClaim { .. } => Some(("ClaimGrown", false)),
+            Self::DeletePvc { .. } => Some(("ClaimDeleted", true)),
+            Self::ExpandPvc { .. } => Some(("ClaimGrown", false)),
             _ => None,
         }
     }
@@ -113,24 +113,24 @@ impl Action {
     /// Whether this only starts a node whose volume is there: somebody may need it, whatever was misspelt in the
     /// specification.
     #[must_use]
-    pub fn brings_back(&self, observation: &Observation) -> bool {
+    pub fn restarts_existing_node(&self, observation: &Observation) -> bool {
         let Self::CreatePod { node } = self else {
             return false;
         };
         let facts = observation.node(node);
-        facts.is_some_and(|facts| facts.claim.is_some())
+        facts.is_some_and(|facts| facts.pvc.is_some())
     }
 
     /// Whether this belongs to the hot path of a failover.
     #[must_use]
-    pub fn is_hot(&self) -> bool {
+    pub fn is_on_failover_path(&self) -> bool {
         matches!(
             self,
             Self::RecordView { .. }
-                | Self::Push { .. }
+                | Self::PushView { .. }
                 | Self::StepDown { .. }
-                | Self::Announce { .. }
-                | Self::Withdraw
+                | Self::PublishEndpoint { .. }
+                | Self::WithdrawEndpoint
         )
     }
 }
@@ -142,7 +142,7 @@ impl fmt::Display for Action {
                 let names: Vec<&str> = next.complete.iter().map(|n| n.name.as_str()).collect();
                 write!(f, "record {next} complete [{}]", names.join(", "))
             }
-            Self::Push {
+            Self::PushView {
                 await_nodes,
                 previous_stopped,
             } => {
@@ -154,9 +154,9 @@ impl fmt::Display for Action {
                 Ok(())
             }
             Self::StepDown { node, epoch } => write!(f, "step down {node} in epoch {epoch}"),
-            Self::Announce { node, address } => write!(f, "announce {node} at {address}"),
-            Self::Withdraw => f.write_str("withdraw the read-write address"),
-            Self::CreateClaim { node } => write!(f, "create claim {node}"),
+            Self::PublishEndpoint { node, address } => write!(f, "announce {node} at {address}"),
+            Self::WithdrawEndpoint => f.write_str("withdraw the read-write address"),
+            Self::CreatePvc { node } => write!(f, "create claim {node}"),
             Self::CreatePod { node } => write!(f, "create pod {node}"),
             Self::DeletePod { node, force, .. } => {
                 write!(
@@ -165,11 +165,11 @@ impl fmt::Display for Action {
                     if *force { " by force" } else { "" }
                 )
             }
-            Self::DeleteClaim { node, .. } => write!(f, "delete claim {node}"),
-            Self::GrowClaim { node, bytes } => write!(f, "grow claim {node} to {bytes} bytes"),
-            Self::OwnClaim { node } => write!(f, "own claim {node}"),
+            Self::DeletePvc { node, .. } => write!(f, "delete claim {node}"),
+            Self::ExpandPvc { node, bytes } => write!(f, "grow claim {node} to {bytes} bytes"),
+            Self::OwnPvc { node } => write!(f, "own claim {node}"),
             Self::LabelPod { node, role } => write!(f, "label pod {node} {role}"),
-            Self::RetainClaims { nodes } => write!(f, "retain claims {}", nodes.join(", ")),
+            Self::RetainPvcs { nodes } => write!(f, "retain claims {}", nodes.join(", ")),
             Self::Release => f.write_str("release the view and the cluster"),
         }
     }
@@ -177,7 +177,7 @@ impl fmt::Display for Action {
 
 /// An action and its reason in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
+pub struct PlannedAction {
     /// What.
     pub action: Action,
     /// Why.

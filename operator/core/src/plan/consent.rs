@@ -7,7 +7,7 @@ use standby_core::{Index, NodeId, View};
 
 use super::handover;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, NodeReport, Observation};
 use crate::orders::{LossConsent, RecoveryConsent};
 
@@ -32,7 +32,7 @@ impl AcceptedLoss {
 /// The highest index that may have been acknowledged, as far as anybody has ever told this operator: what
 /// is known to be committed, and what nodes with every acknowledged write hold.
 #[must_use]
-pub fn at_risk(observation: &Observation, memory: &Memory, view: &View) -> Index {
+pub fn at_risk(observation: &Observation, memory: &Tracker, view: &View) -> Index {
     reports(observation)
         .map(|report| known(view, report))
         .fold(memory.highest, Index::max)
@@ -48,7 +48,7 @@ pub(crate) fn known(view: &View, report: &NodeReport) -> Index {
 }
 
 /// Whether this node has every acknowledged write, as far as anybody knows.
-fn is_whole(memory: &Memory, view: &View, report: &NodeReport) -> bool {
+fn is_whole(memory: &Tracker, view: &View, report: &NodeReport) -> bool {
     view.complete.contains(&report.node) && memory.lacks(view, report).is_none()
 }
 
@@ -68,7 +68,7 @@ pub fn cluster_named(observation: &Observation) -> String {
 #[must_use]
 pub fn lacking<'a>(
     observation: &'a Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
 ) -> Vec<&'a NodeReport> {
     let mut nodes: Vec<&NodeReport> = observation
@@ -85,17 +85,17 @@ pub fn lacking<'a>(
 /// The loss that a person accepted in this very situation, if that consent holds.
 pub(super) fn accepted_loss(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
 ) -> Option<AcceptedLoss> {
-    let consent = observation.cluster.orders.accept_loss.as_ref()?;
+    let consent = observation.cluster.requests.accept_data_loss.as_ref()?;
     check_loss(observation, memory, view, consent).ok()
 }
 
 /// Whether a consent to loss holds now, in a situation in which it is needed; or why not.
 pub fn check_loss(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     consent: &LossConsent,
 ) -> Result<AcceptedLoss, String> {
@@ -181,7 +181,7 @@ pub fn check_recovery<'a>(
     highest: &View,
     at_risk: Option<Index>,
 ) -> Option<Result<&'a RecoveryConsent, String>> {
-    let consent = observation.cluster.orders.accept_recovery.as_ref()?;
+    let consent = observation.cluster.requests.accept_recovery.as_ref()?;
     let cluster = cluster_named(observation);
     if consent.cluster != cluster {
         let given = &consent.cluster;
@@ -208,7 +208,7 @@ pub fn check_recovery<'a>(
 /// What a recovery without everybody leaves behind.
 pub(super) fn recovered(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     consent: &RecoveryConsent,
     next: &View,
 ) -> DataLoss {

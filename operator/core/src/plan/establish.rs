@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use standby_core::{Micros, NodeId, View};
 
 use super::steps::record;
-use super::{Basis, Phase, Plan, Situation, handover, rolling};
+use super::{Precondition, Phase, Plan, Situation, handover, rolling};
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, NodeReport, Observation};
 
 /// Records the best complete node as synchronous, or the primary as alone where that is wanted.
 /// Whether it did.
 pub(super) fn establish(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     view: &View,
     now: Micros,
@@ -41,7 +41,7 @@ pub(super) fn establish(
             false,
             format!("{} is the synchronous standby: {why}", node.name),
         );
-        record(plan, next, Basis::View(view.clone()), &why);
+        record(plan, next, Precondition::View(view.clone()), &why);
         return true;
     }
     let single = observation.cluster.wanted.len() == 1;
@@ -74,7 +74,7 @@ pub(super) fn establish(
         !single,
         format!("{} acknowledges alone: {why}", view.primary.name),
     );
-    record(plan, view.go_alone(), Basis::View(view.clone()), &why);
+    record(plan, view.go_alone(), Precondition::View(view.clone()), &why);
     true
 }
 
@@ -107,7 +107,7 @@ pub(super) fn renew(
         view.with_synchronous(view.synchronous.clone())
     };
     plan.tell("PromiseEnded", true, situation.why.clone());
-    record(plan, next, Basis::View(view.clone()), &situation.why);
+    record(plan, next, Precondition::View(view.clone()), &situation.why);
     true
 }
 
@@ -121,7 +121,7 @@ pub(super) fn awaited(
         Phase::Establishing
         | Phase::ReplacingSynchronous
         | Phase::Alone
-        | Phase::PreparingHandover => {
+        | Phase::PreparingSwitchover => {
             let Some(primary) = observation.live(&view.primary) else {
                 return BTreeSet::new();
             };
@@ -201,10 +201,10 @@ fn targets_by_report(
             facts.live().is_some() || peer.is_some_and(|peer| judge::peer_alive(observation, peer));
         let fit = heard
             && *node != view.primary
-            && facts.staying_pod().is_some()
-            && !observation.cluster.orders.fences(name)
-            && report.doubt.is_empty()
-            && !report.wants_handover
+            && facts.active_pod().is_some()
+            && !observation.cluster.requests.fences(name)
+            && report.refusal.is_empty()
+            && !report.wants_switchover
             && report.cluster_id == view.cluster_id;
         if !fit {
             continue;

@@ -9,7 +9,7 @@ use super::{Phase, handover, hearing, outage};
 use crate::candidate;
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::Observation;
 
 /// The complete nodes beside the primary.
@@ -20,7 +20,7 @@ fn others(view: &View) -> impl Iterator<Item = &NodeId> {
 /// It stepped down, for good within the epoch (V8): somebody has to be promoted.
 pub(super) fn stepped_down(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     drained: bool,
     now: Micros,
@@ -42,7 +42,7 @@ pub(super) fn stepped_down(
             Some(loss) => with_loss(loss, &why, None),
             None => Situation {
                 stepped_down: Some(drained),
-                ..Situation::of(Phase::GaveUp, why)
+                ..Situation::of(Phase::PrimaryFenced, why)
             },
         };
     }
@@ -56,7 +56,7 @@ pub(super) fn stepped_down(
     Situation {
         promote: successor.filter(|_| drained || overdue || nobody_else),
         stepped_down: Some(drained),
-        ..Situation::of(Phase::HandingOver, why)
+        ..Situation::of(Phase::SwitchingOver, why)
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) fn with_loss(loss: AcceptedLoss, why: &str, failure: Option<Failure>)
 /// The primary has failed: who is promoted, or what that waits for.
 pub(super) fn failed(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     failure: Failure,
     now: Micros,
@@ -116,7 +116,7 @@ pub(super) fn failed(
     let (phase, why) = match (&promote, &best) {
         (Some(_), _) => (Phase::FailingOver, why),
         (None, Some(could)) => (
-            Phase::AwaitingPerson,
+            Phase::AwaitingManualFailover,
             format!(
                 "{why}; failover.mode is Manual: restart {}, or annotate \
                  standby.dev/promote={}@{} to promote {}, which has every acknowledged write",
@@ -150,7 +150,7 @@ pub(super) fn failed(
 /// be older than the failure, and is no consent to a loss.
 fn waits(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     (failure, could): (&Failure, &[NodeId]),
     ordered: Option<&NodeId>,
@@ -166,18 +166,18 @@ fn waits(
 
 /// Whether a node that has everything is on its way, and has not been for long: all pods were deleted
 /// at once, or a cluster wakes.
-fn starting(observation: &Observation, memory: &Memory, view: &View, now: Micros) -> bool {
+fn starting(observation: &Observation, memory: &Tracker, view: &View, now: Micros) -> bool {
     let limit = Micros::from_millis(limits::STARTING_MAX_MS);
     memory.primary_failed.held(now) < limit
         && view.complete.iter().any(|node| {
             let Some(facts) = observation.node(&node.name) else {
                 return false;
             };
-            let volume = facts.claim.as_ref();
+            let volume = facts.pvc.as_ref();
             let kept = volume.is_some_and(|claim| !claim.deleting && !claim.lost);
             let comes = facts.pod.as_ref().is_none_or(|pod| {
                 let young = now.since(pod.since) < limit;
-                young && pod.deleting_since.is_none() && !pod.over && !pod.container.ended
+                young && pod.deleting_since.is_none() && !pod.finished && !pod.container.exited
             });
             // One that reports and cannot be promoted has another volume, or refuses.
             kept && comes && facts.live().is_none() && facts.host_away(now) == Micros(0)
@@ -186,7 +186,7 @@ fn starting(observation: &Observation, memory: &Memory, view: &View, now: Micros
 
 /// The node that a person ordered to be promoted in this epoch, if it can be.
 fn ordered(observation: &Observation, view: &View, could: &[NodeId]) -> Option<NodeId> {
-    let orders = &observation.cluster.orders;
+    let orders = &observation.cluster.requests;
     [&orders.promote, &orders.switchover]
         .into_iter()
         .flatten()
@@ -200,7 +200,7 @@ fn ordered(observation: &Observation, view: &View, could: &[NodeId]) -> Option<N
 /// (V10): so all are given a moment to speak, a shorter one if some have confirmed the view.
 fn unconfirmed(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     now: Micros,
 ) -> Option<Situation> {
@@ -208,7 +208,7 @@ fn unconfirmed(
     if unheard.is_empty() {
         return None;
     }
-    let confirmed = memory.confirmed == Some(view.epoch);
+    let confirmed = memory.confirmed_epoch == Some(view.epoch);
     let why = format!(
         "{} node has confirmed epoch {} since this operator took over: {} may still tell of a later one",
         if confirmed { "not every" } else { "no" },
@@ -226,12 +226,12 @@ fn unconfirmed(
 /// held back, and nobody has to do anything for it to go on.
 fn held_back(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     failure: &Failure,
     now: Micros,
 ) -> Option<Situation> {
     let limit = &observation.cluster.policy.limit;
-    let count = memory.suspicions(observation, now);
+    let count = memory.recent_suspicion_failovers(observation, now);
     let held = observation.cluster.automatic && failure.reason.is_suspicion();
     if !held || count < limit.count {
         return None;
@@ -258,6 +258,6 @@ fn held_back(
     );
     Some(Situation {
         wait_until: Some(wait),
-        ..Situation::of(Phase::HeldBack, why)
+        ..Situation::of(Phase::FailoverThrottled, why)
     })
 }

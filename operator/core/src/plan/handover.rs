@@ -13,7 +13,7 @@ use super::{Later, Phase, Situation, nodes, rolling};
 use crate::candidate;
 use crate::judge::{self, Synchronous};
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, NodeReport, NodeRole, Observation};
 use crate::orders::NodeOrder;
 use crate::policy::MayMove;
@@ -65,7 +65,7 @@ pub enum Readiness {
 #[must_use]
 pub fn wanted(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     now: Micros,
 ) -> Option<Move> {
@@ -75,7 +75,7 @@ pub fn wanted(
         why,
         to: None,
     };
-    if observation.cluster.orders.fences(name) {
+    if observation.cluster.requests.fences(name) {
         return Some(any(Cause::Fenced, format!("{name} is fenced")));
     }
     let facts = observation.node(name)?;
@@ -98,13 +98,13 @@ pub fn wanted(
 
 /// Why a primary that works will not be there for long.
 fn ends(observation: &Observation, name: &str, facts: &NodeFacts) -> Option<String> {
-    if facts.live().is_some_and(|report| report.wants_handover) {
+    if facts.live().is_some_and(|report| report.wants_switchover) {
         return Some(format!("{name} is told to end and asks for a switchover"));
     }
     // Moving the role away from a volume that is about to go must not leave a view in which nothing
     // can be acknowledged.
     let needed =
-        facts.staying_pod().is_some() && !facts.stays() && !pair_without(observation, name);
+        facts.active_pod().is_some() && !facts.stays() && !pair_without(observation, name);
     judge::ending(observation, name, facts).filter(|_| !needed)
 }
 
@@ -128,7 +128,7 @@ fn pair_without(observation: &Observation, name: &str) -> bool {
 /// recorded with nobody first (V4).
 #[must_use]
 pub fn ordered<'a>(observation: &'a Observation, view: &View) -> Option<&'a NodeOrder> {
-    let orders = &observation.cluster.orders;
+    let orders = &observation.cluster.requests;
     let synchronous = |name: &str| view.synchronous.iter().any(|node| node.name == name);
     let switchover = orders.switchover.as_ref().filter(|order| {
         order.epoch == view.epoch || (order.epoch.next() == view.epoch && synchronous(&order.node))
@@ -185,7 +185,7 @@ pub(super) fn unfit(observation: &Observation, view: &View, name: &str) -> Optio
     if !observation.wanted(name) {
         return Some(format!("{name} is above spec.instances"));
     }
-    if observation.cluster.orders.fences(name) {
+    if observation.cluster.requests.fences(name) {
         return Some(format!("{name} is fenced"));
     }
     if !facts.stays() {
@@ -196,17 +196,17 @@ pub(super) fn unfit(observation: &Observation, view: &View, name: &str) -> Optio
         let gone = gone.unwrap_or_else(|| "it has not reported yet".into());
         return Some(format!("{name} cannot be reached: {gone}"));
     };
-    if !report.doubt.is_empty() {
-        return Some(format!("{name} refuses: {}", report.doubt));
+    if !report.refusal.is_empty() {
+        return Some(format!("{name} refuses: {}", report.refusal));
     }
-    if report.wants_handover {
+    if report.wants_switchover {
         return Some(format!("{name} is told to end"));
     }
     (report.cluster_id != view.cluster_id).then(|| format!("{name} belongs to another cluster"))
 }
 
 /// A better place for the primary, once the cluster has been healthy for a while and inside a window.
-fn preferred(observation: &Observation, memory: &Memory, view: &View, now: Micros) -> Option<Move> {
+fn preferred(observation: &Observation, memory: &Tracker, view: &View, now: Micros) -> Option<Move> {
     if !observation.cluster.policy.prefers() {
         return None;
     }
@@ -225,7 +225,7 @@ fn preferred(observation: &Observation, memory: &Memory, view: &View, now: Micro
 /// Why the role does not move to the better place `name` yet.
 fn preferred_waits(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     name: &str,
     now: Micros,
 ) -> Option<String> {
@@ -237,7 +237,7 @@ fn preferred_waits(
         MayMove::Yes if failed_lately(observation, memory, name, now) => {
             format!("{name} failed as primary not long ago")
         }
-        MayMove::Yes if memory.suspicions(observation, now) >= policy.limit.count => {
+        MayMove::Yes if memory.recent_suspicion_failovers(observation, now) >= policy.limit.count => {
             "the failovers of late have reached failover.limit".into()
         }
         MayMove::Yes if !settled => format!(
@@ -250,9 +250,9 @@ fn preferred_waits(
 
 /// Whether a node failed as primary not long ago: what ended it may do so again, and each time costs
 /// writers two interruptions.
-fn failed_lately(observation: &Observation, memory: &Memory, name: &str, now: Micros) -> bool {
+fn failed_lately(observation: &Observation, memory: &Tracker, name: &str, now: Micros) -> bool {
     let within = observation.cluster.policy.limit.within;
-    let failed = memory.failed.get(name);
+    let failed = memory.last_failed.get(name);
     failed.is_some_and(|at| now.since(*at) < within)
 }
 
@@ -260,12 +260,12 @@ fn failed_lately(observation: &Observation, memory: &Memory, name: &str, now: Mi
 /// a promotion that is held back.
 pub(super) fn later(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     now: Micros,
 ) -> Option<Later> {
     let view = observation.view()?;
-    if matches!(situation.phase, Phase::HeldBack | Phase::Confirming) {
+    if matches!(situation.phase, Phase::FailoverThrottled | Phase::Confirming) {
         let target = candidate::best(observation, memory, view, false)?;
         return Some(Later {
             what: format!("promote {}", target.name),
@@ -344,7 +344,7 @@ fn full_successor<'a>(
 #[must_use]
 pub fn readiness(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     primary: &NodeReport,
     wanted: &Move,
@@ -400,7 +400,7 @@ pub fn readiness(
 #[must_use]
 pub fn successor(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     now: Micros,
 ) -> Option<NodeId> {

@@ -3,22 +3,22 @@
 
 use standby_core::{Micros, View};
 
-use super::{Action, Later, Plan, Planned};
+use super::{Action, Later, Plan, PlannedAction};
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, Observation};
 
 /// How long after it took over an operator gives nodes to tell of a later view than the recorded one.
-pub(super) fn time_to_speak(observation: &Observation, memory: &Memory, view: &View) -> Micros {
+pub(super) fn time_to_speak(observation: &Observation, memory: &Tracker, view: &View) -> Micros {
     let epoch = Some(view.epoch);
-    if memory.recorded == epoch {
+    if memory.recorded_epoch == epoch {
         Micros(0)
-    } else if memory.confirmed == epoch {
+    } else if memory.confirmed_epoch == epoch {
         // As long as silence takes to count as loss: a failover after silence waits no longer for it.
-        let others = Micros::from_millis(limits::CONFIRM_OTHERS_MAX_MS);
+        let others = Micros::from_millis(limits::TAKEOVER_GRACE_CONFIRMED_MS);
         others.min(observation.cluster.thresholds.silence_max)
     } else {
-        Micros::from_millis(limits::CONFIRM_MAX_MS)
+        Micros::from_millis(limits::TAKEOVER_GRACE_MS)
     }
 }
 
@@ -27,7 +27,7 @@ pub(super) fn time_to_speak(observation: &Observation, memory: &Memory, view: &V
 /// it was just told.
 pub(super) fn unheard<'a>(
     observation: &'a Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &'a View,
     now: Micros,
 ) -> Vec<&'a str> {
@@ -51,13 +51,13 @@ pub(super) fn unheard<'a>(
 /// reason: what a kubelet could not report while the API server was away is not known yet. Nor is a refused
 /// connection: a node that starts opens its ports once it has read its log.
 fn may_speak(facts: &NodeFacts) -> bool {
-    facts.report.is_none() && facts.pod.as_ref().is_some_and(|pod| !pod.over)
+    facts.report.is_none() && facts.pod.as_ref().is_some_and(|pod| !pod.finished)
 }
 
 /// An operator that has just taken over records nothing that follows the recorded view before it has heard
 /// every node that may be heard, or given it time: what is recorded may have been put back (V10), and
 /// whoever was away since then takes it for the newest.
-pub(super) fn hear_first(observation: &Observation, memory: &Memory, now: Micros, plan: &mut Plan) {
+pub(super) fn hear_first(observation: &Observation, memory: &Tracker, now: Micros, plan: &mut Plan) {
     let Some(view) = observation.view() else {
         return;
     };
@@ -66,10 +66,10 @@ pub(super) fn hear_first(observation: &Observation, memory: &Memory, now: Micros
         return;
     }
     let why = format!("{} may still tell of a later view", unheard.join(", "));
-    let records = |planned: &Planned| matches!(planned.action, Action::RecordView { .. });
+    let records = |planned: &PlannedAction| matches!(planned.action, Action::RecordView { .. });
     for planned in plan.actions.extract_if(.., |planned| records(planned)) {
         let (what, why) = (planned.action.to_string(), why.clone());
-        plan.later.push(Later { what, why });
+        plan.deferred.push(Later { what, why });
     }
     let limit = time_to_speak(observation, memory, view);
     plan.look_when(memory.in_epoch.held(now), limit);

@@ -7,11 +7,11 @@ use standby_core::{Micros, View};
 
 use super::{Action, Phase, Plan, Situation};
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeRole, Observation};
 
 /// How far it has come.
-pub(super) fn situation(observation: &Observation, memory: &Memory, now: Micros) -> Situation {
+pub(super) fn situation(observation: &Observation, memory: &Tracker, now: Micros) -> Situation {
     let kept = match observation.view() {
         Some(view) => format!("volumes and view (epoch {}) are kept", view.epoch),
         None => "volumes are kept".into(),
@@ -49,7 +49,7 @@ pub(super) fn situation(observation: &Observation, memory: &Memory, now: Micros)
 
 /// Nobody is led anywhere any more; a primary that works steps down before its pod ends.
 pub(super) fn step(
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     view: &View,
     now: Micros,
@@ -69,7 +69,7 @@ pub(super) fn step(
             );
         }
         plan.act(
-            Action::Push {
+            Action::PushView {
                 await_nodes: BTreeSet::new(),
                 previous_stopped: false,
             },
@@ -77,5 +77,5 @@ pub(super) fn step(
         );
         plan.tell("Hibernating", false, situation.why.clone());
     }
-    plan.act(Action::Withdraw, &situation.why);
+    plan.act(Action::WithdrawEndpoint, &situation.why);
 }

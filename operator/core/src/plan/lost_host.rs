@@ -7,7 +7,7 @@ use super::nodes::{delete_claim, delete_pod, in_view};
 use super::{Phase, Plan, Situation, spare, volumes};
 use crate::judge;
 use crate::limits;
-use crate::observe::{ClaimFacts, HostFacts, NodeFacts, Observation, PodFacts};
+use crate::observe::{PvcFacts, HostFacts, NodeFacts, Observation, PodFacts};
 
 /// Whether the primary has stepped down or ended, and this is another node: then nobody acknowledges for anybody.
 fn leads_no_more(observation: &Observation, situation: &Situation, name: &str) -> bool {
@@ -120,8 +120,8 @@ pub(super) fn lost_host(
     }
     let Some(pod) = &facts.pod else { return };
     // The only host that is left for the volume may be another than the pod's.
-    let claim = facts.claim.as_ref();
-    let claim = claim.filter(|claim| claim.home != HostFacts::Ready);
+    let claim = facts.pvc.as_ref();
+    let claim = claim.filter(|claim| claim.volume_host != HostFacts::Ready);
     let host = claim.and_then(|claim| claim.bound_to_host.as_ref());
     let (Some(claim), Some(host)) = (claim, host) else {
         if !is_harmless(observation, situation, name, facts) {
@@ -131,7 +131,7 @@ pub(super) fn lost_host(
         plan.act(delete_pod(name, pod, true), why);
         return;
     };
-    let because = if !claim.looked_up {
+    let because = if !claim.topology_known {
         "if it can be used on no other, which is being looked up".to_owned()
     } else if facts.host_gone() {
         match spare::may_go(observation, situation, name, now, plan) {
@@ -152,7 +152,7 @@ pub(super) fn lost_host(
 fn begin_anew(
     situation: &Situation,
     name: &str,
-    (pod, claim): (&PodFacts, &ClaimFacts),
+    (pod, claim): (&PodFacts, &PvcFacts),
     host: &str,
     plan: &mut Plan,
 ) {

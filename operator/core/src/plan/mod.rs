@@ -4,7 +4,7 @@
 //! Nothing here talks to anybody or reads a clock.
 
 mod action;
-mod basis;
+mod precondition;
 mod consent;
 mod establish;
 mod failed;
@@ -33,16 +33,16 @@ use standby_core::{Epoch, Index, Micros, View, ViewChange};
 use crate::candidate::{self, CandidateVerdict};
 use crate::judge::FailureReason;
 use crate::limits;
-use crate::memory::{Failover, Memory};
+use crate::memory::{Failover, Tracker};
 use crate::observe::Observation;
 use crate::orders::RecoveryConsent;
 
-pub use action::{Action, Planned};
-pub use basis::Basis;
+pub use action::{Action, PlannedAction};
+pub use precondition::Precondition;
 pub(crate) use consent::known;
 pub use options::Choice;
 pub use orders::{OrderVerdict, Outcome};
-pub use rolling::Turn;
+pub use rolling::RolloutStep;
 pub use situation::{Situation, situation};
 pub use table::{Phase, phase_exits};
 
@@ -57,7 +57,7 @@ pub struct Recovery {
     /// write.
     pub loses_up_to: Option<Index>,
     /// Somebody could not be asked, and a person consented to going on without.
-    pub consent: Option<RecoveryConsent>,
+    pub approval: Option<RecoveryConsent>,
 }
 
 /// Something that will be done later.
@@ -88,23 +88,23 @@ pub struct Plan {
     /// Why it stands there.
     pub why: String,
     /// What to do, in this order; after a recorded view the rest is void and planned anew.
-    pub actions: Vec<Planned>,
+    pub actions: Vec<PlannedAction>,
     /// A person paused the cluster: what would be done otherwise.
-    pub withheld: Option<Vec<Planned>>,
+    pub withheld: Option<Vec<PlannedAction>>,
     /// What to tell.
     pub notices: Vec<Notice>,
     /// What will be done once something that it waits for has come.
-    pub later: Vec<Later>,
+    pub deferred: Vec<Later>,
     /// Who could be promoted now.
     pub candidates: Vec<CandidateVerdict>,
     /// What becomes of the orders of people.
-    pub orders: Vec<OrderVerdict>,
+    pub requests: Vec<OrderVerdict>,
     /// What a person can do, when one is needed.
     pub options: Vec<Choice>,
     /// Whose pod must be replaced, and whether it is time.
-    pub turn: Turn,
+    pub rollout: RolloutStep,
     /// How many pods a drain must leave ready now; none: it has no say.
-    pub must_stay: Option<usize>,
+    pub min_available: Option<usize>,
     /// Look again after so long even if nothing happens.
     pub requeue_after: Micros,
 }
@@ -117,18 +117,18 @@ impl Plan {
             actions: Vec::new(),
             withheld: None,
             notices: Vec::new(),
-            later: Vec::new(),
+            deferred: Vec::new(),
             candidates: Vec::new(),
-            orders: Vec::new(),
+            requests: Vec::new(),
             options: Vec::new(),
-            turn: Turn::Done,
-            must_stay: None,
+            rollout: RolloutStep::Done,
+            min_available: None,
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
         }
     }
 
     fn act(&mut self, action: Action, why: impl Into<String>) {
-        self.actions.push(Planned {
+        self.actions.push(PlannedAction {
             action,
             why: why.into(),
         });
@@ -163,11 +163,11 @@ impl Plan {
 
     /// The view to be recorded, if any.
     #[must_use]
-    pub fn view_to_record(&self) -> Option<(&View, &Basis)> {
+    pub fn view_to_record(&self) -> Option<(&View, &Precondition)> {
         self.actions
             .iter()
             .find_map(|planned| match &planned.action {
-                Action::RecordView { next, basis } => Some((next, basis)),
+                Action::RecordView { next, precondition } => Some((next, precondition)),
                 _ => None,
             })
     }
@@ -188,13 +188,13 @@ impl fmt::Display for Plan {
             writeln!(f, "(withheld) {}", planned.action)?;
             writeln!(f, "    because {}", planned.why)?;
         }
-        for Later { what, why } in &self.later {
+        for Later { what, why } in &self.deferred {
             writeln!(f, "(later) {what}")?;
             writeln!(f, "    because {why}")?;
         }
-        for order in &self.orders {
+        for order in &self.requests {
             let OrderVerdict {
-                order,
+                name: order,
                 value,
                 outcome,
                 reason,
@@ -213,12 +213,12 @@ impl fmt::Display for Plan {
     }
 }
 
-/// What may be recorded on top of `basis`, checked once more right before writing.
-pub fn check_record(basis: &Basis, next: &View) -> Result<ViewChange, standby_core::ViewError> {
-    match basis {
-        Basis::Nothing => next.check_first().map(|()| ViewChange::First),
-        Basis::View(view) => view.check_successor(next),
-        Basis::Loss { view, .. } => {
+/// What may be recorded on top of `precondition`, checked once more right before writing.
+pub fn check_record(precondition: &Precondition, next: &View) -> Result<ViewChange, standby_core::ViewError> {
+    match precondition {
+        Precondition::NoView => next.check_first().map(|()| ViewChange::First),
+        Precondition::View(view) => view.check_successor(next),
+        Precondition::DataLoss { view, .. } => {
             next.check()?;
             if next.epoch != view.epoch.next() {
                 return Err(standby_core::ViewError::EpochNotNext {
@@ -231,7 +231,7 @@ pub fn check_record(basis: &Basis, next: &View) -> Result<ViewChange, standby_co
             }
             Ok(ViewChange::Promoted)
         }
-        Basis::Nodes {
+        Precondition::Recovery {
             recovery, recorded, ..
         } => {
             next.check()?;
@@ -250,9 +250,9 @@ pub fn check_record(basis: &Basis, next: &View) -> Result<ViewChange, standby_co
 }
 
 /// Plans for one cluster at `now`. `memory` must have taken in the observation already
-/// ([`Memory::observe`]); what the plan itself starts timing is noted in it.
+/// ([`Tracker::observe`]); what the plan itself starts timing is noted in it.
 #[must_use]
-pub fn plan(observation: &Observation, memory: &mut Memory, now: Micros) -> Plan {
+pub fn plan(observation: &Observation, memory: &mut Tracker, now: Micros) -> Plan {
     let situation = situation(observation, memory, now);
     note_times(observation, memory, &situation, now);
     let mut plan = Plan::new(&situation);
@@ -263,14 +263,14 @@ pub fn plan(observation: &Observation, memory: &mut Memory, now: Micros) -> Plan
     }
     nodes::plan(observation, memory, &situation, now, &mut plan);
     volumes::keep_holders(observation, &situation, &mut plan);
-    if observation.cluster.orders.paused && situation.phase != Phase::Deleting {
+    if observation.cluster.requests.paused && situation.phase != Phase::Deleting {
         withhold(&mut plan);
     }
     tell_actions(&mut plan);
-    plan.orders = orders::verdicts(observation, memory, &situation);
+    plan.requests = orders::verdicts(observation, memory, &situation);
     tell_orders(&mut plan);
     plan.options = options::options(observation, memory, &situation, now);
-    plan.later
+    plan.deferred
         .extend(handover::later(observation, memory, &situation, now));
     if observation.cluster.policy.prefers() {
         let limit = Micros::from_millis(limits::PREFERRED_AFTER_MS);
@@ -282,15 +282,15 @@ pub fn plan(observation: &Observation, memory: &mut Memory, now: Micros) -> Plan
 /// A paused cluster is watched, and nothing of it is changed. Nodes are still told what is recorded, and
 /// the address still follows it: both say what is so already.
 fn withhold(plan: &mut Plan) {
-    let (kept, withheld) = plan.actions.drain(..).partition(|planned: &Planned| {
+    let (kept, withheld) = plan.actions.drain(..).partition(|planned: &PlannedAction| {
         matches!(
             planned.action,
-            Action::Push { .. } | Action::Announce { .. }
+            Action::PushView { .. } | Action::PublishEndpoint { .. }
         )
     });
     plan.actions = kept;
     for planned in &mut plan.actions {
-        if let Action::Push { await_nodes, .. } = &mut planned.action {
+        if let Action::PushView { await_nodes, .. } = &mut planned.action {
             await_nodes.clear();
         }
     }
@@ -308,10 +308,10 @@ fn withhold(plan: &mut Plan) {
 /// An order that is refused is told, once, with the reason.
 fn tell_orders(plan: &mut Plan) {
     let refused: Vec<String> = plan
-        .orders
+        .requests
         .iter()
         .filter(|order| order.outcome == Outcome::Refused)
-        .map(|order| format!("{} {}: {}", order.order, order.value, order.reason))
+        .map(|order| format!("{} {}: {}", order.name, order.value, order.reason))
         .collect();
     for message in refused {
         plan.tell("OrderRefused", true, message);
@@ -332,7 +332,7 @@ fn tell_actions(plan: &mut Plan) {
 }
 
 /// Starts and stops the clocks of what is timed.
-fn note_times(observation: &Observation, memory: &mut Memory, situation: &Situation, now: Micros) {
+fn note_times(observation: &Observation, memory: &mut Tracker, situation: &Situation, now: Micros) {
     let Some(view) = observation.view() else {
         return;
     };
@@ -340,14 +340,14 @@ fn note_times(observation: &Observation, memory: &mut Memory, situation: &Situat
     let failed = situation.failure.is_some();
     let doubted = failed
         || situation.stepped_down.is_some()
-        || matches!(situation.phase, Phase::Suspected | Phase::HandingOver);
+        || matches!(situation.phase, Phase::Suspected | Phase::SwitchingOver);
     let healthy = matches!(
         situation.phase,
-        Phase::Healthy | Phase::PreparingHandover | Phase::HandingOver
+        Phase::Healthy | Phase::PreparingSwitchover | Phase::SwitchingOver
     );
     memory.healthy.note(healthy, epoch, now);
     let waits_on = match rolling::turn(observation) {
-        Turn::Waits { on, .. } => on,
+        RolloutStep::Waiting { on, .. } => on,
         _ => None,
     };
     let before = memory.turn_waits.take();
@@ -374,7 +374,7 @@ fn note_times(observation: &Observation, memory: &mut Memory, situation: &Situat
     memory
         .stepped_down
         .note(situation.stepped_down.is_some(), epoch, now);
-    if let (Phase::FailingOver | Phase::HandingOver, Some(target)) =
+    if let (Phase::FailingOver | Phase::SwitchingOver, Some(target)) =
         (situation.phase, &situation.promote)
     {
         let (reason, why) = match &situation.failure {
@@ -391,7 +391,7 @@ fn note_times(observation: &Observation, memory: &mut Memory, situation: &Situat
             detected: memory.primary_failed.since().unwrap_or(now),
             recorded: None,
             promoted: None,
-            announced: None,
+            published: None,
             synchronous: None,
         });
     }

@@ -4,17 +4,17 @@
 use standby_core::{Micros, NodeId, View};
 
 use super::lost_host::{lost_host, terminating};
-use super::rolling::{self, Turn};
+use super::rolling::{self, RolloutStep};
 use super::{Action, Later, Phase, Plan, Situation, establish, out_of_turn, volumes};
 use crate::limits;
-use crate::memory::Memory;
-use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts, role_in};
+use crate::memory::Tracker;
+use crate::observe::{PvcFacts, NodeFacts, Observation, PodFacts, role_in};
 
 /// Why the primary's pod is the next to be replaced, once it is: its role is handed over first (V8).
 /// Every pod that can be replaced without that goes before.
 pub(super) fn primary_is_next(observation: &Observation, view: &View) -> Option<String> {
     match rolling::turn(observation) {
-        Turn::Relieve {
+        RolloutStep::Demote {
             node,
             synchronous: false,
             why,
@@ -26,7 +26,7 @@ pub(super) fn primary_is_next(observation: &Observation, view: &View) -> Option<
 
 pub(super) fn plan(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     now: Micros,
     plan: &mut Plan,
@@ -50,21 +50,21 @@ pub(super) fn plan(
         label(observation, name, facts, plan);
     }
     roll(observation, memory, situation, now, plan);
-    plan.must_stay = rolling::must_stay(observation, situation, &plan.turn);
+    plan.min_available = rolling::must_stay(observation, situation, &plan.rollout);
 }
 
 /// Replaces the pod whose turn it is, one at a time.
 fn roll(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     now: Micros,
     plan: &mut Plan,
 ) {
-    plan.turn = rolling::turn(observation);
+    plan.rollout = rolling::turn(observation);
     let busy = plan.deletes_pods();
-    match plan.turn.clone() {
-        Turn::Replace {
+    match plan.rollout.clone() {
+        RolloutStep::Replace {
             node,
             uid,
             dead,
@@ -80,8 +80,8 @@ fn roll(
                 why,
             );
         }
-        Turn::Waits { left, on, why } => {
-            plan.later.push(Later {
+        RolloutStep::Waiting { left, on, why } => {
+            plan.deferred.push(Later {
                 what: format!("replace {left} pods, one at a time"),
                 why: format!("waits: {why}"),
             });
@@ -104,7 +104,7 @@ fn may_replace(observation: &Observation, phase: Phase, dead: bool) -> bool {
         | Phase::Recovering
         | Phase::Adopting
         | Phase::FailingOver
-        | Phase::HandingOver
+        | Phase::SwitchingOver
         | Phase::Deleting
         | Phase::Hibernating
         | Phase::Hibernated => false,
@@ -116,12 +116,12 @@ fn may_replace(observation: &Observation, phase: Phase, dead: bool) -> bool {
 /// there is a newer specification for it.
 fn stuck(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     (on, left, why): (&str, usize, &str),
     now: Micros,
     plan: &mut Plan,
 ) {
-    let pod = observation.node(on).and_then(NodeFacts::staying_pod);
+    let pod = observation.node(on).and_then(NodeFacts::active_pod);
     let waits = memory.turn_waits.as_ref().filter(|(name, _)| name == on);
     let (Some(pod), Some((_, since)), true) = (pod, waits, memory.healthy.since().is_some()) else {
         return;
@@ -172,12 +172,12 @@ fn delete(observation: &Observation, plan: &mut Plan) {
         let nodes: Vec<String> = observation
             .nodes
             .iter()
-            .filter(|(_, facts)| facts.claim.is_some())
+            .filter(|(_, facts)| facts.pvc.is_some())
             .map(|(name, _)| name.clone())
             .collect();
         if !nodes.is_empty() {
             plan.act(
-                Action::RetainClaims { nodes },
+                Action::RetainPvcs { nodes },
                 "storage.deletionPolicy is Retain",
             );
         }
@@ -194,29 +194,29 @@ pub(super) fn in_view(observation: &Observation, name: &str) -> bool {
 /// A node above `spec.instances`: asked while a view is missing, then let go of.
 fn surplus(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     (name, facts): (&str, &NodeFacts),
     now: Micros,
     plan: &mut Plan,
 ) {
-    if facts.staying_pod().is_none() {
+    if facts.active_pod().is_none() {
         terminating(observation, situation, name, facts, now, plan);
     }
     match situation.phase {
         // Those that are wanted may wait for the room that it takes.
         Phase::AwaitingNodes if situation.unused.contains(name) => {
-            if let Some(pod) = facts.staying_pod() {
+            if let Some(pod) = facts.active_pod() {
                 let why = "it is above spec.instances, and its volume never had a view";
                 plan.act(delete_pod(name, pod, false), why);
             }
         }
         // Its volume may have adopted the highest epoch (V10): it runs until it has been asked.
         Phase::AwaitingNodes | Phase::RecoveryBlocked => {
-            if facts.claim.is_some() {
+            if facts.pvc.is_some() {
                 keep(observation, situation, name, facts, now, plan);
                 renew(observation, memory, (name, facts), now, plan);
-            } else if let Some(pod) = facts.staying_pod().filter(|pod| pod.host.is_none()) {
+            } else if let Some(pod) = facts.active_pod().filter(|pod| pod.host.is_none()) {
                 let why = "it is above spec.instances, and has neither a volume nor a host";
                 plan.act(delete_pod(name, pod, false), why);
             }
@@ -226,7 +226,7 @@ fn surplus(
         Phase::Hibernating | Phase::Hibernated => remove(observation, situation, name, facts, plan),
         _ if in_view(observation, name) => {
             start_needed(name, facts, plan);
-            if let Some(claim) = facts.claim.as_ref().filter(|_| !facts.volume_ends()) {
+            if let Some(claim) = facts.pvc.as_ref().filter(|_| !facts.volume_ends()) {
                 volumes::grow(observation, name, claim, plan);
             }
             renew(observation, memory, (name, facts), now, plan);
@@ -239,7 +239,7 @@ fn surplus(
 /// is made anew from the specification in force.
 fn renew(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     (name, facts): (&str, &NodeFacts),
     now: Micros,
     plan: &mut Plan,
@@ -256,10 +256,10 @@ fn renew(
 /// it runs until the view no longer needs it.
 fn start_needed(name: &str, facts: &NodeFacts, plan: &mut Plan) {
     let usable = facts
-        .claim
+        .pvc
         .as_ref()
         .is_some_and(|claim| !claim.deleting && !claim.lost);
-    if let Some(pod) = facts.staying_pod().filter(|pod| pod.over && usable) {
+    if let Some(pod) = facts.active_pod().filter(|pod| pod.finished && usable) {
         let why = "it has ended and will not run again";
         plan.act(delete_pod(name, pod, false), why);
     } else if usable && facts.pod.is_none() {
@@ -281,9 +281,9 @@ fn keep(
     plan: &mut Plan,
 ) {
     let node = name.to_owned();
-    let Some(claim) = &facts.claim else {
+    let Some(claim) = &facts.pvc else {
         plan.act(
-            Action::CreateClaim { node: node.clone() },
+            Action::CreatePvc { node: node.clone() },
             "the node has no claim",
         );
         if facts.pod.is_none() {
@@ -303,7 +303,7 @@ fn keep(
     if pod.deleting_since.is_some() {
         return terminating(observation, situation, name, facts, now, plan);
     }
-    if pod.over {
+    if pod.finished {
         plan.act(
             delete_pod(name, pod, false),
             "it has ended and will not run again",
@@ -330,7 +330,7 @@ fn remove(
     plan: &mut Plan,
 ) {
     // It knows of committed entries that the primary lacks (V11): nobody else may have them. That is told.
-    let knows_more = facts.live().is_some_and(|report| report.doubts_view);
+    let knows_more = facts.live().is_some_and(|report| report.refuses_view);
     if in_view(observation, name) || knows_more || situation.keeps_volumes.is_some() {
         return;
     }
@@ -348,11 +348,11 @@ fn remove(
         .view()
         .is_some_and(|view| establish::is_enough(observation, view));
     let settled = situation.phase == Phase::Healthy || (situation.phase == Phase::Alone && enough);
-    if let (true, Some(pod)) = (settled, facts.staying_pod()) {
+    if let (true, Some(pod)) = (settled, facts.active_pod()) {
         plan.act(delete_pod(name, pod, false), "it is above spec.instances");
     }
     let delete = settled && !observation.cluster.retain_volumes && facts.pod.is_none();
-    let claim = facts.claim.as_ref().filter(|claim| !claim.deleting);
+    let claim = facts.pvc.as_ref().filter(|claim| !claim.deleting);
     if let (true, Some(claim)) = (delete, claim) {
         let why = "it is above spec.instances, and storage.deletionPolicy is Delete";
         plan.act(delete_claim(name, claim), why);
@@ -360,7 +360,7 @@ fn remove(
 }
 
 fn label(observation: &Observation, name: &str, facts: &NodeFacts, plan: &mut Plan) {
-    let (Some(view), Some(pod)) = (observation.view(), facts.staying_pod()) else {
+    let (Some(view), Some(pod)) = (observation.view(), facts.active_pod()) else {
         return;
     };
     let role = role_in(Some(view), name).as_str();
@@ -378,7 +378,7 @@ fn label(observation: &Observation, name: &str, facts: &NodeFacts, plan: &mut Pl
 
 /// Has the claim go with the cluster, or stay, as `storage.deletionPolicy` says now.
 fn follow_policy(observation: &Observation, name: &str, facts: &NodeFacts, plan: &mut Plan) {
-    let claim = facts.claim.as_ref().filter(|claim| !claim.deleting);
+    let claim = facts.pvc.as_ref().filter(|claim| !claim.deleting);
     if let Some(claim) = claim.filter(|claim| claim.owned == observation.cluster.retain_volumes) {
         plan.act(
             own(name, !claim.owned),
@@ -390,9 +390,9 @@ fn follow_policy(observation: &Observation, name: &str, facts: &NodeFacts, plan:
 fn own(name: &str, own: bool) -> Action {
     let node = name.to_owned();
     if own {
-        Action::OwnClaim { node }
+        Action::OwnPvc { node }
     } else {
-        Action::RetainClaims { nodes: vec![node] }
+        Action::RetainPvcs { nodes: vec![node] }
     }
 }
 
@@ -404,8 +404,8 @@ pub(super) fn delete_pod(name: &str, pod: &PodFacts, force: bool) -> Action {
     }
 }
 
-pub(super) fn delete_claim(name: &str, claim: &ClaimFacts) -> Action {
-    Action::DeleteClaim {
+pub(super) fn delete_claim(name: &str, claim: &PvcFacts) -> Action {
+    Action::DeletePvc {
         node: name.to_owned(),
         uid: claim.uid.clone(),
     }

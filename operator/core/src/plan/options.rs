@@ -7,7 +7,7 @@ use standby_core::{Micros, NodeId, View};
 use super::{Phase, Recovery, Situation, consent, establish, room};
 use crate::candidate;
 use crate::judge::{self, FailureReason};
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{ClusterFacts, HostFacts, NodeFacts, NodeRole, Observation};
 
 /// One thing a person can do.
@@ -35,7 +35,7 @@ impl Choice {
 /// What can be done now; empty while nobody is needed.
 pub(super) fn options(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     now: Micros,
 ) -> Vec<Choice> {
@@ -43,7 +43,7 @@ pub(super) fn options(
     parted(observation, situation, &mut choices);
     match (situation.phase, observation.view()) {
         (Phase::RecoveryBlocked, _) => recovery(observation, situation, &mut choices),
-        (Phase::AwaitingPerson | Phase::FailoverBlocked | Phase::GaveUp, Some(view)) => {
+        (Phase::AwaitingManualFailover | Phase::FailoverBlocked | Phase::PrimaryFenced, Some(view)) => {
             without_loss(observation, memory, situation, view, &mut choices);
             with_loss(observation, memory, view, &mut choices);
         }
@@ -74,7 +74,7 @@ fn annotate(observation: &Observation, annotation: &str, value: &str) -> String 
 
 fn without_loss(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     view: &View,
     choices: &mut Vec<Choice>,
@@ -93,11 +93,11 @@ fn without_loss(
     }
     for node in &view.complete {
         let name = &node.name;
-        if observation.cluster.orders.fences(name) {
+        if observation.cluster.requests.fences(name) {
             choices.push(unfence(observation, name));
         } else if let Some(report) = observation.live(node) {
             let failed = *node == view.primary && situation.failure.is_some();
-            if !report.doubt.is_empty() && !report.doubts_view {
+            if !report.refusal.is_empty() && !report.refuses_view {
                 choices.push(mend(name));
             } else if failed && report.role == NodeRole::Primary {
                 choices.push(comes_back(observation, situation, view, name));
@@ -166,7 +166,7 @@ fn parted(observation: &Observation, situation: &Situation, choices: &mut Vec<Ch
     // One that refuses its own volume runs, and never leads.
     let is_lost = |view: &&View| {
         let primary = observation.live(&view.primary);
-        primary.is_none_or(|it| !it.doubt.is_empty() && !it.doubts_view)
+        primary.is_none_or(|it| !it.refusal.is_empty() && !it.refuses_view)
     };
     let Some(view) = view.filter(is_lost) else {
         return;
@@ -198,7 +198,7 @@ fn parted(observation: &Observation, situation: &Situation, choices: &mut Vec<Ch
 
 /// Lifts the fence of a node that has everything, and no other.
 fn unfence(observation: &Observation, name: &str) -> Choice {
-    let fenced = observation.cluster.orders.fenced.iter();
+    let fenced = observation.cluster.requests.fenced.iter();
     let others: Vec<&str> = fenced
         .map(String::as_str)
         .filter(|other| *other != name)
@@ -346,7 +346,7 @@ fn out_of_sight(observation: &Observation, view: &View, choices: &mut Vec<Choice
     });
 }
 
-fn with_loss(observation: &Observation, memory: &Memory, view: &View, choices: &mut Vec<Choice>) {
+fn with_loss(observation: &Observation, memory: &Tracker, view: &View, choices: &mut Vec<Choice>) {
     let highest = consent::at_risk(observation, memory, view);
     let spoke = |node: &NodeId| {
         observation
@@ -413,7 +413,7 @@ fn recovery(observation: &Observation, situation: &Situation, choices: &mut Vec<
         return;
     };
     for node in &highest.complete {
-        if recovery.loses_up_to.is_some() && observation.cluster.orders.fences(&node.name) {
+        if recovery.loses_up_to.is_some() && observation.cluster.requests.fences(&node.name) {
             choices.push(unfence(observation, &node.name));
         }
     }

@@ -7,7 +7,7 @@ use super::handover::{self, Readiness};
 use super::{Phase, Situation, consent};
 use crate::candidate;
 use crate::judge::FailureReason;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::Observation;
 use crate::orders::{Given, NodeOrder};
 
@@ -21,14 +21,14 @@ pub enum Outcome {
     /// It cannot be understood, or would not be safe.
     Refused,
     /// It is for an epoch or a pod that is past; whether it was carried out then is not known here.
-    Past,
+    Expired,
 }
 
 /// What becomes of one order, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderVerdict {
     /// The annotation's name without its prefix.
-    pub order: String,
+    pub name: String,
     /// Its value.
     pub value: String,
     /// What becomes of it.
@@ -40,10 +40,10 @@ pub struct OrderVerdict {
 /// What becomes of every order that stands.
 pub(super) fn verdicts(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
 ) -> Vec<OrderVerdict> {
-    let given = observation.cluster.orders.given.iter();
+    let given = observation.cluster.requests.given.iter();
     given
         .filter_map(|given| {
             let (outcome, reason) = match &given.error {
@@ -51,7 +51,7 @@ pub(super) fn verdicts(
                 None => verdict(observation, memory, situation, given)?,
             };
             Some(OrderVerdict {
-                order: given.order.clone(),
+                name: given.order.clone(),
                 value: given.value.clone(),
                 outcome,
                 reason,
@@ -75,16 +75,16 @@ fn refused(reason: impl Into<String>) -> Said {
 }
 
 fn past(reason: impl Into<String>) -> Said {
-    (Outcome::Past, reason.into())
+    (Outcome::Expired, reason.into())
 }
 
 fn verdict(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     given: &Given,
 ) -> Option<Said> {
-    let orders = &observation.cluster.orders;
+    let orders = &observation.cluster.requests;
     Some(match given.order.as_str() {
         "switchover" => {
             let order = orders.switchover.as_ref()?;
@@ -101,7 +101,7 @@ fn verdict(
 }
 
 /// An order of another epoch than the recorded one.
-fn of_another_epoch(memory: &Memory, view: &View, order: &NodeOrder) -> Option<Said> {
+fn of_another_epoch(memory: &Tracker, view: &View, order: &NodeOrder) -> Option<Said> {
     if order.epoch > view.epoch {
         let is = view.epoch;
         return Some(refused(format!(
@@ -125,7 +125,7 @@ fn of_another_epoch(memory: &Memory, view: &View, order: &NodeOrder) -> Option<S
 
 /// Whether the last promotion was a switchover that began in `epoch` or in the one after, in which its
 /// target had become synchronous.
-fn handed_over(memory: &Memory, epoch: Epoch) -> bool {
+fn handed_over(memory: &Tracker, epoch: Epoch) -> bool {
     memory.failover.as_ref().is_some_and(|last| {
         last.reason == FailureReason::Handover
             && last.recorded.is_some()
@@ -135,7 +135,7 @@ fn handed_over(memory: &Memory, epoch: Epoch) -> bool {
 
 fn switchover(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     order: &NodeOrder,
 ) -> Said {
@@ -148,10 +148,10 @@ fn switchover(
         return said;
     }
     match situation.phase {
-        Phase::HandingOver | Phase::PreparingHandover | Phase::FailingOver => {
+        Phase::SwitchingOver | Phase::PreparingSwitchover | Phase::FailingOver => {
             return accepted(situation.why.clone());
         }
-        Phase::Adopting | Phase::Establishing | Phase::EndingPromise => {
+        Phase::Adopting | Phase::Establishing | Phase::DroppingPendingStandby => {
             return accepted(format!("waits: {}", situation.why));
         }
         _ => {}
@@ -173,7 +173,7 @@ fn switchover(
 
 fn promote(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     order: &NodeOrder,
 ) -> Said {
@@ -188,7 +188,7 @@ fn promote(
         Phase::FailingOver if target.is_some_and(|node| node.name == order.node) => {
             accepted(situation.why.clone())
         }
-        Phase::HandingOver => accepted(situation.why.clone()),
+        Phase::SwitchingOver => accepted(situation.why.clone()),
         Phase::Adopting | Phase::Confirming | Phase::Starting => {
             accepted(format!("waits: {}", situation.why))
         }
@@ -207,8 +207,8 @@ fn promote(
     }
 }
 
-fn accept_loss(observation: &Observation, memory: &Memory, situation: &Situation) -> Option<Said> {
-    let consent = observation.cluster.orders.accept_loss.as_ref()?;
+fn accept_loss(observation: &Observation, memory: &Tracker, situation: &Situation) -> Option<Said> {
+    let consent = observation.cluster.requests.accept_data_loss.as_ref()?;
     let next = i64::try_from(consent.epoch)
         .unwrap_or(i64::MAX)
         .saturating_add(1);
@@ -244,7 +244,7 @@ fn accept_loss(observation: &Observation, memory: &Memory, situation: &Situation
 }
 
 fn accept_recovery(observation: &Observation, situation: &Situation) -> Option<Said> {
-    let consent = observation.cluster.orders.accept_recovery.as_ref()?;
+    let consent = observation.cluster.requests.accept_recovery.as_ref()?;
     let Some((highest, recovery)) = &situation.recover else {
         let epoch = i64::try_from(consent.epoch).unwrap_or(i64::MAX);
         let used = observation
@@ -257,7 +257,7 @@ fn accept_recovery(observation: &Observation, situation: &Situation) -> Option<S
             past(format!("no view has to be recovered: {}", situation.why))
         });
     };
-    if recovery.consent.is_some() {
+    if recovery.approval.is_some() {
         return Some(accepted(situation.why.clone()));
     }
     let checked = consent::check_recovery(observation, highest, recovery.loses_up_to);
@@ -268,7 +268,7 @@ fn accept_recovery(observation: &Observation, situation: &Situation) -> Option<S
 }
 
 fn fence(observation: &Observation) -> Said {
-    let fenced = &observation.cluster.orders.fenced;
+    let fenced = &observation.cluster.requests.fenced;
     let unknown: Vec<&str> = fenced
         .iter()
         .filter(|name| observation.node(name).is_none())
@@ -302,7 +302,7 @@ fn fence(observation: &Observation) -> Said {
 fn restart(observation: &Observation) -> Said {
     let standing: Vec<&str> = observation
         .cluster
-        .orders
+        .requests
         .restart
         .iter()
         .filter(|(name, uid)| {

@@ -7,7 +7,7 @@ use super::nodes::delete_pod;
 use super::{Plan, rolling};
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{
     HostFacts, LinkState, NodeFacts, NodeRole, Observation, Peer, PodFacts, Recorded,
 };
@@ -17,12 +17,12 @@ use crate::observe::{
 /// help. The volume stays.
 pub(super) fn replace(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     (name, facts): (&str, &NodeFacts),
     now: Micros,
     plan: &mut Plan,
 ) {
-    let Some(pod) = facts.staying_pod() else {
+    let Some(pod) = facts.active_pod() else {
         return;
     };
     let newer = "and there is a newer specification";
@@ -56,13 +56,13 @@ pub(super) fn replace(
 /// Since when the container of a pod has ended again and again without a word between, if it has. Not that of a node whose
 /// volume is of another cluster: it says so each time. Nor one whose claim is being deleted: the pod is all that keeps it.
 fn ends_since(facts: &NodeFacts) -> Option<Micros> {
-    let pod = facts.staying_pod().filter(|_| facts.stays())?;
-    let foreign = pod.container.last_words.contains(OF_ANOTHER_CLUSTER);
-    let claim = facts.claim.as_ref();
-    let bound = claim.is_none_or(|claim| claim.bound_to_host.is_some() || !claim.looked_up);
+    let pod = facts.active_pod().filter(|_| facts.stays())?;
+    let foreign = pod.container.termination_message.contains(OF_ANOTHER_CLUSTER);
+    let claim = facts.pvc.as_ref();
+    let bound = claim.is_none_or(|claim| claim.bound_to_host.is_some() || !claim.topology_known);
     // Its pod keeps that host, and the volume on it, from being removed.
     let held = pod.cordoned && bound;
-    let ends = pod.container.ended && !foreign && !held && facts.host == HostFacts::Ready;
+    let ends = pod.container.exited && !foreign && !held && facts.host == HostFacts::Ready;
     (ends && facts.live().is_none()).then(|| heard_at(facts, pod))
 }
 
@@ -77,7 +77,7 @@ fn heard_at(facts: &NodeFacts, pod: &PodFacts) -> Micros {
 
 /// Since when neither the operator nor the primary has heard a pod that runs and is due anyway. It acknowledges
 /// nothing, and a newer one may come to work.
-fn unheard_since(observation: &Observation, memory: &Memory, name: &str) -> Option<Micros> {
+fn unheard_since(observation: &Observation, memory: &Tracker, name: &str) -> Option<Micros> {
     let (facts, pod) = rolling::due_pod(observation, name)?;
     if facts.live().is_some() || facts.host != HostFacts::Ready {
         return None;
@@ -90,7 +90,7 @@ fn unheard_since(observation: &Observation, memory: &Memory, name: &str) -> Opti
         Some(_) if view.is_some_and(|view| view.needs(name)) => {
             memory.synchronous_missing.since()?
         }
-        Some(_) => memory.heard.get(name).map_or(Micros(0), |(_, last)| *last),
+        Some(_) => memory.catching_up.get(name).map_or(Micros(0), |(_, last)| *last),
         None if observation.recorded == Recorded::Absent && !observation.cluster.had_view => {
             Micros(0)
         }
@@ -121,7 +121,7 @@ fn deaf_since(observation: &Observation, name: &str) -> Option<Micros> {
 
 /// Since when a standby has been missing beside a follower whose disk is full, and whose pod is due anyway. Its turn comes only in a
 /// healthy cluster, and its file system may grow only when it is mounted anew.
-fn full_since(observation: &Observation, memory: &Memory, name: &str) -> Option<Micros> {
+fn full_since(observation: &Observation, memory: &Tracker, name: &str) -> Option<Micros> {
     let (facts, pod) = rolling::due_pod(observation, name)?;
     let report = facts.live()?;
     let full = report.disk_full && report.role == NodeRole::Follower;

@@ -8,13 +8,13 @@ use super::Phase;
 use super::situation::{Failure, Situation};
 use crate::candidate;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, Observation};
 
 /// Who could follow a primary that has failed so, the best first.
 pub(super) fn could_lead(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     failure: &Failure,
 ) -> Vec<NodeId> {
@@ -27,10 +27,10 @@ pub(super) fn could_lead(
 
 /// Keeps those of `nodes` whose log ends last, and those that are known to have gone on. What another one lacks may have
 /// been acknowledged: a standby hears of a commit only after the client.
-pub(super) fn keep_longest(observation: &Observation, memory: &Memory, nodes: &mut Vec<NodeId>) {
+pub(super) fn keep_longest(observation: &Observation, memory: &Tracker, nodes: &mut Vec<NodeId>) {
     let whole = |node: &NodeId| {
         let report = observation.live(node);
-        report.is_some_and(|report| memory.whole.get(node) == Some(&report.run))
+        report.is_some_and(|report| memory.intact_runs.get(node) == Some(&report.run))
     };
     let end = |node: &NodeId| observation.live(node).map(|report| report.last);
     let last = last_of(observation, nodes);
@@ -56,7 +56,7 @@ fn last_of(observation: &Observation, nodes: &[NodeId]) -> Option<Position> {
 /// back to, so this waits for them, for as long as pods may take to start. Writes need a second node anyway.
 pub(super) fn others_may_have_more(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     could: &[NodeId],
     now: Micros,
@@ -80,12 +80,12 @@ pub(super) fn others_may_have_more(
 /// Whether that wait's time runs: not while a promotion waits for something else, as the API server or a person.
 pub(super) fn misses_somebody(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     failure: &Failure,
 ) -> bool {
     let could = could_lead(observation, memory, view, failure);
-    !observation.cluster.orders.paused
+    !observation.cluster.requests.paused
         && !could.is_empty()
         && !awaited(observation, view, &could).is_empty()
 }
@@ -105,13 +105,13 @@ pub(super) fn awaited<'a>(
         // A pod keeps the volume of a claim that is being deleted.
         let held = facts.pod.is_some();
         facts
-            .claim
+            .pvc
             .as_ref()
             .is_some_and(|claim| !claim.lost && (held || !claim.deleting))
     };
     let comes = |node: &&NodeId| match observation.live(node) {
         // Cut off, or its disk hangs: either may pass.
-        Some(report) => report.doubt.is_empty() && Some(report.last) > longest,
+        Some(report) => report.refusal.is_empty() && Some(report.last) > longest,
         None => observation.node(&node.name).is_some_and(has_volume),
     };
     view.complete

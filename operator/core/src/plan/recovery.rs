@@ -8,14 +8,14 @@ use standby_core::{Epoch, Micros, NodeId, OF_ANOTHER_CLUSTER, View};
 use super::situation::Situation;
 use super::{Phase, Recovery, consent, hearing, outage};
 use crate::candidate;
-use crate::memory::Memory;
-use crate::observe::{ClaimFacts, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
+use crate::memory::Tracker;
+use crate::observe::{PvcFacts, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
 
 /// Views that cannot come from the recorded one: those that nodes have adopted, and one that was seen
 /// recorded before something older was put back.
 pub(super) fn ahead_of<'a>(
     observation: &'a Observation,
-    memory: &'a Memory,
+    memory: &'a Tracker,
     view: &View,
 ) -> Option<Vec<&'a View>> {
     let mut ahead: Vec<&View> = adopted(observation)
@@ -30,7 +30,7 @@ pub(super) fn ahead_of<'a>(
 }
 
 /// Whether nodes live by a later view than the recorded one, or may yet say so.
-pub(super) fn view_in_doubt(observation: &Observation, memory: &Memory, now: Micros) -> bool {
+pub(super) fn view_in_doubt(observation: &Observation, memory: &Tracker, now: Micros) -> bool {
     observation.view().is_none_or(|view| {
         ahead_of(observation, memory, view).is_some()
             || !hearing::unheard(observation, memory, view, now).is_empty()
@@ -49,7 +49,7 @@ fn reports(observation: &Observation) -> impl Iterator<Item = &NodeReport> {
 }
 
 /// No view object. A first view is made only for volumes that never had one (V10).
-pub(super) fn without_view(observation: &Observation, memory: &Memory) -> Situation {
+pub(super) fn without_view(observation: &Observation, memory: &Tracker) -> Situation {
     let mut known: Vec<&View> = adopted(observation).collect();
     if let Some(epoch) = known.iter().map(|view| view.epoch).max() {
         known.extend(memory.once_recorded(observation, epoch));
@@ -64,8 +64,8 @@ pub(super) fn without_view(observation: &Observation, memory: &Memory) -> Situat
     let nodes = observation.nodes.iter();
     for (name, facts) in nodes.filter(|(name, _)| asked(name)) {
         match facts.live() {
-            Some(report) if !report.doubt.is_empty() => {
-                awaited.push(format!("{name} refuses: {}", report.doubt));
+            Some(report) if !report.refusal.is_empty() => {
+                awaited.push(format!("{name} refuses: {}", report.refusal));
             }
             Some(report) if report.cluster_id != observation.cluster.id => {
                 awaited.push(format!("{name} belongs to cluster {}", report.cluster_id));
@@ -78,7 +78,7 @@ pub(super) fn without_view(observation: &Observation, memory: &Memory) -> Situat
         match observation.node(name) {
             None => awaited.push(format!("{name} does not exist yet")),
             Some(facts) => {
-                if first.is_none() && !observation.cluster.orders.fences(name) {
+                if first.is_none() && !observation.cluster.requests.fences(name) {
                     first = facts.live().map(|report| report.node.clone());
                 }
             }
@@ -108,18 +108,18 @@ pub(super) fn without_view(observation: &Observation, memory: &Memory) -> Situat
 /// Nodes on whose volumes nothing can have been acknowledged: their claims were made for this very resource, and no
 /// view was ever recorded for it (V1). Not whoever was taken over from an earlier cluster (V10), nor one that says
 /// anything else of its volume.
-fn never_used(observation: &Observation, memory: &Memory) -> BTreeSet<String> {
+fn never_used(observation: &Observation, memory: &Tracker) -> BTreeSet<String> {
     let had_view = memory.once_recorded(observation, Epoch(0)).is_some();
     if observation.cluster.had_view || had_view {
         return BTreeSet::new();
     }
     let new = |facts: &NodeFacts| {
         let plain = |report: &NodeReport| {
-            report.doubt.is_empty() && report.cluster_id == observation.cluster.id
+            report.refusal.is_empty() && report.cluster_id == observation.cluster.id
         };
         let pod = facts.pod.as_ref();
-        let foreign = pod.is_some_and(|p| p.container.last_words.contains(OF_ANOTHER_CLUSTER));
-        facts.made_here && !foreign && facts.report.as_ref().is_none_or(plain)
+        let foreign = pod.is_some_and(|p| p.container.termination_message.contains(OF_ANOTHER_CLUSTER));
+        facts.pvc_created_for_cluster && !foreign && facts.report.as_ref().is_none_or(plain)
     };
     let nodes = observation.nodes.iter();
     nodes
@@ -138,7 +138,7 @@ fn is_recorded(recorded: Option<&View>) -> String {
 /// The view object is missing, or older than the views `known` (V10).
 pub(super) fn recovery(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     recorded: Option<&View>,
     known: &[&View],
 ) -> Situation {
@@ -153,7 +153,7 @@ pub(super) fn recovery(
     // A primary that works stays: only the object was lost.
     let in_role = observation
         .live(&highest.primary)
-        .filter(|report| report.role == NodeRole::Primary && report.doubt.is_empty())
+        .filter(|report| report.role == NodeRole::Primary && report.refusal.is_empty())
         .map(|report| report.node.clone());
     let mut could = candidate::promotable(observation, memory, highest, true);
     outage::keep_longest(observation, memory, &mut could);
@@ -174,7 +174,7 @@ pub(super) fn recovery(
         above: highest.epoch,
         evidence: evidence.join(", "),
         loses_up_to: None,
-        consent: None,
+        approval: None,
     };
     if missing.is_empty() {
         return Situation {
@@ -198,7 +198,7 @@ pub(super) fn recovery(
     let consent = consent.and_then(Result::ok);
     let (phase, why) = match consent.filter(|_| promote.is_some()) {
         Some(consent) => {
-            recovery.consent = Some(consent.clone());
+            recovery.approval = Some(consent.clone());
             let why = format!(
                 "{nodes}; {} consented to going on although not every node was asked: {missing}",
                 consent.by
@@ -217,7 +217,7 @@ pub(super) fn recovery(
     }
 }
 
-fn why_nobody_leads(observation: &Observation, memory: &Memory, highest: &View) -> String {
+fn why_nobody_leads(observation: &Observation, memory: &Tracker, highest: &View) -> String {
     let barred = |node: &NodeId| {
         let why = candidate::barred(observation, memory, highest, observation.live(node)?)?;
         Some(format!("{}: {why}", node.name))
@@ -237,18 +237,18 @@ fn furthest(observation: &Observation) -> Option<NodeId> {
     observation
         .nodes
         .iter()
-        .filter(|(name, _)| !observation.cluster.orders.fences(name))
+        .filter(|(name, _)| !observation.cluster.requests.fences(name))
         .filter_map(|(_, facts)| facts.live())
-        .filter(|report| report.doubt.is_empty() && report.cluster_id == observation.cluster.id)
+        .filter(|report| report.refusal.is_empty() && report.cluster_id == observation.cluster.id)
         .max_by_key(|report| (report.last, std::cmp::Reverse(&report.node)))
         .map(|report| report.node.clone())
 }
 
 /// Whether a node has nothing that it could tell: it waits for a host, and its claim for a volume.
 fn never_ran(facts: &NodeFacts) -> bool {
-    let no_volume = |claim: &ClaimFacts| claim.volume.is_none() && !claim.lost && !claim.deleting;
-    let no_host = |pod: &PodFacts| pod.host.is_none() && !pod.waits.is_empty();
-    facts.claim.as_ref().is_some_and(no_volume) && facts.pod.as_ref().is_some_and(no_host)
+    let no_volume = |claim: &PvcFacts| claim.volume.is_none() && !claim.lost && !claim.deleting;
+    let no_host = |pod: &PodFacts| pod.host.is_none() && !pod.waiting_reason.is_empty();
+    facts.pvc.as_ref().is_some_and(no_volume) && facts.pod.as_ref().is_some_and(no_host)
 }
 
 /// Who cannot be asked, or contradicts `highest`; and what the others said.

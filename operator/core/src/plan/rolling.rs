@@ -14,7 +14,7 @@ use super::{Phase, Situation};
 use crate::judge;
 use crate::limits;
 use crate::observe::{
-    ClaimFacts, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts,
+    PvcFacts, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts,
 };
 use crate::policy::MayMove;
 
@@ -53,12 +53,12 @@ impl Cause {
 
 /// Whose turn it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Turn {
+pub enum RolloutStep {
     /// Every pod is as it should be, or cannot be bettered.
     #[default]
     Done,
     /// Pods must be replaced, but none now.
-    Waits {
+    Waiting {
         /// So many.
         left: usize,
         /// Whom it waits for, if it is for a node.
@@ -80,7 +80,7 @@ pub enum Turn {
         why: String,
     },
     /// This node gives up its role first.
-    Relieve {
+    Demote {
         /// The node.
         node: String,
         /// It is a synchronous node; otherwise it is the primary.
@@ -92,13 +92,13 @@ pub enum Turn {
     },
 }
 
-impl Turn {
+impl RolloutStep {
     /// How many pods must be replaced.
     #[must_use]
     pub fn left(&self) -> usize {
         match self {
             Self::Done => 0,
-            Self::Waits { left, .. } | Self::Replace { left, .. } | Self::Relieve { left, .. } => {
+            Self::Waiting { left, .. } | Self::Replace { left, .. } | Self::Demote { left, .. } => {
                 *left
             }
         }
@@ -134,16 +134,16 @@ impl Due<'_> {
 fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
     let facts = observation.node(name)?;
     // What is being deleted is replaced already.
-    let pod = facts.staying_pod().filter(|_| facts.stays())?;
-    let upkeep = &observation.cluster.upkeep;
-    let claim = facts.claim.as_ref();
-    let ordered = observation.cluster.orders.restarts(name, &pod.uid);
+    let pod = facts.active_pod().filter(|_| facts.stays())?;
+    let upkeep = &observation.cluster.desired;
+    let claim = facts.pvc.as_ref();
+    let ordered = observation.cluster.requests.restarts(name, &pod.uid);
     // Whether it finds a place elsewhere is known only when it has gone: nobody risks the last two for that, as long
     // as they run.
     let wanted = observation.cluster.wanted.iter();
-    let can_serve = wanted.filter(|name| !observation.cluster.orders.fences(name));
+    let can_serve = wanted.filter(|name| !observation.cluster.requests.fences(name));
     let few = can_serve.count() < 3 && !nothing_runs(facts);
-    let could_move = |claim: &ClaimFacts| claim.bound_to_host.is_none() && claim.room_elsewhere;
+    let could_move = |claim: &PvcFacts| claim.bound_to_host.is_none() && claim.schedulable_elsewhere;
     let bound = few || !claim.is_some_and(could_move);
     let outdated = pod.built_from.as_deref() != Some(&upkeep.built_from);
     let outgrown = claim.is_some_and(|claim| outgrown(observation, claim, pod));
@@ -164,7 +164,7 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
         return None;
     };
     let role_only = cause == Cause::Cordoned && bound;
-    let just_ended = pod.container.ended && pod.waits.is_empty();
+    let just_ended = pod.container.exited && pod.waiting_reason.is_empty();
     Some(Due {
         name,
         facts,
@@ -173,7 +173,7 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
         role_only,
         put_off: role_only && (outdated || outgrown),
         comes_back: !ordered
-            && !pod.over
+            && !pod.finished
             && pod.container.has_started()
             && (just_ended || newest_fails(observation, name)),
     })
@@ -182,11 +182,11 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
 /// Whether another pod that was made from the specification in force does not work, and it is not for its place: what stops
 /// a rolling change must not take those whose container only ended for a moment.
 fn newest_fails(observation: &Observation, name: &str) -> bool {
-    let newest = Some(&observation.cluster.upkeep.built_from);
+    let newest = Some(&observation.cluster.desired.built_from);
     let away = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
     let fails = |facts: &NodeFacts| {
-        let home = facts.claim.as_ref().map_or(facts.host, |claim| claim.home);
-        let pod = facts.staying_pod().filter(|_| facts.stays());
+        let home = facts.pvc.as_ref().map_or(facts.host, |claim| claim.volume_host);
+        let pod = facts.active_pod().filter(|_| facts.stays());
         let is_newest = pod.is_some_and(|pod| pod.built_from.as_ref() == newest);
         is_newest && facts.live().is_none() && !away(facts.host) && !away(home)
     };
@@ -196,12 +196,12 @@ fn newest_fails(observation: &Observation, name: &str) -> bool {
 
 /// Whether a volume has grown under a running pod, and the file system has not followed for long. A pod
 /// that was made since has mounted it anew: another one would do no better.
-fn outgrown(observation: &Observation, claim: &ClaimFacts, pod: &PodFacts) -> bool {
-    let limit = Duration::from_millis(limits::FILE_SYSTEM_GROWS_MS);
-    claim.grows_when_mounted.is_some_and(|since| {
+fn outgrown(observation: &Observation, claim: &PvcFacts, pod: &PodFacts) -> bool {
+    let limit = Duration::from_millis(limits::FILE_SYSTEM_RESIZE_MS);
+    claim.resize_pending_since.is_some_and(|since| {
         let waited = Duration::try_from(observation.wall.duration_since(since));
         pod.container.running.is_some()
-            && pod.made.is_some_and(|made| made < since)
+            && pod.created_at.is_some_and(|made| made < since)
             && waited.is_ok_and(|waited| waited >= limit)
     })
 }
@@ -215,7 +215,7 @@ pub fn ought_to_go(observation: &Observation, name: &str) -> bool {
 
 /// Decides whose turn it is.
 #[must_use]
-pub fn turn(observation: &Observation) -> Turn {
+pub fn turn(observation: &Observation) -> RolloutStep {
     let mut all: Vec<Due<'_>> = observation
         .cluster
         .wanted
@@ -228,14 +228,14 @@ pub fn turn(observation: &Observation) -> Turn {
     let left = all.iter().filter(|due| !due.role_only || due.put_off);
     let left = left.count();
     if all.is_empty() {
-        return Turn::Done;
+        return RolloutStep::Done;
     }
     if let Some(due) = all.iter().find(|due| due.is_dead()) {
         return replace(due, true, left);
     }
     let waits = |on: Option<&str>, why: String| match left {
-        0 => Turn::Done,
-        _ => Turn::Waits {
+        0 => RolloutStep::Done,
+        _ => RolloutStep::Waiting {
             left,
             on: on.map(ToOwned::to_owned),
             why,
@@ -274,7 +274,7 @@ pub fn turn(observation: &Observation) -> Turn {
 }
 
 /// Everybody works: who is next?
-fn choose(observation: &Observation, view: &View, all: &[Due<'_>], left: usize) -> Option<Turn> {
+fn choose(observation: &Observation, view: &View, all: &[Due<'_>], left: usize) -> Option<RolloutStep> {
     let replica = |due: &&Due<'_>| !due.role_only && !view.needs(due.name);
     if let Some(due) = all.iter().find(replica) {
         return Some(replace(due, false, left));
@@ -283,7 +283,7 @@ fn choose(observation: &Observation, view: &View, all: &[Due<'_>], left: usize) 
         .cluster
         .wanted
         .iter()
-        .filter(|name| !view.needs(name) && !observation.cluster.orders.fences(name))
+        .filter(|name| !view.needs(name) && !observation.cluster.requests.fences(name))
         .collect();
     let synchronous = |due: &&Due<'_>| is_synchronous(view, due.name);
     for due in all.iter().filter(synchronous) {
@@ -307,8 +307,8 @@ fn choose(observation: &Observation, view: &View, all: &[Due<'_>], left: usize) 
     heir.then(|| relieve(due, false, left))
 }
 
-fn replace(due: &Due<'_>, dead: bool, left: usize) -> Turn {
-    Turn::Replace {
+fn replace(due: &Due<'_>, dead: bool, left: usize) -> RolloutStep {
+    RolloutStep::Replace {
         node: due.name.to_owned(),
         uid: due.pod.uid.clone(),
         dead,
@@ -317,8 +317,8 @@ fn replace(due: &Due<'_>, dead: bool, left: usize) -> Turn {
     }
 }
 
-fn relieve(due: &Due<'_>, synchronous: bool, left: usize) -> Turn {
-    Turn::Relieve {
+fn relieve(due: &Due<'_>, synchronous: bool, left: usize) -> RolloutStep {
+    RolloutStep::Demote {
         node: due.name.to_owned(),
         synchronous,
         left,
@@ -341,8 +341,8 @@ fn leads(observation: &Observation) -> Option<(&View, &NodeReport)> {
 fn nothing_runs(facts: &NodeFacts) -> bool {
     facts.live().is_none()
         && facts
-            .staying_pod()
-            .is_some_and(|pod| pod.over || pod.container.ended || pod.container.running.is_none())
+            .active_pod()
+            .is_some_and(|pod| pod.finished || pod.container.exited || pod.container.running.is_none())
 }
 
 /// Whether a node does its part and is there to stay.
@@ -376,13 +376,13 @@ fn works(
     let Some(report) = facts.live() else {
         let why =
             judge::gone_for_operator(facts).unwrap_or_else(|| "it has not reported yet".to_owned());
-        return Err(match pod.waits.as_str() {
+        return Err(match pod.waiting_reason.as_str() {
             "" => why,
             waits => waits.to_owned(),
         });
     };
-    if !report.doubt.is_empty() {
-        return Err(format!("it refuses: {}", report.doubt));
+    if !report.refusal.is_empty() {
+        return Err(format!("it refuses: {}", report.refusal));
     }
     if report.epoch() != view.epoch {
         return Err(format!("it has not adopted epoch {}", view.epoch));
@@ -445,10 +445,10 @@ pub(super) fn due_pod<'a>(
 
 /// Whether a pod waits for the only host that its volume can be used on, which takes none.
 fn waits_for_its_host(facts: &NodeFacts) -> bool {
-    let claim = facts.claim.as_ref();
+    let claim = facts.pvc.as_ref();
     let bound = claim.is_some_and(|claim| claim.bound_to_host.is_some());
-    let pod = facts.staying_pod();
-    bound && pod.is_some_and(|pod| pod.host.is_none() && !pod.waits.is_empty())
+    let pod = facts.active_pod();
+    bound && pod.is_some_and(|pod| pod.host.is_none() && !pod.waiting_reason.is_empty())
 }
 
 /// How many of the cluster's pods a drain must leave ready, now; none when it has no say. While every
@@ -457,7 +457,7 @@ fn waits_for_its_host(facts: &NodeFacts) -> bool {
 pub(super) fn must_stay(
     observation: &Observation,
     situation: &Situation,
-    turn: &Turn,
+    turn: &RolloutStep,
 ) -> Option<usize> {
     let wanted: Vec<&String> = observation.cluster.wanted.iter().collect();
     if wanted.len() < 2 {
@@ -466,7 +466,7 @@ pub(super) fn must_stay(
     let pods = observation
         .nodes
         .values()
-        .filter(|facts| facts.staying_pod().is_some());
+        .filter(|facts| facts.active_pod().is_some());
     let all = pods.count().max(wanted.len());
     let waits = |name: &str| observation.node(name).is_some_and(waits_for_its_host);
     let placed: Vec<&String> = wanted.iter().copied().filter(|name| !waits(name)).collect();
@@ -484,7 +484,7 @@ pub(super) fn must_stay(
             .iter()
             .all(|name| fine(observation, view, primary, name).is_ok())
     });
-    let moving = matches!(turn, Turn::Replace { .. } | Turn::Relieve { .. });
+    let moving = matches!(turn, RolloutStep::Replace { .. } | RolloutStep::Demote { .. });
     let one = kubelet_knows || (works && !moving && situation.phase == Phase::Healthy);
     Some(if one { all - 1 } else { all })
 }

@@ -53,7 +53,7 @@ pub(super) fn choices(
 fn unplaced(observation: &Observation, now: Micros) -> Option<&String> {
     let limit = Micros::from_millis(limits::POD_STUCK_MS);
     let waits = |facts: &NodeFacts| {
-        let pod = facts.staying_pod().filter(|pod| pod.host.is_none());
+        let pod = facts.active_pod().filter(|pod| pod.host.is_none());
         pod.is_some_and(|pod| now.since(pod.since) >= limit) && facts.host_away(now) == Micros(0)
     };
     let mut nodes = observation.nodes.iter();
@@ -72,13 +72,13 @@ fn is_dispensable(
     let Some(view) = observation.view() else {
         return false;
     };
-    let placed = facts.staying_pod().is_some_and(|pod| pod.host.is_some());
+    let placed = facts.active_pod().is_some_and(|pod| pod.host.is_some());
     let stands_by = observation.live(&view.primary).is_some_and(|primary| {
         let targets = establish::targets(observation, situation, view, primary);
         targets.iter().any(|node| node.name == name)
     });
     // Only its pod tells that its volume must stay (V11), or keeps one whose claim is deleted.
-    let knows_more = facts.report.as_ref().is_some_and(|it| it.doubts_view);
+    let knows_more = facts.report.as_ref().is_some_and(|it| it.refuses_view);
     let guards_volume = knows_more || facts.volume_ends();
     let needed = observation.wanted(name) || volumes::may_be_needed(observation, situation, name);
     placed && !needed && !stands_by && !guards_volume

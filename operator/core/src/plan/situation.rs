@@ -10,7 +10,7 @@ use super::{Phase, Recovery, establish, failed, hibernation, recovery, spare};
 use crate::candidate;
 use crate::judge::{self, FailureReason, Primary, Synchronous};
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeReport, NodeRole, Observation, Recorded};
 
 /// What failed and why.
@@ -102,7 +102,7 @@ impl Situation {
 
 /// Derives the state, and what it means for volumes.
 #[must_use]
-pub fn situation(observation: &Observation, memory: &Memory, now: Micros) -> Situation {
+pub fn situation(observation: &Observation, memory: &Tracker, now: Micros) -> Situation {
     let state = state(observation, memory, now);
     Situation {
         keeps_volumes: spare::why_none(observation, memory, state.phase, now),
@@ -112,7 +112,7 @@ pub fn situation(observation: &Observation, memory: &Memory, now: Micros) -> Sit
     }
 }
 
-fn state(observation: &Observation, memory: &Memory, now: Micros) -> Situation {
+fn state(observation: &Observation, memory: &Tracker, now: Micros) -> Situation {
     if observation.cluster.deleting {
         return Situation::of(Phase::Deleting, "the cluster is being deleted");
     }
@@ -130,7 +130,7 @@ fn state(observation: &Observation, memory: &Memory, now: Micros) -> Situation {
     }
 }
 
-fn with_view(observation: &Observation, memory: &Memory, view: &View, now: Micros) -> Situation {
+fn with_view(observation: &Observation, memory: &Tracker, view: &View, now: Micros) -> Situation {
     match judge::primary(observation, view) {
         Primary::Fine => fine(observation, memory, view, now),
         Primary::Adopting { why } => adopting(observation, memory, view, why, now),
@@ -148,7 +148,7 @@ fn with_view(observation: &Observation, memory: &Memory, view: &View, now: Micro
 /// has a disk that hangs or is full, and says nothing of it: whoever else has everything leads instead.
 fn adopting(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     why: String,
     now: Micros,
@@ -178,7 +178,7 @@ fn adopting(
 /// somebody hears it: then it goes on acknowledging by itself, and no consent covers that.
 fn suspected(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     why: String,
     now: Micros,
@@ -209,7 +209,7 @@ fn suspected(
 
 /// Whether the primary was seen to lead in a pod that is not there any more. What that pod's process said
 /// went with its stream; this is what is remembered of it.
-fn led_in_another_pod(observation: &Observation, memory: &Memory, view: &View) -> bool {
+fn led_in_another_pod(observation: &Observation, memory: &Tracker, view: &View) -> bool {
     let pod = observation
         .node(&view.primary.name)
         .and_then(|facts| facts.pod.as_ref());
@@ -221,7 +221,7 @@ fn led_in_another_pod(observation: &Observation, memory: &Memory, view: &View) -
 }
 
 /// The primary works. Ought it to hand over its role, and can it?
-fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) -> Situation {
+fn fine(observation: &Observation, memory: &Tracker, view: &View, now: Micros) -> Situation {
     let Some(primary) = observation.live(&view.primary) else {
         return Situation::of(Phase::Adopting, "the primary has not reported");
     };
@@ -233,11 +233,11 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
     match handover::readiness(observation, memory, view, primary, &wanted, healthy) {
         Readiness::Now => Situation {
             handover: Some(wanted.clone()),
-            ..Situation::of(Phase::HandingOver, wanted.why)
+            ..Situation::of(Phase::SwitchingOver, wanted.why)
         },
         Readiness::Prepare(target) => Situation {
             why: format!("{}; {} is made synchronous first", wanted.why, target.name),
-            phase: Phase::PreparingHandover,
+            phase: Phase::PreparingSwitchover,
             handover: Some(wanted),
             prepare: Some(target),
             ..situation
@@ -246,7 +246,7 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
             Situation {
                 handover: Some(wanted.clone()),
                 ..Situation::of(
-                    Phase::HandingOver,
+                    Phase::SwitchingOver,
                     format!("{}, and nobody can take over: writes stop", wanted.why),
                 )
             }
@@ -271,13 +271,13 @@ fn fine(observation: &Observation, memory: &Memory, view: &View, now: Micros) ->
 /// A standby whose disk is full gives way at once.
 fn better_standby(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     now: Micros,
     situation: Situation,
 ) -> Situation {
     let lasts = memory.farther.held(now) >= Micros::from_millis(limits::FARTHER_AFTER_MS);
-    if situation.phase != Phase::Healthy || observation.cluster.orders.paused {
+    if situation.phase != Phase::Healthy || observation.cluster.requests.paused {
         return situation;
     }
     let ((old, new), better) = if let Some(pair) = establish::roomier(observation, view) {
@@ -331,7 +331,7 @@ fn in_role(observation: &Observation, view: &View, primary: &NodeReport) -> Situ
 
 fn alone(observation: &Observation, view: &View, primary: &NodeReport) -> Situation {
     if let Some(why) = broken_promise(observation, view, primary) {
-        return Situation::of(Phase::EndingPromise, why);
+        return Situation::of(Phase::DroppingPendingStandby, why);
     }
     Situation::of(
         Phase::Alone,
@@ -367,7 +367,7 @@ fn synchronous(observation: &Observation, view: &View, primary: &NodeReport) -> 
     if let Some(why) = broken {
         return Situation {
             suspicion,
-            ..Situation::of(Phase::EndingPromise, why)
+            ..Situation::of(Phase::DroppingPendingStandby, why)
         };
     }
     if !replace.is_empty() {
@@ -405,11 +405,11 @@ fn broken_promise(observation: &Observation, view: &View, primary: &NodeReport) 
         // A node that refuses (its volume was rolled back, V11) will never have everything.
         let refuses = observation
             .live(&peer.node)
-            .filter(|report| !report.doubt.is_empty());
+            .filter(|report| !report.refusal.is_empty());
         if let Some(report) = refuses {
             return Some(format!(
                 "{} was told to wait for {}, which refuses: {}",
-                primary.node.name, peer.node.name, report.doubt
+                primary.node.name, peer.node.name, report.refusal
             ));
         }
         let stalled = judge::stalled_by(primary, &peer.node).is_some_and(|w| w >= limit);

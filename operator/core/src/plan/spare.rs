@@ -15,13 +15,13 @@ use super::{Action, Phase, Plan, Situation, hearing};
 use crate::candidate;
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{NodeFacts, NodeReport, Observation};
 
 /// Why every volume is kept as things are; none: one that the view does not name may be given up.
 pub(super) fn why_none(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     phase: Phase,
     now: Micros,
 ) -> Option<String> {
@@ -35,11 +35,11 @@ pub(super) fn why_none(
         .nodes
         .values()
         .filter_map(|facts| facts.report.as_ref());
-    if let Some(report) = reports.find(|report| report.doubts_view) {
-        let (node, doubt) = (&report.node.name, &report.doubt);
+    if let Some(report) = reports.find(|report| report.refuses_view) {
+        let (node, doubt) = (&report.node.name, &report.refusal);
         return Some(format!("{node} refuses {name}: {doubt}"));
     }
-    if let Some(node) = memory.doubting.keys().next() {
+    if let Some(node) = memory.refusing.keys().next() {
         return Some(format!("{node} refused {name}, and may know more"));
     }
     let unheard = hearing::unheard(observation, memory, view, now);
@@ -54,13 +54,13 @@ pub(super) fn why_none(
 }
 
 /// Whom the primary has heard so lately that a connection or a container may just be beginning anew.
-pub(super) fn heard_lately(memory: &Memory, now: Micros) -> BTreeSet<String> {
+pub(super) fn heard_lately(memory: &Tracker, now: Micros) -> BTreeSet<String> {
     // Nor for ever: a filling that breaks off again and again must not keep a dead node from beginning anew.
     let lately = |(first, last): &(Micros, Micros)| {
         now.since(*last) < Micros::from_millis(limits::POD_STUCK_MS)
-            && now.since(*first) < Micros::from_millis(limits::FILL_SHIELD_MS)
+            && now.since(*first) < Micros::from_millis(limits::RESYNC_GRACE_MS)
     };
-    let heard = memory.heard.iter().filter(|(_, times)| lately(times));
+    let heard = memory.catching_up.iter().filter(|(_, times)| lately(times));
     heard.map(|(name, _)| name.clone()).collect()
 }
 
@@ -105,7 +105,7 @@ fn filled_first<'a>(
     let primary = leader(observation)?;
     let given_up = |other: &str| {
         plan.actions.iter().any(
-            |planned| matches!(&planned.action, Action::DeleteClaim { node, .. } if node == other),
+            |planned| matches!(&planned.action, Action::DeletePvc { node, .. } if node == other),
         )
     };
     let begins = |other: &str| {
@@ -116,7 +116,7 @@ fn filled_first<'a>(
     let wanted = observation.cluster.wanted.iter().map(String::as_str);
     wanted
         .filter(|other| *other != name && !in_view(observation, other))
-        .filter(|other| !observation.cluster.orders.fences(other))
+        .filter(|other| !observation.cluster.requests.fences(other))
         .find(|other| given_up(other) || begins(other))
 }
 
@@ -128,13 +128,13 @@ fn comes(
     now: Micros,
 ) -> bool {
     let away = facts.host_away(now) > Micros(0);
-    let Some(pod) = facts.staying_pod() else {
+    let Some(pod) = facts.active_pod() else {
         // Its claim, its pod or both are being made anew.
-        return !away || facts.claim.as_ref().is_none_or(|claim| claim.deleting);
+        return !away || facts.pvc.as_ref().is_none_or(|claim| claim.deleting);
     };
     let heard = |report: &NodeReport| {
         let peer = primary.peer(&report.node);
-        report.doubt.is_empty() && peer.is_some_and(|peer| judge::peer_alive(observation, peer))
+        report.refusal.is_empty() && peer.is_some_and(|peer| judge::peer_alive(observation, peer))
     };
     // One that does not come to work for so long must not hold up the others for ever.
     let young = now.since(pod.since) < Micros::from_millis(limits::POD_STUCK_MS);

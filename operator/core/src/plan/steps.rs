@@ -6,16 +6,16 @@ use standby_api::DataLoss;
 use standby_core::{Epoch, Micros, NodeId, View};
 
 use super::consent::{self, AcceptedLoss};
-use super::{Action, Basis, Phase, Plan, Situation, establish, hearing, hibernation};
+use super::{Action, Precondition, Phase, Plan, Situation, establish, hearing, hibernation};
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::Observation;
 
 /// Plans the hot part: everything that moves the view.
 pub(super) fn hot(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     now: Micros,
     plan: &mut Plan,
@@ -47,13 +47,13 @@ fn doubted_from_outside(observation: &Observation) -> Option<String> {
     let report = judge::outside_doubters(observation, view).next()?;
     Some(format!(
         "{} refuses {}: {}; acknowledged writes may be lost, keep the volume of {}",
-        report.node.name, view.primary.name, report.doubt, report.node.name
+        report.node.name, view.primary.name, report.refusal, report.node.name
     ))
 }
 
 fn step_without_view(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     plan: &mut Plan,
 ) {
@@ -62,7 +62,7 @@ fn step_without_view(
             if let Some(primary) = &situation.promote {
                 let next = View::first(observation.cluster.id.clone(), primary.clone())
                     .led_by(run_of(observation, primary));
-                record(plan, next, Basis::Nothing, &situation.why);
+                record(plan, next, Precondition::NoView, &situation.why);
                 plan.tell(
                     "FirstView",
                     false,
@@ -72,7 +72,7 @@ fn step_without_view(
         }
         Phase::Recovering => recover(observation, memory, situation, None, plan),
         Phase::Deleting | Phase::ViewUnknown => {}
-        Phase::Hibernating | Phase::Hibernated => plan.act(Action::Withdraw, &situation.why),
+        Phase::Hibernating | Phase::Hibernated => plan.act(Action::WithdrawEndpoint, &situation.why),
         _ => {
             push(
                 plan,
@@ -82,7 +82,7 @@ fn step_without_view(
             );
             // A primary that works goes on in the view it adopted, whatever became of the object.
             if situation.phase != Phase::RecoveryBlocked {
-                plan.act(Action::Withdraw, "no view is recorded");
+                plan.act(Action::WithdrawEndpoint, "no view is recorded");
             }
         }
     }
@@ -90,7 +90,7 @@ fn step_without_view(
 
 fn step_with_view(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     view: &View,
     now: Micros,
@@ -99,7 +99,7 @@ fn step_with_view(
     match situation.phase {
         Phase::Recovering => return recover(observation, memory, situation, Some(view), plan),
         Phase::FailingOver => return promote(observation, situation, view, plan),
-        Phase::HandingOver => {
+        Phase::SwitchingOver => {
             if situation.promote.is_some() {
                 return promote(observation, situation, view, plan);
             }
@@ -113,7 +113,7 @@ fn step_with_view(
         Phase::Establishing
         | Phase::ReplacingSynchronous
         | Phase::Alone
-        | Phase::PreparingHandover
+        | Phase::PreparingSwitchover
             if establish::establish(observation, memory, situation, view, now, plan) =>
         {
             return;
@@ -128,7 +128,7 @@ fn step_with_view(
                 plan.look_when(memory.copy_missed.held(now), limit);
             }
         }
-        Phase::HeldBack => {
+        Phase::FailoverThrottled => {
             plan.tell("FailoverHeldBack", true, situation.why.clone());
             if let Some(limit) = situation.wait_until {
                 plan.look_when(memory.primary_failed.held(now), limit);
@@ -137,7 +137,7 @@ fn step_with_view(
         Phase::Hibernating | Phase::Hibernated => {
             return hibernation::step(memory, situation, view, now, plan);
         }
-        Phase::EndingPromise if establish::renew(observation, situation, view, plan) => return,
+        Phase::DroppingPendingStandby if establish::renew(observation, situation, view, plan) => return,
         Phase::Deleting | Phase::RecoveryBlocked => return,
         _ => {}
     }
@@ -158,7 +158,7 @@ fn step_with_view(
 
 /// Tells the primary to step down (V8), a moment after the view has changed: what its next primary granted in the epoch
 /// before must have run out (V5), and that is better waited for while writes go on.
-fn relieve(memory: &Memory, situation: &Situation, view: &View, now: Micros, plan: &mut Plan) {
+fn relieve(memory: &Tracker, situation: &Situation, view: &View, now: Micros, plan: &mut Plan) {
     let limit = Micros::from_millis(limits::LEASES_OVER_MS);
     let held = memory.in_epoch.held(now);
     if held < limit {
@@ -173,24 +173,24 @@ fn relieve(memory: &Memory, situation: &Situation, view: &View, now: Micros, pla
 /// Tells every node the recorded view, once one has confirmed it or none may still tell of a later one.
 fn tell(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     view: &View,
     now: Micros,
     (awaited, why): (BTreeSet<NodeId>, &str),
     plan: &mut Plan,
 ) {
     let heard = hearing::unheard(observation, memory, view, now).is_empty();
-    if heard || memory.confirmed == Some(view.epoch) {
+    if heard || memory.confirmed_epoch == Some(view.epoch) {
         let previous_stopped = memory.previous_stopped(observation, view);
         push(plan, awaited, previous_stopped, why);
     }
 }
 
-pub(super) fn record(plan: &mut Plan, next: View, basis: Basis, why: &str) {
+pub(super) fn record(plan: &mut Plan, next: View, precondition: Precondition, why: &str) {
     // The last look before it leaves the core: a breach would lose acknowledged writes.
-    let checked = super::check_record(&basis, &next);
+    let checked = super::check_record(&precondition, &next);
     assert!(checked.is_ok(), "a planned view breaks a rule: {checked:?}");
-    plan.act(Action::RecordView { next, basis }, why);
+    plan.act(Action::RecordView { next, precondition }, why);
 }
 
 /// The run of its process that `node` tells of: no other may lead what is recorded now (V3).
@@ -202,7 +202,7 @@ fn run_of<'a>(observation: &'a Observation, node: &NodeId) -> &'a str {
 
 fn push(plan: &mut Plan, await_nodes: BTreeSet<NodeId>, previous_stopped: bool, why: &str) {
     plan.act(
-        Action::Push {
+        Action::PushView {
             await_nodes,
             previous_stopped,
         },
@@ -212,7 +212,7 @@ fn push(plan: &mut Plan, await_nodes: BTreeSet<NodeId>, previous_stopped: bool, 
 
 fn recover(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     recorded: Option<&View>,
     plan: &mut Plan,
@@ -227,7 +227,7 @@ fn recover(
     if !highest.complete.contains(primary) {
         next.complete = BTreeSet::from([primary.clone()]);
     }
-    let consent = recovery.consent.as_ref();
+    let consent = recovery.approval.as_ref();
     if consent.is_some() {
         next.epoch = Epoch(
             highest
@@ -237,13 +237,13 @@ fn recover(
         );
     }
     let kept = consent.map(|consent| consent::recovered(observation, memory, consent, &next));
-    let basis = Basis::Nodes {
+    let precondition = Precondition::Recovery {
         recorded: recorded.cloned(),
         recovery: recovery.clone(),
         record: kept,
     };
     plan.tell("ViewRecovered", true, format!("{}: {next}", situation.why));
-    record(plan, next, basis, &situation.why);
+    record(plan, next, precondition, &situation.why);
 }
 
 fn promote(observation: &Observation, situation: &Situation, view: &View, plan: &mut Plan) {
@@ -281,7 +281,7 @@ fn promote(observation: &Observation, situation: &Situation, view: &View, plan: 
         !planned,
         text,
     );
-    record(plan, next, Basis::View(view.clone()), &situation.why);
+    record(plan, next, Precondition::View(view.clone()), &situation.why);
 }
 
 /// Promotes a node that may lack acknowledged writes, as a person consented to.
@@ -315,11 +315,11 @@ fn promote_with_loss(
             loss.up_to()
         ),
     );
-    let basis = Basis::Loss {
+    let precondition = Precondition::DataLoss {
         view: view.clone(),
         record: loss.record.clone(),
     };
-    record(plan, next, basis, &situation.why);
+    record(plan, next, precondition, &situation.why);
 }
 
 /// The read-write address: the recorded primary's, as soon as it is recorded (after a planned move, as soon
@@ -327,7 +327,7 @@ fn promote_with_loss(
 /// takes up to a second to reach the hosts.
 fn announce(
     observation: &Observation,
-    memory: &Memory,
+    memory: &Tracker,
     situation: &Situation,
     view: &View,
     now: Micros,
@@ -335,7 +335,7 @@ fn announce(
 ) {
     if matches!(
         situation.phase,
-        Phase::FailoverBlocked | Phase::AwaitingPerson | Phase::GaveUp | Phase::Starting
+        Phase::FailoverBlocked | Phase::AwaitingManualFailover | Phase::PrimaryFenced | Phase::Starting
     ) {
         let failed = memory.primary_failed.held(now);
         let held = failed.max(memory.stepped_down.held(now));
@@ -345,7 +345,7 @@ fn announce(
             return;
         }
         let why = "the primary has failed and nobody can be promoted: refuse connections at once";
-        plan.act(Action::Withdraw, why);
+        plan.act(Action::WithdrawEndpoint, why);
         return;
     }
     if memory.is_taking_over(observation, now) {
@@ -359,7 +359,7 @@ fn announce(
     if let Some(address) = address {
         let why = format!("{node} is primary in epoch {}", view.epoch);
         plan.act(
-            Action::Announce {
+            Action::PublishEndpoint {
                 node: node.clone(),
                 address,
             },

@@ -29,13 +29,13 @@ pub enum Phase {
     /// A synchronous node has failed or is leaving: a replacement is being established.
     ReplacingSynchronous,
     /// The primary waits in vain for a node it was promised: only a new epoch ends that.
-    EndingPromise,
+    DroppingPendingStandby,
     /// A planned move is wanted, and its target is being made synchronous first.
-    PreparingHandover,
+    PreparingSwitchover,
     /// The primary is being relieved (V8).
-    HandingOver,
+    SwitchingOver,
     /// The primary has stepped down because it is fenced, and nobody can take over.
-    GaveUp,
+    PrimaryFenced,
     /// Only the operator has lost the primary.
     Suspected,
     /// The primary has failed, and this operator has just taken over: nodes are given a moment to tell
@@ -43,7 +43,7 @@ pub enum Phase {
     Confirming,
     /// The primary seems to have failed once more after too many failovers on suspicion: the suspicion has
     /// to last longer.
-    HeldBack,
+    FailoverThrottled,
     /// The primary has failed and a complete node is reachable: promoted now.
     FailingOver,
     /// The primary has failed and no complete node can be reached.
@@ -51,7 +51,7 @@ pub enum Phase {
     /// The primary has failed, and the pods of nodes that have everything are starting.
     Starting,
     /// The primary has failed; `failover.mode: Manual` waits for a person.
-    AwaitingPerson,
+    AwaitingManualFailover,
     /// The cluster is to sleep: its pods are being ended.
     Hibernating,
     /// The cluster sleeps: no pods, volumes and view are kept.
@@ -82,17 +82,17 @@ impl Phase {
         Self::Healthy,
         Self::Alone,
         Self::ReplacingSynchronous,
-        Self::EndingPromise,
-        Self::PreparingHandover,
-        Self::HandingOver,
-        Self::GaveUp,
+        Self::DroppingPendingStandby,
+        Self::PreparingSwitchover,
+        Self::SwitchingOver,
+        Self::PrimaryFenced,
         Self::Suspected,
         Self::Confirming,
-        Self::HeldBack,
+        Self::FailoverThrottled,
         Self::FailingOver,
         Self::FailoverBlocked,
         Self::Starting,
-        Self::AwaitingPerson,
+        Self::AwaitingManualFailover,
         Self::Hibernating,
         Self::Hibernated,
         Self::Deleting,
@@ -137,26 +137,26 @@ impl Phase {
                 ("the node returns", Self::Healthy),
                 WENT_ALONE,
             ],
-            Self::EndingPromise => &[("the same nodes are recorded anew", Self::Adopting)],
-            Self::PreparingHandover => &[
+            Self::DroppingPendingStandby => &[("the same nodes are recorded anew", Self::Adopting)],
+            Self::PreparingSwitchover => &[
                 ("the target is complete and recorded", Self::Adopting),
-                ("the target does not keep up", Self::EndingPromise),
+                ("the target does not keep up", Self::DroppingPendingStandby),
                 ("the move is wanted no more", Self::Healthy),
             ],
-            Self::HandingOver => &[
+            Self::SwitchingOver => &[
                 (
                     "it has drained, or the limit has passed: promoted",
                     Self::Adopting,
                 ),
-                ("nobody can take over after the step-down", Self::GaveUp),
+                ("nobody can take over after the step-down", Self::PrimaryFenced),
                 (
                     "the synchronous node fails before the step-down",
                     Self::ReplacingSynchronous,
                 ),
             ],
-            Self::GaveUp => &[
-                ("a complete node is reachable", Self::HandingOver),
-                ("a complete node is unfenced", Self::HandingOver),
+            Self::PrimaryFenced => &[
+                ("a complete node is reachable", Self::SwitchingOver),
+                ("a complete node is unfenced", Self::SwitchingOver),
                 ("a person accepts the loss of data", Self::FailingOver),
             ],
             Self::Suspected => &[
@@ -168,7 +168,7 @@ impl Phase {
                 ("the limit has passed", Self::FailingOver),
                 ("a node tells of a later view", Self::Recovering),
             ],
-            Self::HeldBack => &[
+            Self::FailoverThrottled => &[
                 ("the suspicion has lasted", Self::FailingOver),
                 ("the end of the primary is proven", Self::FailingOver),
                 ("the primary is heard again", Self::Healthy),
@@ -182,7 +182,7 @@ impl Phase {
                 ("a complete node is reachable", Self::FailingOver),
                 ("a person accepts the loss of data", Self::FailingOver),
             ],
-            Self::AwaitingPerson => &[
+            Self::AwaitingManualFailover => &[
                 ("a person orders the promotion", Self::FailingOver),
                 ("a person accepts the loss of data", Self::FailingOver),
                 ("the primary restarts", Self::FailingOver),
@@ -210,8 +210,8 @@ impl Phase {
                 | Self::Healthy
                 | Self::Alone
                 | Self::ReplacingSynchronous
-                | Self::EndingPromise
-                | Self::PreparingHandover
+                | Self::DroppingPendingStandby
+                | Self::PreparingSwitchover
         )
     }
 
@@ -220,7 +220,7 @@ impl Phase {
     pub fn is_stalled(self) -> bool {
         matches!(
             self,
-            Self::RecoveryBlocked | Self::FailoverBlocked | Self::AwaitingPerson | Self::GaveUp
+            Self::RecoveryBlocked | Self::FailoverBlocked | Self::AwaitingManualFailover | Self::PrimaryFenced
         )
     }
 }
@@ -238,17 +238,17 @@ impl fmt::Display for Phase {
             Self::Healthy => "Healthy",
             Self::Alone => "Alone",
             Self::ReplacingSynchronous => "ReplacingSynchronous",
-            Self::EndingPromise => "EndingPromise",
-            Self::PreparingHandover => "PreparingHandover",
-            Self::HandingOver => "HandingOver",
-            Self::GaveUp => "GaveUp",
+            Self::DroppingPendingStandby => "EndingPromise",
+            Self::PreparingSwitchover => "PreparingHandover",
+            Self::SwitchingOver => "HandingOver",
+            Self::PrimaryFenced => "GaveUp",
             Self::Suspected => "Suspected",
             Self::Confirming => "Confirming",
-            Self::HeldBack => "HeldBack",
+            Self::FailoverThrottled => "HeldBack",
             Self::FailingOver => "FailingOver",
             Self::FailoverBlocked => "FailoverBlocked",
             Self::Starting => "Starting",
-            Self::AwaitingPerson => "AwaitingPerson",
+            Self::AwaitingManualFailover => "AwaitingPerson",
             Self::Hibernating => "Hibernating",
             Self::Hibernated => "Hibernated",
             Self::Deleting => "Deleting",
@@ -298,13 +298,13 @@ mod tests {
         reached.extend([
             Phase::Suspected,
             Phase::Confirming,
-            Phase::HeldBack,
+            Phase::FailoverThrottled,
             Phase::FailoverBlocked,
-            Phase::AwaitingPerson,
-            Phase::HandingOver,
-            Phase::EndingPromise,
+            Phase::AwaitingManualFailover,
+            Phase::SwitchingOver,
+            Phase::DroppingPendingStandby,
             // A wish, which is not in the table either.
-            Phase::PreparingHandover,
+            Phase::PreparingSwitchover,
             // What a person asks for.
             Phase::Hibernating,
         ]);

@@ -7,7 +7,7 @@ use super::nodes::{delete_claim, delete_pod, in_view};
 use super::{Action, Phase, Plan, Situation, rolling, spare};
 use crate::judge;
 use crate::limits;
-use crate::observe::{ClaimFacts, NodeFacts, Observation, PodFacts};
+use crate::observe::{PvcFacts, NodeFacts, Observation, PodFacts};
 
 /// Whether a node's volume may hold acknowledged writes that no other has.
 pub(super) fn may_be_needed(observation: &Observation, situation: &Situation, name: &str) -> bool {
@@ -37,7 +37,7 @@ pub(super) fn volume_ends(
     observation: &Observation,
     situation: &Situation,
     name: &str,
-    (facts, claim): (&NodeFacts, &ClaimFacts),
+    (facts, claim): (&NodeFacts, &PvcFacts),
     now: Micros,
     plan: &mut Plan,
 ) {
@@ -53,11 +53,11 @@ pub(super) fn volume_ends(
         plan.tell("VolumeEnding", true, text);
         return;
     }
-    let knows_more = facts.report.as_ref().is_some_and(|it| it.doubts_view);
+    let knows_more = facts.report.as_ref().is_some_and(|it| it.refuses_view);
     if knows_more
         && !claim.lost
         && situation.phase != Phase::Healthy
-        && facts.staying_pod().is_some()
+        && facts.active_pod().is_some()
     {
         let text = format!(
             "{name}: {what}; its pod stays, for it has writes that the primary lacks (V11)"
@@ -71,7 +71,7 @@ pub(super) fn volume_ends(
         );
     }
     // The claim goes when no pod uses it; a new one follows.
-    let Some(pod) = facts.staying_pod() else {
+    let Some(pod) = facts.active_pod() else {
         return terminating(observation, situation, name, facts, now, plan);
     };
     // A dead host reports no end of its containers: two such nodes would wait for each other.
@@ -95,20 +95,20 @@ pub(super) fn volume_ends(
 
 /// Whether a pod finds no host because it does not carry the demands of its volume: there was none yet when it was made,
 /// and Kubernetes counts hosts that the volume can never go to; or there was another, which is gone.
-pub(super) fn is_another(pod: &PodFacts, claim: &ClaimFacts) -> bool {
-    let placed = pod.host.is_some() || pod.waits.is_empty();
-    !placed && pod.follows != claim.volume
+pub(super) fn is_another(pod: &PodFacts, claim: &PvcFacts) -> bool {
+    let placed = pod.host.is_some() || pod.waiting_reason.is_empty();
+    !placed && pod.pinned_volume != claim.volume
 }
 
 /// A claim that asks for less than `storage.size`.
-pub(super) fn grow(observation: &Observation, name: &str, claim: &ClaimFacts, plan: &mut Plan) {
-    let wanted = observation.cluster.upkeep.storage_bytes;
+pub(super) fn grow(observation: &Observation, name: &str, claim: &PvcFacts, plan: &mut Plan) {
+    let wanted = observation.cluster.desired.storage_bytes;
     if claim.requested_bytes == 0 || claim.requested_bytes >= wanted {
         return;
     }
     match claim.expandable {
         Some(true) => plan.act(
-            Action::GrowClaim {
+            Action::ExpandPvc {
                 node: name.to_owned(),
                 bytes: wanted,
             },
@@ -135,9 +135,9 @@ pub(super) fn grow(observation: &Observation, name: &str, claim: &ClaimFacts, pl
 /// A pod that a ready host does not begin. When that was set up anew under its old name, the volume which Kubernetes waits
 /// for is gone; but it says the same while the network or a driver fails there. So nothing is deleted.
 pub(super) fn not_begun(name: &str, facts: &NodeFacts, now: Micros, plan: &mut Plan) {
-    let pod = facts.staying_pod();
+    let pod = facts.active_pod();
     let host = pod.and_then(|pod| pod.host.as_ref());
-    let (Some(host), Some(since)) = (host, pod.and_then(|pod| pod.unprepared_since)) else {
+    let (Some(host), Some(since)) = (host, pod.and_then(|pod| pod.sandbox_pending_since)) else {
         return;
     };
     let (held, limit) = (now.since(since), Micros::from_millis(limits::POD_STUCK_MS));
@@ -162,11 +162,11 @@ pub(super) fn refused_volume(
     now: Micros,
     plan: &mut Plan,
 ) {
-    let (Some(pod), Some(claim)) = (facts.staying_pod(), &facts.claim) else {
+    let (Some(pod), Some(claim)) = (facts.active_pod(), &facts.pvc) else {
         return;
     };
     let Some(report) = facts.live() else {
-        let said = &pod.container.last_words;
+        let said = &pod.container.termination_message;
         if said.contains(OF_ANOTHER_CLUSTER) {
             let text = format!(
                 "{name} does not start: {said}; if nobody needs that volume, delete the claim {name} and \
@@ -191,8 +191,8 @@ pub(super) fn refused_volume(
         .nodes
         .values()
         .filter_map(NodeFacts::live)
-        .any(|report| report.doubts_view);
-    if report.doubt.is_empty() || others_doubt || !settled || in_view(observation, name) {
+        .any(|report| report.refuses_view);
+    if report.refusal.is_empty() || others_doubt || !settled || in_view(observation, name) {
         return;
     }
     let (held, limit) = (now.since(pod.since), observation.cluster.replace_after);
@@ -202,7 +202,7 @@ pub(super) fn refused_volume(
     }
     let why = format!(
         "it refuses ({}), and others have everything that its volume could hold",
-        report.doubt
+        report.refusal
     );
     plan.act(delete_claim(name, claim), why.clone());
     plan.act(delete_pod(name, pod, false), why);

@@ -65,7 +65,7 @@ pub fn told_losses(losses: &[DataLoss]) -> Option<Loss> {
         total: known_bounds.fold(0, |total, up_to| {
             total
                 .saturating_add(up_to)
-                .saturating_add(limits::UNHEARD_ENTRIES)
+                .saturating_add(limits::UNREPORTED_ENTRIES_MAX)
         }),
     })
 }

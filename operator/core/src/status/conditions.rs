@@ -7,9 +7,9 @@ use standby_core::Micros;
 use super::{Moment, TEXT_LENGTH_MAX, cut};
 use crate::judge;
 use crate::limits;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::Observation;
-use crate::plan::{Choice, Phase, Plan, Turn};
+use crate::plan::{Choice, Phase, Plan, RolloutStep};
 
 /// What a condition says.
 struct Said {
@@ -33,7 +33,7 @@ fn said(status: &'static str, reason: impl std::fmt::Display, message: impl Into
 pub(super) fn conditions(
     observation: &Observation,
     plan: &Plan,
-    memory: &Memory,
+    memory: &Tracker,
     healthy: usize,
     complaint: Option<&str>,
     before: Option<&StandbyClusterStatus>,
@@ -128,12 +128,12 @@ fn available(observation: &Observation, plan: &Plan) -> Said {
     let failed = matches!(
         plan.phase,
         Phase::FailingOver
-            | Phase::HandingOver
+            | Phase::SwitchingOver
             | Phase::Confirming
-            | Phase::HeldBack
+            | Phase::FailoverThrottled
             | Phase::Starting
             | Phase::FailoverBlocked
-            | Phase::AwaitingPerson
+            | Phase::AwaitingManualFailover
     );
     if failed || !report.serving {
         return said("False", plan.phase, &plan.why);
@@ -237,7 +237,7 @@ fn ready(observation: &Observation, available: &Said, safe: &Said, healthy: usiz
     )
 }
 
-fn stalled(plan: &Plan, memory: &Memory, moment: Moment) -> Said {
+fn stalled(plan: &Plan, memory: &Tracker, moment: Moment) -> Said {
     if plan.phase.is_stalled() {
         return said("True", plan.phase, &plan.why);
     }
@@ -294,11 +294,11 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &Said, ready: &S
     }
     if let (
         Phase::Healthy,
-        Turn::Replace { why, .. }
-        | Turn::Waits {
+        RolloutStep::Replace { why, .. }
+        | RolloutStep::Waiting {
             on: Some(_), why, ..
         },
-    ) = (plan.phase, &plan.turn)
+    ) = (plan.phase, &plan.rollout)
     {
         return said("True", "RollingChange", why);
     }

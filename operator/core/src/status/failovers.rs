@@ -5,11 +5,11 @@ use standby_api::{FailoverStatus, FailoverSteps, StandbyClusterStatus, names};
 use standby_core::Micros;
 
 use super::{Moment, TEXT_LENGTH_MAX, cut, small};
-use crate::memory::{Failover, Memory};
+use crate::memory::{Failover, Tracker};
 
 /// The recorded history with the failover in memory brought up to date, the newest first.
 pub(super) fn failovers(
-    memory: &Memory,
+    memory: &Tracker,
     before: Option<&StandbyClusterStatus>,
     moment: Moment,
 ) -> Vec<FailoverStatus> {
@@ -48,7 +48,7 @@ fn row(failover: &Failover, moment: Moment) -> FailoverStatus {
             detected_ms: Some(after(failover.detected)),
             view_recorded_ms: failover.recorded.map(after),
             promoted_ms: failover.promoted.map(after),
-            announced_ms: failover.announced.map(after),
+            announced_ms: failover.published.map(after),
             synchronous_again_ms: failover.synchronous.map(after),
         },
         total_ms: failover.synchronous.map(after),

@@ -2,7 +2,7 @@
 //!
 //! A condition's transition time and a node's `since` are kept while nothing changed, so that a
 //! status that says the same is the same. Nothing here decides, and nothing is decided by it but whether there
-//! ever was a view ([`crate::facts`]), and what the next operator inherits ([`Memory::recall`]).
+//! ever was a view ([`crate::facts`]), and what the next operator inherits ([`Tracker::recall`]).
 
 mod conditions;
 mod failovers;
@@ -15,9 +15,9 @@ use standby_core::Micros;
 
 use crate::candidate::CandidateVerdict;
 use crate::judge;
-use crate::memory::Memory;
+use crate::memory::Tracker;
 use crate::observe::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
-use crate::plan::{Phase, Plan, Turn};
+use crate::plan::{Phase, Plan, RolloutStep};
 use crate::words::meaning;
 
 /// The longest text in a row, in characters: the schema's limit.
@@ -56,7 +56,7 @@ impl Moment {
 pub fn status(
     observation: &Observation,
     plan: &Plan,
-    memory: &Memory,
+    memory: &Tracker,
     complaint: Option<&str>,
     before: Option<&StandbyClusterStatus>,
     moment: Moment,
@@ -180,16 +180,16 @@ fn cut(text: &str, max: usize) -> String {
 
 /// How far a rolling change has come, unless there is none, or it waits for a window.
 fn rolling(plan: &Plan) -> Option<String> {
-    let left = plan.turn.left();
+    let left = plan.rollout.left();
     let pods = if left == 1 { "pod" } else { "pods" };
-    match &plan.turn {
-        Turn::Replace { node, .. } | Turn::Relieve { node, .. } => Some(format!(
+    match &plan.rollout {
+        RolloutStep::Replace { node, .. } | RolloutStep::Demote { node, .. } => Some(format!(
             "Rolling change: {node} is next, {left} {pods} left"
         )),
-        Turn::Waits { on: Some(node), .. } => Some(format!(
+        RolloutStep::Waiting { on: Some(node), .. } => Some(format!(
             "Rolling change: waiting for {node}, {left} {pods} left"
         )),
-        Turn::Waits { on: None, .. } | Turn::Done => None,
+        RolloutStep::Waiting { on: None, .. } | RolloutStep::Done => None,
     }
 }
 
@@ -214,17 +214,17 @@ fn headline(plan: &Plan, missing: &[&str]) -> String {
         Phase::Adopting => "Waiting for the primary to take its role",
         Phase::Establishing => "Setting up the synchronous standby",
         Phase::ReplacingSynchronous => "Replacing the synchronous standby",
-        Phase::EndingPromise => "Replacing a node that does not keep up",
-        Phase::PreparingHandover => "Preparing a switchover",
-        Phase::HandingOver => "Switchover in progress",
-        Phase::GaveUp => "The primary is fenced and nobody can take over",
+        Phase::DroppingPendingStandby => "Replacing a node that does not keep up",
+        Phase::PreparingSwitchover => "Preparing a switchover",
+        Phase::SwitchingOver => "Switchover in progress",
+        Phase::PrimaryFenced => "The primary is fenced and nobody can take over",
         Phase::Suspected => "The operator alone has lost the primary",
         Phase::Confirming => "Primary failed: hearing the nodes",
-        Phase::HeldBack => "Primary lost again: waiting until that is certain",
+        Phase::FailoverThrottled => "Primary lost again: waiting until that is certain",
         Phase::FailingOver => "Failing over",
         Phase::Starting => "Starting the nodes that have everything",
         Phase::FailoverBlocked => "Primary failed and nobody can be promoted",
-        Phase::AwaitingPerson => "Waiting for user action: the primary failed",
+        Phase::AwaitingManualFailover => "Waiting for user action: the primary failed",
         Phase::Hibernating => "Hibernating",
         Phase::Hibernated => "Hibernated",
         Phase::Deleting => "Deleting",
@@ -301,24 +301,24 @@ fn health(observation: &Observation, facts: &NodeFacts) -> (bool, String) {
     };
     if let Stream::Lost(loss) = &facts.stream {
         // Why nothing runs says more than that nobody answers.
-        let why = if pod.container.ended {
-            format!("its container has ended ({})", pod.container.ended_why)
-        } else if pod.waits.is_empty() {
+        let why = if pod.container.exited {
+            format!("its container has ended ({})", pod.container.exit_reason)
+        } else if pod.waiting_reason.is_empty() {
             loss.to_string().lines().next().unwrap_or("lost").to_owned()
         } else {
-            pod.waits.clone()
+            pod.waiting_reason.clone()
         };
         return (false, why);
     }
     let Some(report) = facts.live() else {
-        let why = match pod.waits.as_str() {
+        let why = match pod.waiting_reason.as_str() {
             "" => "it has not reported yet",
             waits => waits,
         };
         return (false, why.into());
     };
-    if !report.doubt.is_empty() {
-        return (false, report.doubt.clone());
+    if !report.refusal.is_empty() {
+        return (false, report.refusal.clone());
     }
     if report.disk_full {
         return (

@@ -16,11 +16,11 @@ pub(super) fn orders(
     let mut rows = before
         .map(|status| status.orders.clone())
         .unwrap_or_default();
-    for verdict in &plan.orders {
+    for verdict in &plan.requests {
         let value = cut(&verdict.value, TEXT_LENGTH_MAX);
         let at = rows
             .iter()
-            .position(|row| row.order == verdict.order && row.value == value);
+            .position(|row| row.order == verdict.name && row.value == value);
         let was = at.map(|at| rows.remove(at));
         rows.insert(0, row(verdict, value, was.as_ref(), moment));
     }
@@ -37,7 +37,7 @@ fn row(
 ) -> OrderStatus {
     // One-shot orders come to an end once; a fence, a pause can be given again in the same words.
     let ended = was.filter(|was| {
-        !standby_api::orders::lasts(&verdict.order)
+        !standby_api::orders::lasts(&verdict.name)
             && matches!(was.outcome, OrderOutcome::Done | OrderOutcome::Void)
     });
     if let Some(ended) = ended {
@@ -49,14 +49,14 @@ fn row(
         Outcome::Done => OrderOutcome::Done,
         Outcome::Refused => OrderOutcome::Refused,
         // Pods that were to be replaced and are gone.
-        Outcome::Past if accepted && verdict.order == "restart" => OrderOutcome::Done,
-        Outcome::Past => OrderOutcome::Void,
+        Outcome::Expired if accepted && verdict.name == "restart" => OrderOutcome::Done,
+        Outcome::Expired => OrderOutcome::Void,
     };
     let time = was
         .filter(|was| was.outcome == outcome)
         .map_or(Time(moment.wall), |was| was.time.clone());
     OrderStatus {
-        order: verdict.order.clone(),
+        order: verdict.name.clone(),
         value,
         outcome,
         reason: cut(&verdict.reason, TEXT_LENGTH_MAX),
@@ -86,13 +86,13 @@ pub(super) fn options(plan: &Plan) -> Vec<OptionStatus> {
 /// look, because it costs nothing when it is already so, is left out.
 pub(super) fn next(plan: &Plan) -> Vec<NextStep> {
     let repeated =
-        |action: &Action| matches!(action, Action::Push { .. } | Action::Announce { .. });
+        |action: &Action| matches!(action, Action::PushView { .. } | Action::PublishEndpoint { .. });
     let actions = plan.actions.iter().chain(plan.withheld.iter().flatten());
     let now = actions
         .filter(|planned| !repeated(&planned.action))
         .map(|planned| (planned.action.to_string(), &planned.why));
     let later = plan
-        .later
+        .deferred
         .iter()
         .map(|later| (later.what.clone(), &later.why));
     now.chain(later)

@@ -3,12 +3,12 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, Position, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
     HostFacts, LinkState, Observation, PodFacts, Recorded, Stream,
 };
-use standby_operator_core::orders::Orders;
-use standby_operator_core::plan::{Basis, Outcome, Phase, Plan, plan};
+use standby_operator_core::orders::Requests;
+use standby_operator_core::plan::{Outcome, Phase, Plan, Precondition, plan};
 
 use super::switchover::{NOW, order, planned};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
@@ -20,7 +20,7 @@ fn only_a_lagging_replica_left() -> Observation {
         observation.said(serial).last = Position::new(Epoch(2), Index(120));
         observation.said(serial).commit = Index(118);
         observation.lose(serial);
-        observation.pod_of(serial).container.ended = true;
+        observation.pod_of(serial).container.exited = true;
     }
     observation.said(3).last = Position::new(Epoch(2), Index(90));
     observation
@@ -78,11 +78,11 @@ fn a_node_that_lacks_writes_is_promoted_only_with_consent_that_covers_what_may_b
     );
     observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(120));
     let accepted = planned(&observation);
-    let (next, basis) = accepted.view_to_record().expect("a view");
+    let (next, precondition) = accepted.view_to_record().expect("a view");
     assert_eq!((&next.primary, next.epoch), (&id(3), Epoch(3)));
     assert_eq!(next.complete, [id(3)].into());
-    let Basis::Loss { record, .. } = basis else {
-        panic!("{basis:?}");
+    let Precondition::DataLoss { record, .. } = precondition else {
+        panic!("{precondition:?}");
     };
     assert_eq!(
         (record.from, record.loses_up_to, record.by.as_str()),
@@ -130,9 +130,9 @@ fn in_manual_mode_a_person_may_choose_to_lose_what_a_node_lacks() {
     let mut observation = only_a_lagging_replica_left();
     observation.cluster.automatic = false;
     observation.facts(2).stream = Stream::Alive;
-    observation.pod_of(2).container.ended = false;
+    observation.pod_of(2).container.exited = false;
     let waits = planned(&observation);
-    assert_eq!(waits.phase, Phase::AwaitingPerson);
+    assert_eq!(waits.phase, Phase::AwaitingManualFailover);
     let actions: Vec<&str> = waits.options.iter().map(|choice| choice.action).collect();
     assert_eq!(actions, ["promote", "restart", "acceptDataLoss"]);
     observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(120));
@@ -160,7 +160,7 @@ fn a_lone_primary_that_only_the_operator_has_lost_can_be_given_up_with_consent()
     assert!(!offered(&heard));
     observation.link(2, LinkState::Silent);
     observation.link(3, LinkState::Silent);
-    observation.cluster.orders = Orders::default();
+    observation.cluster.requests = Requests::default();
     assert!(offered(&planned(&observation)));
     observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(10));
     let accepted = planned(&observation);
@@ -175,10 +175,10 @@ fn a_lost_view_is_continued_without_everybody_only_with_consent_and_far_above() 
     let text = r#"{"cluster":"shop/db","epoch":2,"by":"ann","why":"db-3 burned"}"#;
     observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
     let plan = planned(&observation);
-    let (next, basis) = plan.view_to_record().expect("a view");
+    let (next, precondition) = plan.view_to_record().expect("a view");
     assert_eq!(next.primary, id(1));
     assert_eq!(next.epoch, Epoch(2 + limits::RECOVERY_EPOCH_MARGIN));
-    assert_eq!(basis.loss().expect("kept").by, "ann");
+    assert_eq!(precondition.loss().expect("kept").by, "ann");
     observation.order(
         names::ANNOTATION_ACCEPT_RECOVERY,
         &text.replace("\"epoch\":2", "\"epoch\":1"),
@@ -223,9 +223,9 @@ fn a_lost_view_is_continued_by_a_node_that_lacks_writes_only_if_that_loss_is_nam
     let enough = format!(r#""losesUpTo":{at_risk},"#);
     observation.order(names::ANNOTATION_ACCEPT_RECOVERY, &consent(&enough));
     let accepted = planned(&observation);
-    let (next, basis) = accepted.view_to_record().expect("a view");
+    let (next, precondition) = accepted.view_to_record().expect("a view");
     assert_eq!(next.primary, id(3));
-    assert!(basis.loss().is_some());
+    assert!(precondition.loss().is_some());
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn a_primary_whose_pod_was_ended_stays_ended_while_another_waits_by_its_name() {
 #[test]
 fn a_primary_that_was_seen_to_lead_in_another_pod_is_ended_also_while_the_new_one_runs_unheard() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, Micros(0));
     let _ = plan(&observation, &mut memory, Micros(0));
     // Another pod object is another stream: what was said over the one before is gone with it.

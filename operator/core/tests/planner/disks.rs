@@ -1,7 +1,7 @@
 //! Nodes whose disks hang or are full, while their processes go on reporting.
 
 use standby_core::Micros;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::plan::{Phase, plan};
 
 use crate::support::{ObservationExt, deletes_pods, healthy_view, id, observed};
@@ -41,7 +41,7 @@ fn a_deleted_claim_on_a_hung_disk_does_not_wait_for_another_hung_disk() {
 fn a_node_above_the_wanted_ones_gets_room_and_certificates_while_it_is_needed() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.wanted.truncate(1);
-    observation.cluster.upkeep.storage_bytes = 2;
+    observation.cluster.desired.storage_bytes = 2;
     let claim = observation.claim_of(2);
     (claim.requested_bytes, claim.expandable) = (1, Some(true));
     observation.facts(3).pod = None;
@@ -57,11 +57,11 @@ fn a_full_follower_mounts_its_grown_volume_anew_while_a_standby_is_missing() {
         let mut observation = observed(Some(view));
         let long_ago = observation.wall - jiff::SignedDuration::from_hours(1);
         observation.said(2).disk_full = true;
-        observation.pod_of(2).made = Some(long_ago - jiff::SignedDuration::from_hours(1));
-        let mut memory = Memory::default();
+        observation.pod_of(2).created_at = Some(long_ago - jiff::SignedDuration::from_hours(1));
+        let mut memory = Tracker::default();
         for (minutes, grown, goes) in [(0, true, false), (10, false, false), (10, true, true)] {
             let now = NOW.plus(Micros::from_millis(minutes * 60_000));
-            observation.claim_of(2).grows_when_mounted = grown.then_some(long_ago);
+            observation.claim_of(2).resize_pending_since = grown.then_some(long_ago);
             memory.observe(&observation, now);
             let plan = plan(&observation, &mut memory, now);
             assert_eq!(deletes_pods(&plan), goes, "{plan}");
@@ -72,7 +72,7 @@ fn a_full_follower_mounts_its_grown_volume_anew_while_a_standby_is_missing() {
 #[test]
 fn a_primary_whose_disk_hangs_before_it_has_a_standby_is_followed_by_one_whose_disk_works() {
     let mut observation = observed(Some(healthy_view().promote(id(1))));
-    let hung = observation.cluster.write_stuck;
+    let hung = observation.cluster.stuck_write_timeout;
     observation.said(1).syncing = hung;
     let plan = observation.first_plan(NOW);
     assert_eq!(plan.view_to_record().expect("a view").0.primary, id(2));
@@ -89,6 +89,6 @@ fn a_primary_whose_disk_hangs_does_not_become_the_only_complete_node() {
     observation.said(1).peers.clear();
     let plan = observation.first_plan(NOW);
     assert!(plan.view_to_record().expect("a view").0.alone);
-    observation.said(1).syncing = observation.cluster.write_stuck;
+    observation.said(1).syncing = observation.cluster.stuck_write_timeout;
     assert_eq!(observation.first_plan(NOW).view_to_record(), None);
 }

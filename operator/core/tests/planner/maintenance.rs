@@ -3,8 +3,8 @@
 use jiff::{Timestamp, ToSpan};
 use standby_api::names;
 use standby_core::{Micros, View};
-use standby_operator_core::limits::{FILE_SYSTEM_GROWS_MS, POD_STUCK_MS};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::limits::{FILE_SYSTEM_RESIZE_MS, POD_STUCK_MS};
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Container, HostFacts, LinkState, Observation, Stream};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 use standby_operator_core::policy::Window;
@@ -23,19 +23,15 @@ fn deleted(observation: &Observation) -> Vec<String> {
 }
 
 /// The same so long after [`NOW`], by an operator that remembers.
-fn deleted_after(observation: &Observation, memory: &mut Memory, millis: u64) -> Vec<String> {
+fn deleted_after(observation: &Observation, memory: &mut Tracker, millis: u64) -> Vec<String> {
     let now = NOW.plus(Micros::from_millis(millis));
     memory.observe(observation, now);
     deleted_by(&plan(observation, memory, now))
 }
 
 fn deleted_by(plan: &Plan) -> Vec<String> {
-    let deletes = |action: &Action| {
-        matches!(
-            action,
-            Action::DeletePod { .. } | Action::DeleteClaim { .. }
-        )
-    };
+    let deletes =
+        |action: &Action| matches!(action, Action::DeletePod { .. } | Action::DeletePvc { .. });
     let planned = plan.actions.iter().map(|planned| &planned.action);
     planned
         .filter(|action| deletes(action))
@@ -52,14 +48,14 @@ fn grown(minutes: i64) -> Observation {
     let mut observation = observed(Some(healthy_view()));
     observation.wall = at(10 + minutes);
     let facts = observation.facts(3);
-    facts.claim.as_mut().expect("it has one").grows_when_mounted = Some(at(10));
-    facts.pod.as_mut().expect("it has one").made = Some(at(0));
+    facts.pvc.as_mut().expect("it has one").resize_pending_since = Some(at(10));
+    facts.pod.as_mut().expect("it has one").created_at = Some(at(0));
     observation
 }
 
 #[test]
 fn a_pod_is_replaced_for_its_file_system_only_when_the_driver_has_not_enlarged_it_for_long() {
-    let limit = i64::try_from(FILE_SYSTEM_GROWS_MS / 60_000).expect("minutes");
+    let limit = i64::try_from(FILE_SYSTEM_RESIZE_MS / 60_000).expect("minutes");
     assert!(deleted(&grown(limit - 1)).is_empty());
     assert_eq!(deleted(&grown(limit)), ["delete pod db-3"]);
 }
@@ -67,14 +63,14 @@ fn a_pod_is_replaced_for_its_file_system_only_when_the_driver_has_not_enlarged_i
 #[test]
 fn the_pod_that_mounts_a_grown_volume_anew_is_not_replaced_again() {
     let mut observation = grown(60);
-    observation.pod_of(3).made = Some(at(20));
+    observation.pod_of(3).created_at = Some(at(20));
     assert!(deleted(&observation).is_empty(), "it has mounted it anew");
     // Nothing runs in the new pod yet, and only a mount ends the claim's condition.
     observation.pod_of(3).container = Container::default();
     observation.facts(3).stream = Stream::None;
     observation.facts(3).report = None;
     assert!(deleted(&observation).is_empty(), "it is being started");
-    observation.pod_of(3).made = Some(at(0));
+    observation.pod_of(3).created_at = Some(at(0));
     assert!(
         deleted(&observation).is_empty(),
         "it has mounted nothing yet"
@@ -87,9 +83,9 @@ fn a_pod_leaves_a_lost_host_for_the_only_other_one_that_its_volume_can_be_used_o
     observation.lose(3);
     let facts = observation.facts(3);
     facts.host = HostFacts::Gone(Micros(0));
-    let claim = facts.claim.as_mut().expect("it has one");
+    let claim = facts.pvc.as_mut().expect("it has one");
     claim.bound_to_host = Some("another".into());
-    claim.home = HostFacts::Ready;
+    claim.volume_host = HostFacts::Ready;
     assert_eq!(deleted(&observation), ["delete pod db-3 by force"]);
 }
 
@@ -97,7 +93,7 @@ fn a_pod_leaves_a_lost_host_for_the_only_other_one_that_its_volume_can_be_used_o
 fn an_outdated_pod_that_works_stays_on_a_cordoned_host_that_its_volume_cannot_leave() {
     let mut observation = observed(Some(healthy_view()));
     let facts = observation.facts(3);
-    facts.claim.as_mut().expect("it has one").bound_to_host = Some("host-3".into());
+    facts.pvc.as_mut().expect("it has one").bound_to_host = Some("host-3".into());
     observation.pod_of(3).built_from = Some("earlier".into());
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
     observation.pod_of(3).cordoned = true;
@@ -107,7 +103,7 @@ fn an_outdated_pod_that_works_stays_on_a_cordoned_host_that_its_volume_cannot_le
     );
     let plan = planned(&observation);
     assert_eq!(
-        plan.later[0].why,
+        plan.deferred[0].why,
         "waits: db-3 is on host host-3, which is cordoned, and its pod stays until it is evicted"
     );
 }
@@ -121,9 +117,9 @@ fn a_container_that_has_only_just_ended_brings_no_waiting_change_forward() {
     observation.pod_of(3).built_from = Some("earlier".into());
     assert!(deleted(&observation).is_empty(), "the window is closed");
     observation.lose(3);
-    observation.pod_of(3).container.ended = true;
+    observation.pod_of(3).container.exited = true;
     assert!(deleted(&observation).is_empty(), "it starts again at once");
-    observation.pod_of(3).waits = "CrashLoopBackOff: back-off 10s".into();
+    observation.pod_of(3).waiting_reason = "CrashLoopBackOff: back-off 10s".into();
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
 }
 
@@ -132,7 +128,7 @@ fn a_corrected_specification_reaches_a_replica_that_runs_and_never_catches_up() 
     let mut observation = observed(Some(healthy_view()));
     observation.pod_of(3).built_from = Some("earlier".into());
     observation.said(1).peers[1].in_snapshot = true;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut after = |millis| deleted_after(&observation, &mut memory, millis);
     assert!(after(0).is_empty(), "it may come to work yet");
     assert_eq!(after(POD_STUCK_MS), ["delete pod db-3"]);
@@ -142,10 +138,10 @@ fn a_corrected_specification_reaches_a_replica_that_runs_and_never_catches_up() 
 fn only_a_pod_for_a_volume_that_is_there_brings_a_node_back() {
     let mut observation = observed(Some(healthy_view()));
     let node = || "db-3".to_owned();
-    assert!(Action::CreatePod { node: node() }.brings_back(&observation));
-    assert!(!Action::OwnClaim { node: node() }.brings_back(&observation));
-    observation.facts(3).claim = None;
-    assert!(!Action::CreatePod { node: node() }.brings_back(&observation));
+    assert!(Action::CreatePod { node: node() }.restarts_existing_node(&observation));
+    assert!(!Action::OwnPvc { node: node() }.restarts_existing_node(&observation));
+    observation.facts(3).pvc = None;
+    assert!(!Action::CreatePod { node: node() }.restarts_existing_node(&observation));
 }
 
 #[test]
@@ -180,7 +176,7 @@ fn a_corrected_specification_reaches_a_needed_pod_that_nobody_has_heard_for_long
     observation.said(1).peers[0].connected = false;
     observation.lose(2);
     observation.pod_of(2).since = NOW;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut after = |seen: &Observation, millis| deleted_after(seen, &mut memory, millis);
     assert!(after(&observation, 0).is_empty());
     let same = after(&observation, POD_STUCK_MS);
@@ -204,7 +200,7 @@ fn a_corrected_specification_reaches_a_standby_that_speaks_and_cannot_follow() {
     observation.link(2, LinkState::Silent);
     observation.said(2).at = NOW;
     observation.pod_of(2).built_from = Some("earlier".into());
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut after = |seen: &Observation, millis| deleted_after(seen, &mut memory, millis);
     assert!(after(&observation, 0).is_empty(), "it may come yet");
     let late = after(&observation, POD_STUCK_MS);
@@ -229,7 +225,7 @@ fn a_corrected_specification_reaches_a_needed_pod_above_the_number_of_nodes() {
     assert!(deleted(&observation).is_empty());
     let pod = observation.pod_of(3);
     pod.container = Container::default();
-    pod.waits = "ImagePullBackOff".into();
+    pod.waiting_reason = "ImagePullBackOff".into();
     observation.facts(3).stream = Stream::None;
     observation.facts(3).report = None;
     assert!(
@@ -244,19 +240,23 @@ fn a_corrected_specification_reaches_a_needed_pod_above_the_number_of_nodes() {
 fn a_drain_goes_on_when_a_host_has_two_pods_that_can_go_nowhere_else() {
     let mut observation = observed(Some(healthy_view()));
     let mut fourth = observation.facts(3).clone();
-    fourth.claim.as_mut().expect("it has one").bound_to_host = Some("host-3".into());
+    fourth.pvc.as_mut().expect("it has one").bound_to_host = Some("host-3".into());
     fourth.stream = Stream::None;
     fourth.report = None;
     let pod = fourth.pod.as_mut().expect("it has one");
     (pod.host, pod.ready, pod.container) = (None, false, Container::default());
-    pod.waits = "0/3 nodes are available".into();
+    pod.waiting_reason = "0/3 nodes are available".into();
     observation.nodes.insert("db-4".into(), fourth);
     observation.cluster.wanted.push("db-4".into());
-    assert_eq!(planned(&observation).must_stay, Some(2), "one more may go");
+    assert_eq!(
+        planned(&observation).min_available,
+        Some(2),
+        "one more may go"
+    );
     observation.nodes.remove("db-3");
     observation.cluster.wanted.remove(2);
     assert_eq!(
-        planned(&observation).must_stay,
+        planned(&observation).min_available,
         Some(2),
         "these two are the last"
     );
@@ -266,10 +266,10 @@ fn a_drain_goes_on_when_a_host_has_two_pods_that_can_go_nowhere_else() {
 fn a_pod_whose_container_ends_again_and_again_is_made_anew_with_its_volume() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    observation.pod_of(3).container.ended = true;
+    observation.pod_of(3).container.exited = true;
     let long = Micros::from_millis(POD_STUCK_MS);
     observation.said(3).at = Micros(NOW.0 + 1);
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let early = plan(&observation, &mut memory, NOW.plus(long));
     assert!(
         deleted_by(&early).is_empty(),
@@ -287,8 +287,8 @@ fn a_pod_whose_container_ends_again_and_again_is_made_anew_with_its_volume() {
     assert_eq!(deleted_by(&late), ["delete pod db-3"]);
     // Its pod is all that keeps a volume that somebody deletes.
     observation.lose(2);
-    observation.pod_of(2).container.ended = true;
-    observation.pod_of(3).container.ended = false;
+    observation.pod_of(2).container.exited = true;
+    observation.pod_of(3).container.exited = false;
     assert_eq!(
         deleted_by(&plan(&observation, &mut memory, now)),
         ["delete pod db-2"]
@@ -306,9 +306,9 @@ fn a_pod_that_was_made_before_its_volume_and_finds_no_host_is_made_anew() {
     let pod = observation.pod_of(3);
     (pod.host, pod.container) = (None, Container::default());
     assert!(deleted(&observation).is_empty(), "it is being looked at");
-    observation.pod_of(3).waits = "Unschedulable".into();
+    observation.pod_of(3).waiting_reason = "Unschedulable".into();
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
-    observation.pod_of(3).follows = Some("pv-3".into());
+    observation.pod_of(3).pinned_volume = Some("pv-3".into());
     assert!(deleted(&observation).is_empty(), "there is no other host");
     observation.claim_of(3).volume = None;
     assert_eq!(
@@ -348,12 +348,12 @@ fn no_second_process_is_started_for_one_that_may_still_acknowledge() {
 fn a_volume_is_not_given_up_before_it_was_looked_up_where_it_can_be_used() {
     let mut observation = away(3);
     let claim = observation.claim_of(3);
-    (claim.bound_to_host, claim.home) = (Some("old".into()), HostFacts::Gone(Micros(0)));
+    (claim.bound_to_host, claim.volume_host) = (Some("old".into()), HostFacts::Gone(Micros(0)));
     assert_eq!(
         deleted(&observation),
         ["delete claim db-3", "delete pod db-3 by force"]
     );
-    observation.claim_of(3).looked_up = false;
+    observation.claim_of(3).topology_known = false;
     assert!(deleted(&observation).is_empty());
 }
 
@@ -361,13 +361,13 @@ fn a_volume_is_not_given_up_before_it_was_looked_up_where_it_can_be_used() {
 fn a_pod_whose_container_ends_keeps_its_host_and_volume_from_being_removed() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    observation.pod_of(3).container.ended = true;
+    observation.pod_of(3).container.exited = true;
     observation.pod_of(3).cordoned = true;
     observation.claim_of(3).bound_to_host = Some("host-3".into());
     for built_from in ["earlier", TEMPLATE] {
         observation.pod_of(3).built_from = Some(built_from.into());
         let now = NOW.plus(Micros::from_millis(2 * POD_STUCK_MS));
-        let plan = plan(&observation, &mut Memory::default(), now);
+        let plan = plan(&observation, &mut Tracker::default(), now);
         assert!(deleted_by(&plan).is_empty(), "{plan}");
     }
 }
@@ -422,7 +422,11 @@ fn a_node_that_is_wanted_no_more_goes_although_its_host_is_dead() {
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
     observation.pod_of(3).deleting_since = Some(Micros(0));
     assert_eq!(deleted(&observation), ["delete pod db-3 by force"]);
-    assert_eq!(planned(&observation).must_stay, Some(1), "as of two nodes");
+    assert_eq!(
+        planned(&observation).min_available,
+        Some(1),
+        "as of two nodes"
+    );
 }
 
 #[test]
@@ -436,7 +440,7 @@ fn a_node_that_is_wanted_no_more_stands_by_until_another_can() {
         let pushed = actions
             .into_iter()
             .find_map(|planned| match planned.action {
-                Action::Push { await_nodes, .. } => Some(await_nodes),
+                Action::PushView { await_nodes, .. } => Some(await_nodes),
                 _ => None,
             });
         pushed.expect("nodes are told")
@@ -510,7 +514,7 @@ fn a_damaged_primary_is_as_good_as_lost_and_the_pod_that_keeps_the_last_copy_sta
     observation.knows_more(3);
     let said = observation.said(1);
     said.role = standby_operator_core::observe::NodeRole::Restarted;
-    said.doubt = "the commit log is damaged".into();
+    said.refusal = "the commit log is damaged".into();
     said.peers.clear();
     observation.claim_of(3).deleting = true;
     let blocked = planned(&observation);
@@ -522,7 +526,7 @@ fn a_damaged_primary_is_as_good_as_lost_and_the_pod_that_keeps_the_last_copy_sta
     );
     observation.lose(3);
     observation.pod_of(3).container = Container {
-        ended: true,
+        exited: true,
         ..Container::default()
     };
     assert!(deleted(&observation).is_empty());
@@ -558,6 +562,6 @@ fn only_a_node_that_is_of_no_help_is_offered_to_make_room_and_none_is_made_to() 
     let mut witness = observation.clone();
     witness.knows_more(3);
     assert_eq!(offered(&witness).as_deref(), Some("a host"), "V11");
-    observation.claim_of(2).home = HostFacts::NotReady(Micros(0));
+    observation.claim_of(2).volume_host = HostFacts::NotReady(Micros(0));
     assert_eq!(offered(&observation), None, "room would not help");
 }

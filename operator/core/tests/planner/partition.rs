@@ -1,7 +1,7 @@
 //! A primary that the operator hears and no other node does.
 
 use standby_core::{Micros, View};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, Observation};
 use standby_operator_core::plan::{Phase, Plan, plan};
 
@@ -84,7 +84,7 @@ fn a_primary_that_the_operator_hears_stays_while_another_could_do_no_better() {
 fn a_new_primary_that_nobody_hears_either_goes_on_alone_if_it_may() {
     let mut observation = cut_off(healthy_view().promote(id(2)).promote(id(1)), 3_000);
     observation.cluster.may_go_alone = true;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let early = plan(&observation, &mut memory, NOW);
     assert_eq!(early.view_to_record(), None, "{early}");

@@ -2,9 +2,9 @@
 
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View, VolumeId};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    ClaimFacts, HostFacts, LinkState, NodeRole, Observation, Peer, Recorded, Stream, WriteStall,
+    HostFacts, LinkState, NodeRole, Observation, Peer, PvcFacts, Recorded, Stream, WriteStall,
 };
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 
@@ -60,7 +60,11 @@ fn a_view_that_is_not_known_is_not_taken_for_none() {
     observation.recorded = Recorded::Unknown;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::ViewUnknown);
-    assert!(plan.actions.iter().all(|planned| !planned.action.is_hot()));
+    assert!(
+        plan.actions
+            .iter()
+            .all(|planned| !planned.action.is_on_failover_path())
+    );
 }
 
 #[test]
@@ -106,8 +110,8 @@ fn a_view_older_than_what_nodes_adopted_is_continued_above_theirs() {
 fn a_terminated_primary_is_replaced_by_the_synchronous_node() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
-    observation.pod_of(1).container.ended_why = "exit code 137".into();
+    observation.pod_of(1).container.exited = true;
+    observation.pod_of(1).container.exit_reason = "exit code 137".into();
     assert_eq!(
         text(&observation),
         "FailingOver: Kubernetes reports the container of db-1 as terminated (exit code 137)\n\
@@ -209,7 +213,7 @@ fn a_replica_is_never_promoted() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::FailoverBlocked);
     assert_eq!(plan.view_to_record(), None);
@@ -230,9 +234,13 @@ fn the_address_is_withdrawn_only_after_a_failover_has_been_blocked_for_a_while()
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
-    observation.pod_of(1).container.ended = true;
-    let mut memory = Memory::default();
-    let withdraws = |plan: &Plan| plan.actions.iter().any(|p| p.action == Action::Withdraw);
+    observation.pod_of(1).container.exited = true;
+    let mut memory = Tracker::default();
+    let withdraws = |plan: &Plan| {
+        plan.actions
+            .iter()
+            .any(|p| p.action == Action::WithdrawEndpoint)
+    };
     let first = plan(&observation, &mut memory, NOW);
     assert!(!withdraws(&first));
     assert_eq!(first.requeue_after, Micros::from_millis(1_000));
@@ -255,7 +263,7 @@ fn after_a_promotion_the_next_nodes_are_awaited_at_once() {
         .actions
         .iter()
         .find_map(|planned| match &planned.action {
-            Action::Push { await_nodes, .. } => Some(await_nodes.clone()),
+            Action::PushView { await_nodes, .. } => Some(await_nodes.clone()),
             _ => None,
         });
     assert_eq!(pushed, Some([id(3)].into()));
@@ -340,7 +348,7 @@ fn a_promise_that_is_not_kept_ends_with_a_new_epoch() {
     peer.awaited = true;
     peer.connected = false;
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::EndingPromise);
+    assert_eq!(plan.phase, Phase::DroppingPendingStandby);
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!((next.epoch, &next.synchronous), (Epoch(3), &[id(2)].into()));
 }
@@ -348,9 +356,9 @@ fn a_promise_that_is_not_kept_ends_with_a_new_epoch() {
 #[test]
 fn a_switchover_steps_down_first_and_promotes_when_drained() {
     let mut observation = observed(Some(healthy_view()));
-    observation.said(1).wants_handover = true;
+    observation.said(1).wants_switchover = true;
     let in_epoch_for = |millis: u64| {
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         memory.observe(&observation, Micros(NOW.0 - Micros::from_millis(millis).0));
         memory.observe(&observation, NOW);
         let mut plan = plan(&observation, &mut memory, NOW);
@@ -401,11 +409,15 @@ fn manual_mode_waits_for_a_person_and_takes_the_order_of_this_epoch_only() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.automatic = false;
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
-    assert_eq!(planned(&observation).phase, Phase::AwaitingPerson);
+    observation.pod_of(1).container.exited = true;
+    assert_eq!(planned(&observation).phase, Phase::AwaitingManualFailover);
     for void in ["db-2@1", "db-3@2"] {
         observation.order(names::ANNOTATION_PROMOTE, void);
-        assert_eq!(planned(&observation).phase, Phase::AwaitingPerson, "{void}");
+        assert_eq!(
+            planned(&observation).phase,
+            Phase::AwaitingManualFailover,
+            "{void}"
+        );
     }
     observation.order(names::ANNOTATION_PROMOTE, "db-2@2");
     assert_eq!(planned(&observation).phase, Phase::FailingOver);
@@ -450,17 +462,17 @@ fn the_claim_of_a_complete_node_is_kept_even_when_its_host_is_gone() {
         observation.said(1).peers[1].connected = false;
         let facts = observation.facts(serial);
         facts.host = HostFacts::Gone(Micros(0));
-        facts.claim = Some(ClaimFacts {
+        facts.pvc = Some(PvcFacts {
             owned: true,
             bound_to_host: Some("h".into()),
-            looked_up: true,
-            ..ClaimFacts::default()
+            topology_known: true,
+            ..PvcFacts::default()
         });
         let plan = planned(&observation);
         let deleted = plan
             .actions
             .iter()
-            .any(|p| matches!(p.action, Action::DeleteClaim { .. }));
+            .any(|p| matches!(p.action, Action::DeletePvc { .. }));
         assert_eq!(deleted, deletes, "db-{serial}: {plan}");
     }
 }
@@ -540,6 +552,6 @@ fn a_standby_that_is_not_heard_is_replaced_only_by_one_that_is() {
 #[test]
 fn a_report_of_a_silence_that_goes_on_is_news() {
     let report = |silent_ms| unheard(silent_ms, 1.0, &peer(3)).said(1).clone();
-    assert!(!report(400).is_news(&report(300)));
-    assert!(report(600).is_news(&report(550)));
+    assert!(!report(400).differs_significantly(&report(300)));
+    assert!(report(600).differs_significantly(&report(550)));
 }

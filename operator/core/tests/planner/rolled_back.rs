@@ -2,9 +2,9 @@
 
 use standby_api::names;
 use standby_core::{Index, Micros};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Basis, Phase, Plan, plan};
+use standby_operator_core::plan::{Phase, Plan, Precondition, plan};
 
 use crate::support::{ObservationExt, healthy_view, id, observed, restarted_short};
 
@@ -19,7 +19,7 @@ fn v11_a_restarted_primary_that_lacks_what_another_knows_to_be_committed_does_no
     let mut observation = restarted_short();
     observation.cluster.automatic = false;
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::AwaitingPerson, "{plan}");
+    assert_eq!(plan.phase, Phase::AwaitingManualFailover, "{plan}");
     assert_eq!(plan.view_to_record(), None, "{plan}");
     assert!(plan.why.contains("its volume was put back"), "{}", plan.why);
     // The other has no more than it either: it goes on.
@@ -33,7 +33,7 @@ fn v11_a_restarted_primary_that_lacks_what_another_knows_to_be_committed_does_no
 
 #[test]
 fn v11_what_was_committed_is_remembered_while_nobody_can_be_asked() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observed(Some(healthy_view())), NOW);
     let mut observation = restarted_short();
     observation.lose(2);
@@ -49,7 +49,7 @@ fn v11_what_was_committed_is_remembered_while_nobody_can_be_asked() {
 }
 
 /// Everything lost its power, and `db-2` came back first, with a volume that was put back: its log ends at 5.
-fn standby_put_back(memory: &mut Memory) -> Observation {
+fn standby_put_back(memory: &mut Tracker) -> Observation {
     memory.observe(&observed(Some(healthy_view())), NOW);
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
@@ -64,7 +64,7 @@ fn standby_put_back(memory: &mut Memory) -> Observation {
 
 #[test]
 fn v11_a_standby_whose_volume_was_put_back_is_not_promoted() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let observation = standby_put_back(&mut memory);
     let blocked = plan(&observation, &mut memory, NOW);
     assert_eq!(blocked.view_to_record(), None, "{blocked}");
@@ -75,7 +75,7 @@ fn v11_a_standby_whose_volume_was_put_back_is_not_promoted() {
     // What it said before the other told more says nothing of its volume.
     let mut observation = observation;
     observation.said(2).at = Micros(0);
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut healthy = observed(Some(healthy_view()));
     healthy.said(1).at = NOW;
     memory.observe(&healthy, NOW);
@@ -86,14 +86,17 @@ fn v11_a_standby_whose_volume_was_put_back_is_not_promoted() {
 
 #[test]
 fn v11_a_volume_that_was_put_back_leads_when_somebody_accepts_what_it_lacks() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut observation = standby_put_back(&mut memory);
     let consent = r#"{"cluster":"shop/db","epoch":2,"node":"db-2","losesUpTo":10,"by":"me","why":"it is all there is"}"#;
     observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, consent);
     let plan = plan(&observation, &mut memory, NOW);
-    let (next, basis) = plan.view_to_record().expect("a view");
+    let (next, precondition) = plan.view_to_record().expect("a view");
     assert_eq!(next.primary, id(2), "{plan}");
-    assert!(matches!(basis, Basis::Loss { .. }), "{plan}");
+    assert!(
+        matches!(precondition, Precondition::DataLoss { .. }),
+        "{plan}"
+    );
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn v11_when_everything_restarted_whoever_has_the_longest_log_leads() {
 
 #[test]
 fn v11_an_operator_that_did_not_restart_does_not_take_what_it_was_told_for_all_there_was() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observed(Some(healthy_view())), NOW);
     let mut observation = observed(Some(healthy_view()));
     // Entries 11 and 12 were acknowledged and not reported yet, and the disk of the standby has lost them.
@@ -147,9 +150,9 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
         observation.said(3).commit = Index(3);
         observation.lose(other);
         observation.facts(other).report = None;
-        observation.pod_of(other).over = true;
+        observation.pod_of(other).finished = true;
         observation.said(first).log_unconfirmed = true;
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         let mut at = |seconds: u64, observation: &Observation| {
             let now = NOW.plus(Micros::from_millis(seconds * 1_000));
             memory.observe(observation, now);
@@ -157,7 +160,7 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
         };
         let mut nobody = observation.clone();
         nobody.lose(first);
-        nobody.pod_of(1).container.ended = true;
+        nobody.pod_of(1).container.exited = true;
         at(0, &nobody);
         at(70, &nobody);
         at(75, &observation);
@@ -171,7 +174,7 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
         assert_eq!(next.primary, id(first), "{goes_on}");
         // A standby that has run all the time has everything, whoever the operator is.
         observation.said(first).log_unconfirmed = false;
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         memory.observe(&observation, NOW);
         let later = NOW.plus(Micros::from_millis(10_000));
         memory.observe(&observation, later);
@@ -183,7 +186,7 @@ fn v11_when_everything_restarted_whoever_comes_first_waits_for_the_other() {
 #[test]
 fn v11_the_only_copy_does_not_go_on_without_what_it_acknowledged() {
     let alone = healthy_view().go_alone();
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observed(Some(alone.clone())), NOW);
     let mut observation = restarted_short();
     observation.recorded = Recorded::View(alone.clone());
@@ -199,7 +202,7 @@ fn v11_the_only_copy_does_not_go_on_without_what_it_acknowledged() {
 
 #[test]
 fn v11_a_late_report_of_a_process_that_goes_on_does_not_bar_it() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut observation = observed(Some(healthy_view()));
     memory.observe(&observation, NOW);
     observation.said(1).commit = Index(11);
@@ -218,7 +221,7 @@ fn v11_a_late_report_of_a_process_that_goes_on_does_not_bar_it() {
 fn v11_in_manual_mode_a_restarted_primary_goes_on_only_if_the_standby_has_no_more() {
     // Whether entry 11 was acknowledged, nobody knows any more.
     for (standby_has, leads) in [(10, 1), (11, 2)] {
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         memory.observe(&observed(Some(healthy_view())), NOW);
         let mut observation = restarted_short();
         observation.cluster.automatic = false;
@@ -298,7 +301,7 @@ fn v11_the_wait_for_the_other_copy_begins_when_it_is_missed_whatever_becomes_of_
     observation.said(1).log_unconfirmed = true;
     observation.said(2).last.index = Index(11);
     observation.claim_of(2).deleting = true;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     assert_eq!(
         plan(&observation, &mut memory, NOW).phase,
@@ -320,8 +323,8 @@ fn v11_what_a_deposed_primary_confirmed_does_not_let_a_standby_lead_at_once() {
     let mut observation = observed(Some(view.with_synchronous([id(3)].into())));
     observation.lose(2);
     observation.facts(2).report = None;
-    observation.pod_of(2).over = true;
-    observation.pod_of(2).container.ended = true;
+    observation.pod_of(2).finished = true;
+    observation.pod_of(2).container.exited = true;
     assert_eq!(planned(&observation).phase, Phase::FailingOver);
     for serial in [1, 3] {
         observation.said(serial).last.epoch = healthy_view().epoch;
@@ -336,7 +339,7 @@ fn v11_a_pause_does_not_use_up_the_wait_for_a_longer_log() {
     observation.said(1).last.index = Index(10);
     observation.said(1).log_unconfirmed = true;
     observation.lose(2);
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     for (paused, after_ms) in [("true", 0), ("false", 600_000)] {
         let now = NOW.plus(Micros::from_millis(after_ms));
         observation.order(names::ANNOTATION_PAUSED, paused);

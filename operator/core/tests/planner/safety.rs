@@ -5,9 +5,9 @@ use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View};
 use standby_operator_core::detect::Loss;
 use standby_operator_core::limits;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    ClaimFacts, NodeFacts, NodeRole, Observation, Recorded, Stream, WriteStall,
+    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
 };
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 use standby_operator_core::status::{Moment, status};
@@ -36,7 +36,7 @@ fn deletes_pod(plan: &Plan, name: &str) -> bool {
 fn deletes_claim(plan: &Plan, name: &str) -> bool {
     does(
         plan,
-        |a| matches!(a, Action::DeleteClaim { node, .. } if node == name),
+        |a| matches!(a, Action::DeletePvc { node, .. } if node == name),
     )
 }
 
@@ -89,7 +89,7 @@ fn volumes_above_instances_are_asked_before_a_view_is_recorded() {
     observation.nodes.insert(
         "db-3".into(),
         NodeFacts {
-            claim: Some(claim(3)),
+            pvc: Some(claim(3)),
             ..NodeFacts::default()
         },
     );
@@ -121,7 +121,7 @@ fn the_address_of_a_working_primary_stays_while_its_view_cannot_be_continued() {
     observation.lose(3);
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::RecoveryBlocked);
-    assert!(!does(&plan, |a| *a == Action::Withdraw), "{plan}");
+    assert!(!does(&plan, |a| *a == Action::WithdrawEndpoint), "{plan}");
 }
 
 #[test]
@@ -134,16 +134,16 @@ fn the_pod_of_a_complete_node_stays_when_its_claim_is_being_deleted() {
             observation.lose(2);
             observation.lose(3);
         }
-        let ending = ClaimFacts {
+        let ending = PvcFacts {
             deleting: true,
             ..claim(1)
         };
-        observation.facts(1).claim = Some(ending);
+        observation.facts(1).pvc = Some(ending);
         let plan = planned(&observation);
         assert!(!deletes_pod(&plan, "db-1"), "{plan}");
         assert!(plan.notices.iter().any(|n| n.reason == "VolumeEnding"));
         if !alone {
-            assert_eq!(plan.phase, Phase::HandingOver, "another takes over first");
+            assert_eq!(plan.phase, Phase::SwitchingOver, "another takes over first");
         }
     }
 }
@@ -167,17 +167,17 @@ fn a_claim_follows_the_deletion_policy() {
     let mut observation = observed(Some(healthy_view()));
     assert!(!does(&planned(&observation), |a| matches!(
         a,
-        Action::OwnClaim { .. } | Action::RetainClaims { .. }
+        Action::OwnPvc { .. } | Action::RetainPvcs { .. }
     )));
     observation.cluster.retain_volumes = true;
     assert!(does(&planned(&observation), |a| matches!(
         a,
-        Action::RetainClaims { .. }
+        Action::RetainPvcs { .. }
     )));
     observation.cluster.retain_volumes = false;
     observation.claim_of(2).owned = false;
     assert!(does(&planned(&observation), |a| *a
-        == Action::OwnClaim {
+        == Action::OwnPvc {
             node: "db-2".into()
         }));
 }
@@ -212,8 +212,8 @@ fn rolled_back() -> Observation {
     let view = healthy_view().promote(id(1));
     let mut observation = observed(Some(view));
     observation.cluster.may_go_alone = true;
-    observation.said(2).doubt = "the primary's log parts from this one".into();
-    observation.said(2).doubts_view = true;
+    observation.said(2).refusal = "the primary's log parts from this one".into();
+    observation.said(2).refuses_view = true;
     observation.said(2).link = Some(up());
     let peers = &mut observation.said(1).peers;
     for peer in peers {
@@ -247,13 +247,13 @@ fn v11_a_doubted_primary_is_not_safe_and_waits_for_a_person_in_manual_mode() {
     let mut observation = rolled_back();
     observation.cluster.automatic = false;
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::AwaitingPerson, "{plan}");
+    assert_eq!(plan.phase, Phase::AwaitingManualFailover, "{plan}");
     assert_eq!(plan.view_to_record(), None);
     let moment = Moment {
         now: NOW,
         wall: jiff::Timestamp::UNIX_EPOCH,
     };
-    let seen = status(&observation, &plan, &Memory::default(), None, None, moment);
+    let seen = status(&observation, &plan, &Tracker::default(), None, None, moment);
     let safe = seen
         .conditions
         .iter()
@@ -275,8 +275,8 @@ fn v11_a_doubt_of_an_earlier_epoch_changes_nothing() {
 #[test]
 fn v11_a_doubt_of_a_node_that_is_not_complete_is_told() {
     let mut observation = observed(Some(healthy_view()));
-    observation.said(3).doubt = "the primary's log parts from this one".into();
-    observation.said(3).doubts_view = true;
+    observation.said(3).refusal = "the primary's log parts from this one".into();
+    observation.said(3).refuses_view = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Healthy);
     assert!(plan.notices.iter().any(|n| n.reason == "PrimaryDoubted"));
@@ -285,8 +285,8 @@ fn v11_a_doubt_of_a_node_that_is_not_complete_is_told() {
 #[test]
 fn v11_a_node_above_instances_that_knows_more_than_the_primary_is_kept() {
     let mut observation = wanting(observed(Some(healthy_view())), 2);
-    observation.said(3).doubt = "the primary's log parts from this one".into();
-    observation.said(3).doubts_view = true;
+    observation.said(3).refusal = "the primary's log parts from this one".into();
+    observation.said(3).refuses_view = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Healthy);
     assert!(plan.notices.iter().any(|n| n.reason == "PrimaryDoubted"));
@@ -302,8 +302,8 @@ fn not_led_before(epoch: u64) -> Observation {
         epoch: Epoch(epoch),
         ..view
     });
-    said.doubt = "this run of its process did not lead the epoch before".into();
-    said.doubts_view = true;
+    said.refusal = "this run of its process did not lead the epoch before".into();
+    said.refuses_view = true;
     said.peers.clear();
     said.serving = false;
     observation
@@ -341,16 +341,16 @@ fn a_view_that_nobody_has_confirmed_is_told_to_nobody_so_that_nobody_confirms_wh
     observation.said(2).view = Some(View::first(cluster_id(), id(1)));
     observation.facts(1).report = None;
     observation.facts(3).report = None;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
-    let pushes = |plan: &Plan| does(plan, |a| matches!(a, Action::Push { .. }));
+    let pushes = |plan: &Plan| does(plan, |a| matches!(a, Action::PushView { .. }));
     assert!(!pushes(&plan(&observation, &mut memory, NOW)));
     // Everybody has had time to speak.
-    let limit = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
+    let limit = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     assert!(pushes(&plan(&observation, &mut memory, limit)));
     // Or one says that it lives by exactly this view.
     observation.said(2).view = Some(healthy_view());
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     assert!(pushes(&plan(&observation, &mut memory, NOW)));
 }
@@ -375,15 +375,15 @@ fn v10_a_primary_of_an_older_view_that_was_cut_off_gets_no_other_standby_before_
     observation.lose(2);
     observation.facts(2).stream = Stream::None;
     observation.facts(2).report = None;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
     assert!(
-        waits.later.iter().any(|it| it.why.contains("db-2")),
+        waits.deferred.iter().any(|it| it.why.contains("db-2")),
         "{waits}"
     );
-    let limit = NOW.plus(Micros::from_millis(limits::CONFIRM_OTHERS_MAX_MS));
+    let limit = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_CONFIRMED_MS));
     memory.observe(&observation, limit);
     let goes_on = plan(&observation, &mut memory, limit);
     let next = goes_on
@@ -405,11 +405,11 @@ fn v10_a_step_down_in_an_older_view_promotes_nobody_before_all_were_heard() {
         names::ANNOTATION_ACCEPT_DATA_LOSS,
         r#"{"cluster":"shop/db","epoch":2,"node":"db-1","losesUpTo":99,"by":"ann","why":"put back too"}"#,
     );
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
-    let limit = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
+    let limit = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     memory.observe(&observation, limit);
     let goes_on = plan(&observation, &mut memory, limit);
     let next = goes_on
@@ -426,7 +426,7 @@ fn v10_a_node_that_was_away_does_not_confirm_an_older_view_for_those_that_are_ab
     observation.said(1).last.index = Index(10);
     observation.facts(2).report = None;
     observation.facts(3).report = None;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.phase, Phase::Confirming, "{waits}");
@@ -459,9 +459,9 @@ fn v10_a_container_that_is_said_to_have_ended_may_run_again_and_speak() {
         let facts = observation.facts(serial);
         facts.report = None;
         let pod = facts.pod.as_mut().expect("it has a pod");
-        pod.container.ended = true;
+        pod.container.exited = true;
     }
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.phase, Phase::Confirming, "{waits}");
@@ -473,7 +473,7 @@ fn v10_a_container_that_is_said_to_have_ended_may_run_again_and_speak() {
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
-    let later = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
+    let later = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     memory.observe(&observation, later);
     let goes_on = plan(&observation, &mut memory, later);
     assert_ne!(goes_on.phase, Phase::Confirming, "{goes_on}");
@@ -496,7 +496,7 @@ fn a_promise_that_is_not_kept_ends_also_while_the_synchronous_node_is_about_to_l
     });
     observation.lose(3);
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::EndingPromise, "{plan}");
+    assert_eq!(plan.phase, Phase::DroppingPendingStandby, "{plan}");
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!((next.epoch, &next.synchronous), (Epoch(3), &[id(2)].into()));
     // A failed one does not acknowledge either: nothing is gained by an epoch with it.
@@ -511,7 +511,7 @@ fn a_primary_that_cannot_store_its_view_gives_way_to_another_that_has_everything
     let view = healthy_view().with_synchronous([id(3)].into());
     let mut observation = observed(Some(view));
     observation.said(1).view = Some(healthy_view());
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut plan_at = |observation: &Observation, at| {
         memory.observe(observation, at);
         plan(observation, &mut memory, at)

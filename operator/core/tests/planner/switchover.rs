@@ -3,7 +3,7 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
 use standby_operator_core::plan::{Action, Outcome, Phase, Plan, plan};
 use standby_operator_core::policy::{Policy, Window};
@@ -14,7 +14,7 @@ pub(super) const NOW: Micros = Micros::from_millis(1_000_000);
 
 /// A plan of an operator that has watched the observation for long.
 pub(super) fn planned(observation: &Observation) -> Plan {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     for at in [Micros(0), NOW] {
         memory.observe(observation, at);
         let _ = plan(observation, &mut memory, at);
@@ -32,7 +32,7 @@ fn steps_down(plan: &Plan) -> bool {
 
 /// What became of the only order there is.
 pub(super) fn order(plan: &Plan) -> (Outcome, &str) {
-    let verdict = plan.orders.first().expect("an order");
+    let verdict = plan.requests.first().expect("an order");
     (verdict.outcome, &verdict.reason)
 }
 
@@ -46,7 +46,7 @@ fn ordered(value: &str) -> Observation {
 fn a_switchover_to_the_synchronous_node_steps_down_at_once() {
     for to in ["db-2@2", "any@2"] {
         let plan = planned(&ordered(to));
-        assert_eq!(plan.phase, Phase::HandingOver, "{to}: {plan}");
+        assert_eq!(plan.phase, Phase::SwitchingOver, "{to}: {plan}");
         assert!(steps_down(&plan), "{to}: {plan}");
         assert_eq!(order(&plan).0, Outcome::Accepted, "{to}");
     }
@@ -88,9 +88,13 @@ fn a_replica_is_made_synchronous_before_the_role_is_handed_to_it() {
 
 #[test]
 fn after_a_planned_move_the_address_follows_once_the_next_primary_serves() {
-    let announced = |plan: &Plan| does(plan, |action| matches!(action, Action::Announce { .. }));
+    let announced = |plan: &Plan| {
+        does(plan, |action| {
+            matches!(action, Action::PublishEndpoint { .. })
+        })
+    };
     let mut observation = ordered("db-2@2");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     let mut plan_at = |observation: &Observation, at| {
         memory.observe(observation, at);
         let plan = plan(observation, &mut memory, at);
@@ -101,7 +105,7 @@ fn after_a_planned_move_the_address_follows_once_the_next_primary_serves() {
     };
     let (plan, memory) = plan_at(&observation, NOW);
     assert!(
-        memory.writers_wait(plan.phase, NOW),
+        memory.failover_has_priority(plan.phase, NOW),
         "whatever else there is waits"
     );
     observation.said(1).role = NodeRole::SteppedDown;
@@ -111,10 +115,13 @@ fn after_a_planned_move_the_address_follows_once_the_next_primary_serves() {
     observation.recorded = Recorded::View(next.clone());
     let (plan, memory) = plan_at(&observation, NOW);
     assert!(!announced(&plan), "db-1 passes requests on: {plan}");
-    assert!(memory.writers_wait(plan.phase, NOW));
-    let later = NOW.plus(Micros::from_millis(limits::WRITERS_FIRST_MS));
-    assert!(!memory.writers_wait(plan.phase, later), "but not for ever");
-    let late = NOW.plus(Micros::from_millis(limits::ANNOUNCED_WITHIN_MS));
+    assert!(memory.failover_has_priority(plan.phase, NOW));
+    let later = NOW.plus(Micros::from_millis(limits::FAILOVER_PRIORITY_MS));
+    assert!(
+        !memory.failover_has_priority(plan.phase, later),
+        "but not for ever"
+    );
+    let late = NOW.plus(Micros::from_millis(limits::PUBLISH_DELAY_MAX_MS));
     assert!(announced(&plan_at(&observation, late).0));
     observation.lose(1);
     let (plan, _) = plan_at(&observation, NOW);
@@ -124,11 +131,11 @@ fn after_a_planned_move_the_address_follows_once_the_next_primary_serves() {
 #[test]
 fn after_a_failure_everything_else_waits_until_the_address_is_written() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     for at in [Micros(0), NOW] {
         memory.observe(&observation, at);
         let quiet = plan(&observation, &mut memory, at);
-        assert!(!memory.writers_wait(quiet.phase, at));
+        assert!(!memory.failover_has_priority(quiet.phase, at));
     }
     observation.lose(1);
     observation.link(2, LinkState::Refused);
@@ -136,19 +143,19 @@ fn after_a_failure_everything_else_waits_until_the_address_is_written() {
     memory.observe(&observation, NOW);
     let failing = plan(&observation, &mut memory, NOW);
     let (next, _) = failing.view_to_record().expect("db-2 can take over");
-    assert!(memory.writers_wait(failing.phase, NOW));
+    assert!(memory.failover_has_priority(failing.phase, NOW));
     memory.view_recorded(next, NOW);
     observation.recorded = Recorded::View(next.clone());
     memory.observe(&observation, NOW);
     let taking_over = plan(&observation, &mut memory, NOW);
     assert!(
-        memory.writers_wait(taking_over.phase, NOW),
+        memory.failover_has_priority(taking_over.phase, NOW),
         "the address may be on its way"
     );
-    memory.announced("db-2", NOW);
-    assert!(!memory.writers_wait(taking_over.phase, NOW));
+    memory.endpoint_published("db-2", NOW);
+    assert!(!memory.failover_has_priority(taking_over.phase, NOW));
     // With nobody to promote, writers wait for what is done beside: a pod, for instance.
-    assert!(!memory.writers_wait(Phase::Starting, NOW));
+    assert!(!memory.failover_has_priority(Phase::Starting, NOW));
 }
 
 #[test]
@@ -156,7 +163,7 @@ fn an_order_of_a_past_epoch_is_void_and_of_a_future_one_refused() {
     let plan = planned(&ordered("db-3@1"));
     assert_eq!(
         (plan.phase, order(&plan).0),
-        (Phase::Healthy, Outcome::Past)
+        (Phase::Healthy, Outcome::Expired)
     );
     let plan = planned(&ordered("db-2@9"));
     assert_eq!(
@@ -191,7 +198,7 @@ fn a_switchover_that_would_not_be_safe_is_refused_with_the_reason() {
         "db-3 has not caught up: it is 999990 entries behind",
     );
     let mut doubting = ordered("db-3@2");
-    doubting.said(3).doubt = "its log is damaged".into();
+    doubting.said(3).refusal = "its log is damaged".into();
     refused(&doubting, "db-3 refuses: its log is damaged");
     let mut unhealthy = ordered("any@2");
     unhealthy.lose(2);
@@ -207,7 +214,7 @@ fn a_target_that_dies_before_the_step_down_changes_nothing() {
     peer.connected = false;
     observation.lose(3);
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::EndingPromise, "{plan}");
+    assert_eq!(plan.phase, Phase::DroppingPendingStandby, "{plan}");
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!(next.synchronous, [id(2)].into());
     // In the epoch that ended the promise the order is void.
@@ -216,7 +223,7 @@ fn a_target_that_dies_before_the_step_down_changes_nothing() {
     let plan = planned(&after);
     assert_eq!(
         (plan.phase, order(&plan).0),
-        (Phase::Healthy, Outcome::Past)
+        (Phase::Healthy, Outcome::Expired)
     );
 }
 
@@ -249,7 +256,7 @@ fn a_fenced_primary_hands_over_and_a_fenced_synchronous_node_is_replaced() {
     assert_eq!(plan.phase, Phase::ReplacingSynchronous, "{plan}");
     assert!(does(
         &plan,
-        |a| matches!(a, Action::Push { await_nodes, .. } if *await_nodes == [id(3)].into())
+        |a| matches!(a, Action::PushView { await_nodes, .. } if *await_nodes == [id(3)].into())
     ));
     let verdict = plan
         .candidates
@@ -270,7 +277,7 @@ fn a_fenced_primary_steps_down_even_if_nobody_can_take_over() {
     assert!(steps_down(&plan), "{plan}");
     observation.said(1).role = NodeRole::SteppedDown;
     let stopped = planned(&observation);
-    assert_eq!(stopped.phase, Phase::GaveUp, "{stopped}");
+    assert_eq!(stopped.phase, Phase::PrimaryFenced, "{stopped}");
     assert!(
         stopped
             .options
@@ -290,12 +297,12 @@ fn a_fenced_node_becomes_synchronous_and_then_primary_only_when_it_is_fenced_no_
         (names::ANNOTATION_SWITCHOVER.to_owned(), "db-3@2".to_owned()),
         (names::ANNOTATION_FENCE.to_owned(), "db-3".to_owned()),
     ];
-    observation.cluster.orders = standby_operator_core::orders::Orders::read(&orders.into());
+    observation.cluster.requests = standby_operator_core::orders::Requests::read(&orders.into());
     let plan = planned(&observation);
     let refused = plan
-        .orders
+        .requests
         .iter()
-        .find(|o| o.order == "switchover")
+        .find(|o| o.name == "switchover")
         .expect("listed");
     assert_eq!(refused.reason, "db-3 is fenced");
     assert_eq!(plan.phase, Phase::Healthy);
@@ -313,15 +320,18 @@ fn preferring(node: &str) -> Observation {
 #[test]
 fn the_primary_is_moved_to_a_better_place_once_the_cluster_has_been_healthy_for_a_while() {
     let observation = preferring("db-2");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let early = plan(&observation, &mut memory, NOW);
     assert!(!steps_down(&early));
-    assert_eq!(early.later[0].what, "switch over to db-2");
+    assert_eq!(early.deferred[0].what, "switch over to db-2");
     let later = NOW.plus(Micros::from_millis(limits::PREFERRED_AFTER_MS));
     assert!(steps_down(&plan(&observation, &mut memory, later)));
     // A replica in the best place is made synchronous first.
-    assert_eq!(planned(&preferring("db-3")).phase, Phase::PreparingHandover);
+    assert_eq!(
+        planned(&preferring("db-3")).phase,
+        Phase::PreparingSwitchover
+    );
     assert_eq!(planned(&preferring("db-1")).phase, Phase::Healthy);
 }
 
@@ -333,7 +343,7 @@ fn only_a_move_that_cannot_wait_goes_to_a_full_disk() {
         assert!(steps_down(&planned(&observation)));
         observation.said(2).disk_full = true;
         assert!(!steps_down(&planned(&observation)));
-        observation.said(1).wants_handover = true;
+        observation.said(1).wants_switchover = true;
         assert!(steps_down(&planned(&observation)));
     }
 }
@@ -342,7 +352,7 @@ fn only_a_move_that_cannot_wait_goes_to_a_full_disk() {
 fn a_standby_that_shares_the_host_of_its_primary_gives_way_to_one_that_does_not() {
     let mut observation = observed(Some(healthy_view()));
     observation.pod_of(2).host = Some("host-1".into());
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     assert_eq!(plan(&observation, &mut memory, NOW).phase, Phase::Healthy);
     let later = NOW.plus(Micros::from_millis(limits::FARTHER_AFTER_MS));
@@ -366,14 +376,17 @@ fn a_standby_that_shares_the_host_of_its_primary_gives_way_to_one_that_does_not(
 #[test]
 fn the_role_does_not_go_back_to_a_node_that_lately_failed_as_primary() {
     let observation = preferring("db-2");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, Micros(0));
     let _ = plan(&observation, &mut memory, Micros(0));
-    memory.failed.insert("db-2".into(), NOW);
+    memory.last_failed.insert("db-2".into(), NOW);
     let soon = NOW.plus(Micros::from_millis(limits::PREFERRED_AFTER_MS));
     let waits = plan(&observation, &mut memory, soon);
     assert!(!steps_down(&waits), "{waits}");
-    assert!(waits.later[0].why.contains("failed as primary"), "{waits}");
+    assert!(
+        waits.deferred[0].why.contains("failed as primary"),
+        "{waits}"
+    );
     let later = NOW.plus(observation.cluster.policy.limit.within);
     assert!(steps_down(&plan(&observation, &mut memory, later)));
 }
@@ -381,14 +394,14 @@ fn the_role_does_not_go_back_to_a_node_that_lately_failed_as_primary() {
 #[test]
 fn a_move_to_a_better_place_that_waits_for_flapping_to_end_says_so() {
     let observation = preferring("db-2");
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, Micros(0));
     let _ = plan(&observation, &mut memory, Micros(0));
-    memory.suspected = vec![NOW; observation.cluster.policy.limit.count];
+    memory.suspicion_failovers = vec![NOW; observation.cluster.policy.limit.count];
     let soon = NOW.plus(Micros::from_millis(limits::PREFERRED_AFTER_MS));
     let waits = plan(&observation, &mut memory, soon);
     assert!(!steps_down(&waits), "{waits}");
-    assert!(waits.later[0].why.contains("failover.limit"), "{waits}");
+    assert!(waits.deferred[0].why.contains("failover.limit"), "{waits}");
 }
 
 #[test]
@@ -400,7 +413,7 @@ fn the_primary_is_moved_to_a_better_place_only_inside_a_window() {
     let closed = planned(&observation);
     assert!(!steps_down(&closed), "{closed}");
     assert!(
-        closed.later[0]
+        closed.deferred[0]
             .why
             .contains("opens at 2026-01-05T03:00:00Z"),
         "{closed}"
@@ -415,7 +428,7 @@ fn among_nodes_that_have_everything_the_one_in_the_better_place_is_promoted() {
     let mut observation = observed(Some(view));
     observation.cluster.policy.zones = vec!["zone-3".into()];
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     let plan = planned(&observation);
     assert_eq!(plan.view_to_record().expect("a view").0.primary, id(3));
 }
@@ -434,7 +447,7 @@ fn a_paused_cluster_is_watched_and_says_what_would_be_done() {
     let mut observation = observed(Some(healthy_view()));
     observation.order(names::ANNOTATION_PAUSED, "true");
     observation.lose(1);
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     observation.nodes.remove("db-3");
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::FailingOver);
@@ -456,27 +469,27 @@ fn a_paused_cluster_is_watched_and_says_what_would_be_done() {
 #[test]
 fn failovers_on_suspicion_follow_each_other_ever_more_slowly_and_proven_ones_never() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
-    memory.confirmed = Some(Epoch(2));
-    memory.suspected = vec![NOW; observation.cluster.policy.limit.count];
+    memory.confirmed_epoch = Some(Epoch(2));
+    memory.suspicion_failovers = vec![NOW; observation.cluster.policy.limit.count];
     observation.lose(1);
     observation.link(2, LinkState::Refused);
     let held = plan(&observation, &mut memory, NOW);
-    assert_eq!(held.phase, Phase::HeldBack, "{held}");
-    assert_eq!(held.later[0].what, "promote db-2");
+    assert_eq!(held.phase, Phase::FailoverThrottled, "{held}");
+    assert_eq!(held.deferred[0].what, "promote db-2");
     let doubled = NOW.plus(Micros(2 * observation.cluster.thresholds.silence_max.0));
     assert_eq!(
         plan(&observation, &mut memory, doubled).phase,
         Phase::FailingOver
     );
     // One more: twice as long.
-    memory.suspected.push(NOW);
+    memory.suspicion_failovers.push(NOW);
     assert_eq!(
         plan(&observation, &mut memory, doubled).phase,
-        Phase::HeldBack
+        Phase::FailoverThrottled
     );
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     assert_eq!(
         plan(&observation, &mut memory, doubled).phase,
         Phase::FailingOver
@@ -487,10 +500,10 @@ fn failovers_on_suspicion_follow_each_other_ever_more_slowly_and_proven_ones_nev
 fn an_operator_that_has_just_taken_over_hears_the_nodes_before_it_fails_over_in_a_view_nobody_confirmed()
  {
     let mut observation = observed(Some(healthy_view()));
-    observation.pod_of(1).container.ended = true;
+    observation.pod_of(1).container.exited = true;
     observation.lose(1);
     // The synchronous node says what it has adopted: that is enough.
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     assert_eq!(
         plan(&observation, &mut memory, NOW).phase,
@@ -499,11 +512,11 @@ fn an_operator_that_has_just_taken_over_hears_the_nodes_before_it_fails_over_in_
     // It has something older, and another node has not spoken yet.
     observation.said(2).view = Some(View::first(cluster_id(), id(1)));
     observation.facts(3).report = None;
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     let waits = plan(&observation, &mut memory, NOW);
     assert_eq!(waits.phase, Phase::Confirming, "{waits}");
-    let limit = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
+    let limit = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     assert_eq!(
         plan(&observation, &mut memory, limit).phase,
         Phase::FailingOver
@@ -519,7 +532,7 @@ fn an_operator_that_has_just_taken_over_hears_the_nodes_before_it_fails_over_in_
 fn a_promise_to_a_node_that_refuses_ends_at_once() {
     let mut observation = observed(Some(healthy_view()));
     observation.said(1).peers[1].awaited = true;
-    observation.said(3).doubt = "the log ends before what this volume once acknowledged".into();
+    observation.said(3).refusal = "the log ends before what this volume once acknowledged".into();
     let plan = planned(&observation);
-    assert_eq!(plan.phase, Phase::EndingPromise, "{plan}");
+    assert_eq!(plan.phase, Phase::DroppingPendingStandby, "{plan}");
 }

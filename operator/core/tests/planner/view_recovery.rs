@@ -3,9 +3,9 @@
 use standby_api::names;
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{HostFacts, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Action, Phase, Plan, Planned, plan};
+use standby_operator_core::plan::{Action, Phase, Plan, PlannedAction, plan};
 
 use super::switchover::NOW;
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
@@ -31,8 +31,8 @@ fn put_back() -> Observation {
 }
 
 fn remembers(observation: &Observation, view: &View) -> Plan {
-    let mut memory = Memory::default();
-    memory.saw_recorded(view);
+    let mut memory = Tracker::default();
+    memory.observe_recorded_view(view);
     memory.observe(observation, NOW);
     plan(observation, &mut memory, NOW)
 }
@@ -47,11 +47,11 @@ fn an_older_view_is_not_gone_on_from_by_an_operator_that_has_seen_a_later_one() 
     assert!(plan.why.starts_with(words), "{}", plan.why);
     assert_eq!(plan.view_to_record(), None);
     // Without that memory nothing tells it from a current one.
-    let mut fresh = Memory::default();
+    let mut fresh = Tracker::default();
     fresh.observe(&observation, NOW);
     let waits = standby_operator_core::plan::plan(&observation, &mut fresh, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
-    let later = NOW.plus(Micros::from_millis(limits::CONFIRM_MAX_MS));
+    let later = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     fresh.observe(&observation, later);
     let astray = standby_operator_core::plan::plan(&observation, &mut fresh, later);
     let (next, _) = astray.view_to_record().expect("nobody knows better");
@@ -60,7 +60,7 @@ fn an_older_view_is_not_gone_on_from_by_an_operator_that_has_seen_a_later_one() 
 
 #[test]
 fn a_running_operator_remembers_the_views_it_worked_with() {
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observed(Some(later())), NOW);
     let observation = put_back();
     memory.observe(&observation, NOW);
@@ -85,10 +85,10 @@ fn a_consent_to_going_on_without_them_names_the_remembered_epoch_and_goes_far_ab
     let text = r#"{"cluster":"shop/db","epoch":6,"losesUpTo":99,"by":"ann","why":"both burned"}"#;
     observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
     let plan = remembers(&observation, &later());
-    let (next, basis) = plan.view_to_record().expect("a view");
+    let (next, precondition) = plan.view_to_record().expect("a view");
     assert_eq!(next.primary, id(1));
     assert_eq!(next.epoch, Epoch(6 + limits::RECOVERY_EPOCH_MARGIN));
-    assert!(basis.loss().is_some());
+    assert!(precondition.loss().is_some());
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn nobody_waits_for_a_node_that_never_had_a_volume() {
     observation.facts(1).report = None;
     observation.lose(1);
     let pod = observation.pod_of(1);
-    (pod.host, pod.waits) = (None, "no host has room".into());
+    (pod.host, pod.waiting_reason) = (None, "no host has room".into());
     let claim = observation.claim_of(1);
     claim.volume = Some("volume-1".into());
     let blocked = remembers(&observation, &later());
@@ -134,13 +134,13 @@ fn a_view_that_was_put_back_does_not_say_whose_volume_may_go() {
         let mut observation = put_back();
         observation.cluster.hibernated = hibernated;
         observation.claim_of(3).deleting = true;
-        observation.pod_of(3).container.ended = true;
+        observation.pod_of(3).container.exited = true;
         if host_away {
             observation.facts(3).host = HostFacts::NotReady(Micros(0));
             observation.pod_of(3).deleting_since = Some(Micros(0));
         }
         let plan = remembers(&observation, &later());
-        let ends_it = |planned: &Planned| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3");
+        let ends_it = |planned: &PlannedAction| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3");
         assert!(!plan.actions.iter().any(ends_it), "{plan}");
     }
 }
@@ -167,7 +167,7 @@ fn a_later_view_is_remembered_when_the_node_that_told_it_has_gone() {
         told.recorded = recorded;
         let gone = told.clone();
         told.facts(3).clone_from(observed(Some(later())).facts(3));
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         memory.observe(&told, NOW);
         memory.observe(&gone, NOW);
         let plan = plan(&gone, &mut memory, NOW);

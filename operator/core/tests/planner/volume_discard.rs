@@ -2,7 +2,7 @@
 
 use standby_core::{Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{HostFacts, Observation, WriteStall};
 use standby_operator_core::plan::{Action, Notice, Phase, Plan, plan};
 
@@ -22,7 +22,7 @@ fn given_up(plan: &Plan) -> Vec<&str> {
     let planned = plan.actions.iter();
     planned
         .filter_map(|planned| match &planned.action {
-            Action::DeleteClaim { node, .. } => Some(node.as_str()),
+            Action::DeletePvc { node, .. } => Some(node.as_str()),
             _ => None,
         })
         .collect()
@@ -32,8 +32,8 @@ fn hosts_are(observation: &mut Observation, serials: &[u32], host: HostFacts) {
     for serial in serials {
         let facts = observation.facts(*serial);
         facts.host = host;
-        let claim = facts.claim.as_mut().expect("it has one");
-        claim.home = host;
+        let claim = facts.pvc.as_mut().expect("it has one");
+        claim.volume_host = host;
     }
 }
 
@@ -42,7 +42,7 @@ fn without_hosts(view: View, serials: &[u32]) -> Observation {
     let mut observation = observed(Some(view));
     for serial in serials {
         observation.lose(*serial);
-        let claim = observation.facts(*serial).claim.as_mut();
+        let claim = observation.facts(*serial).pvc.as_mut();
         claim.expect("it has one").bound_to_host = Some(format!("host-{serial}"));
         let peers = observation.said(1).peers.iter_mut();
         for peer in peers.filter(|peer| peer.node == id(*serial)) {
@@ -98,7 +98,7 @@ fn nothing_is_given_up_while_somebody_may_need_it() {
             it.facts(2).report = None;
         }),
         ("V11: a node knows more than the primary", |it| {
-            it.said(3).doubts_view = true;
+            it.said(3).refuses_view = true;
         }),
         ("the primary hears the replica", |it| {
             it.said(1).peers[1].connected = true;
@@ -132,7 +132,7 @@ fn a_pod_that_a_ready_host_does_not_begin_is_told_and_its_volume_kept() {
         let mut observation = without_hosts(healthy_view(), &[3]);
         hosts_are(&mut observation, &[3], HostFacts::Ready);
         let pod = observation.facts(3).pod.as_mut().expect("it has one");
-        pod.unprepared_since = Some(Micros::from_millis(since_ms));
+        pod.sandbox_pending_since = Some(Micros::from_millis(since_ms));
         let plan = planned(&observation);
         assert!(given_up(&plan).is_empty(), "{plan}");
         let mut notices = plan.notices.iter();
@@ -151,7 +151,7 @@ fn one_volume_is_given_up_at_a_time_until_another_node_has_everything() {
     // Its claim is ending, then there is none, then a new pod starts.
     let facts = observation.facts(2);
     facts.pod = None;
-    facts.claim.as_mut().expect("it has one").deleting = true;
+    facts.pvc.as_mut().expect("it has one").deleting = true;
     assert!(given_up(&planned(&observation)).is_empty());
     observation.nodes.remove("db-2");
     assert!(given_up(&planned(&observation)).is_empty());
@@ -178,8 +178,8 @@ fn what_a_node_said_of_its_volume_counts_after_its_pod_has_gone() {
     let mut observation = without_hosts(healthy_view(), &[2, 3]);
     let report = observation.facts(3).report.take();
     let mut live = without_hosts(healthy_view(), &[2]);
-    live.said(3).doubts_view = true;
-    let mut memory = Memory::default();
+    live.said(3).refuses_view = true;
+    let mut memory = Tracker::default();
     memory.observe(&live, NOW);
     memory.observe(&observation, NOW);
     let kept = plan(&observation, &mut memory, NOW);
@@ -188,7 +188,7 @@ fn what_a_node_said_of_its_volume_counts_after_its_pod_has_gone() {
     let told = |notice: &Notice| notice.message.contains(why);
     assert!(kept.notices.iter().any(told), "{kept}");
     // Until it says otherwise.
-    live.said(3).doubts_view = false;
+    live.said(3).refuses_view = false;
     memory.observe(&live, NOW);
     observation.facts(3).report = report;
     memory.observe(&observation, NOW);
@@ -200,7 +200,7 @@ fn what_a_node_said_of_its_volume_counts_after_its_pod_has_gone() {
 fn a_connection_that_breaks_off_while_a_node_is_filled_costs_no_other_its_volume() {
     let alone = View::first(cluster_id(), id(1)).go_alone();
     let mut observation = without_hosts(alone.clone(), &[3]);
-    let mut memory = Memory::default();
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     for peer in &mut observation.said(1).peers {
         peer.connected = false;
@@ -218,8 +218,8 @@ fn a_connection_that_breaks_off_while_a_node_is_filled_costs_no_other_its_volume
 fn v11_a_node_above_instances_that_knew_more_is_kept_when_it_is_heard_no_more() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.wanted.retain(|name| name != "db-3");
-    observation.said(3).doubts_view = true;
-    let mut memory = Memory::default();
+    observation.said(3).refuses_view = true;
+    let mut memory = Tracker::default();
     memory.observe(&observation, NOW);
     observation.lose(3);
     memory.observe(&observation, NOW);
@@ -231,7 +231,7 @@ fn v11_a_node_above_instances_that_knew_more_is_kept_when_it_is_heard_no_more() 
     };
     assert_eq!(deletes(&plan(&observation, &mut memory, NOW)), 0);
     // As it goes otherwise.
-    observation.said(3).doubts_view = false;
-    let plan = plan(&observation, &mut Memory::default(), NOW);
+    observation.said(3).refuses_view = false;
+    let plan = plan(&observation, &mut Tracker::default(), NOW);
     assert_eq!(deletes(&plan), 1, "{plan}");
 }

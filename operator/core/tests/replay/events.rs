@@ -7,7 +7,7 @@ use super::{Host, Sim};
 
 impl Sim {
     pub(super) fn template(&mut self, word: &str) {
-        word.clone_into(&mut self.cluster.upkeep.built_from);
+        word.clone_into(&mut self.cluster.desired.built_from);
     }
 
     pub(super) fn scale(&mut self, instances: u32) {
@@ -25,7 +25,7 @@ impl Sim {
 
     pub(super) fn order_restart(&mut self, names: &[&str]) {
         let order = |name: &&str| ((*name).to_owned(), self.pods[*name].uid.clone());
-        self.cluster.orders.restart = names.iter().map(order).collect();
+        self.cluster.requests.restart = names.iter().map(order).collect();
     }
 
     pub(super) fn delete_pod(&mut self, name: &str) {

@@ -121,11 +121,11 @@ impl Sim {
     pub(super) fn apply(&mut self, action: &Action) -> bool {
         let number = self.next_number();
         match action {
-            Action::CreateClaim { node } => {
+            Action::CreatePvc { node } => {
                 let claim = Claim {
                     uid: format!("claim-{number}"),
                     owned: !self.cluster.retain_volumes,
-                    bytes: self.cluster.upkeep.storage_bytes,
+                    bytes: self.cluster.desired.storage_bytes,
                     resource: self.resource,
                     ..Claim::default()
                 };
@@ -135,7 +135,7 @@ impl Sim {
                 let pod = Pod {
                     uid: format!("{number}.1"),
                     host: None,
-                    built_from: self.cluster.upkeep.built_from.clone(),
+                    built_from: self.cluster.desired.built_from.clone(),
                     since: self.now,
                     deleting: None,
                     terminating_turns: 0,
@@ -154,18 +154,18 @@ impl Sim {
                     self.pods.remove(node);
                 }
             }
-            Action::DeleteClaim { node, uid } => {
+            Action::DeletePvc { node, uid } => {
                 if let Some(claim) = self.claims.get_mut(node).filter(|claim| claim.uid == *uid) {
                     claim.deleting = true;
                 }
             }
-            Action::GrowClaim { node, bytes } => {
+            Action::ExpandPvc { node, bytes } => {
                 self.claims.get_mut(node).expect("it was seen").bytes = *bytes;
             }
-            Action::OwnClaim { node } => {
+            Action::OwnPvc { node } => {
                 self.claims.get_mut(node).expect("it was seen").owned = true;
             }
-            Action::RetainClaims { nodes } => {
+            Action::RetainPvcs { nodes } => {
                 let mut changed = false;
                 for node in nodes {
                     let claim = self.claims.get_mut(node).expect("it was seen");

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use standby_core::{Micros, NodeId, View};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::ClusterFacts;
 use standby_operator_core::plan::{Action, Phase, Plan, check_record, plan};
 
@@ -102,7 +102,7 @@ struct Sim {
     acknowledged: u64,
     /// Looks at which a write could be acknowledged, and at which none could.
     writes: (usize, usize),
-    memory: Memory,
+    memory: Tracker,
     now: Micros,
     made: u32,
     announced: Option<String>,
@@ -129,7 +129,7 @@ impl Sim {
             .map(|serial| format!("db-{serial}"))
             .collect();
         cluster.may_go_alone = instances == 1;
-        cluster.upkeep.storage_bytes = 1 << 30;
+        cluster.desired.storage_bytes = 1 << 30;
         Self {
             cluster,
             recorded: None,
@@ -144,7 +144,7 @@ impl Sim {
             local_volumes: false,
             acknowledged: 0,
             writes: (0, 0),
-            memory: Memory::default(),
+            memory: Tracker::default(),
             now: Micros::from_millis(100_000),
             made: 0,
             announced: None,
@@ -196,9 +196,11 @@ impl Sim {
         let mut text = format!("{}: {}\n", plan.phase, plan.why);
         for planned in &plan.actions {
             match &planned.action {
-                Action::Push { .. } | Action::LabelPod { .. } => continue,
-                Action::Announce { node, .. } if self.announced.as_ref() == Some(node) => continue,
-                Action::Withdraw if self.announced.is_none() => continue,
+                Action::PushView { .. } | Action::LabelPod { .. } => continue,
+                Action::PublishEndpoint { node, .. } if self.announced.as_ref() == Some(node) => {
+                    continue;
+                }
+                Action::WithdrawEndpoint if self.announced.is_none() => continue,
                 _ => {}
             }
             writeln!(text, "- {}\n    because {}", planned.action, planned.why).expect("a text");
@@ -206,7 +208,7 @@ impl Sim {
         for notice in plan.notices.iter().filter(|notice| notice.warning) {
             writeln!(text, "! {}: {}", notice.reason, notice.message).expect("a text");
         }
-        if let standby_operator_core::plan::Turn::Waits { left, why, .. } = &plan.turn {
+        if let standby_operator_core::plan::RolloutStep::Waiting { left, why, .. } = &plan.rollout {
             writeln!(text, "~ {left} to be replaced: {why}").expect("a text");
         }
         let new = text != self.last;
@@ -227,7 +229,7 @@ impl Sim {
         let mut taken = BTreeSet::new();
         for planned in &plan.actions {
             match &planned.action {
-                Action::DeleteClaim { node, .. } => {
+                Action::DeletePvc { node, .. } => {
                     let view = self
                         .recorded
                         .as_ref()
@@ -273,20 +275,20 @@ impl Sim {
         let mut changed = false;
         for planned in &plan.actions {
             match &planned.action {
-                Action::RecordView { next, basis } => {
-                    check_record(basis, next).expect("every recorded view obeys the rules");
+                Action::RecordView { next, precondition } => {
+                    check_record(precondition, next).expect("every recorded view obeys the rules");
                     self.recorded = Some(next.clone());
                     self.cluster.had_view = true;
                     self.memory.view_recorded(next, self.now);
                     return true;
                 }
-                Action::Push { await_nodes, .. } => self.push(await_nodes),
+                Action::PushView { await_nodes, .. } => self.push(await_nodes),
                 Action::StepDown { node, epoch } => self.step_down(node, *epoch),
-                Action::Announce { node, .. } => {
+                Action::PublishEndpoint { node, .. } => {
                     changed |= self.announced.as_ref() != Some(node);
                     self.announced = Some(node.clone());
                 }
-                Action::Withdraw => {
+                Action::WithdrawEndpoint => {
                     changed |= self.announced.is_some();
                     self.announced = None;
                 }

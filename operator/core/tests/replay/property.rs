@@ -13,7 +13,7 @@ enum Event {
     Broken(u8),
     Scale(u32),
     DeletePod(u32),
-    DeleteClaim(u32),
+    DeletePvc(u32),
     Crash(u32),
     Cordon(u32),
     Uncordon(u32),
@@ -31,7 +31,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (0..3_u8).prop_map(Event::Broken),
         1 => (2..=4_u32).prop_map(Event::Scale),
         1 => node.clone().prop_map(Event::DeletePod),
-        1 => node.clone().prop_map(Event::DeleteClaim),
+        1 => node.clone().prop_map(Event::DeletePvc),
         1 => node.clone().prop_map(Event::Crash),
         1 => (1..=5_u32).prop_map(Event::Cordon),
         1 => (1..=5_u32).prop_map(Event::Uncordon),
@@ -54,7 +54,7 @@ fn happen(sim: &mut Sim, event: &Event) {
         Event::Scale(instances) => sim.scale(*instances),
         Event::DeletePod(serial) => sim.delete_pod(&pod(serial)),
         // Whoever deletes the last copy has deleted it.
-        Event::DeleteClaim(serial) => {
+        Event::DeletePvc(serial) => {
             let name = pod(serial);
             let view = sim.recorded.as_ref().expect("it has a view");
             let others = view.complete.iter().filter(|node| node.name != name);
@@ -78,7 +78,7 @@ fn happen(sim: &mut Sim, event: &Event) {
         }
         Event::Hibernate(asleep) => sim.cluster.hibernated = *asleep,
         Event::Window(open) => sim.window(*open),
-        Event::NewOperator => sim.memory = standby_operator_core::memory::Memory::default(),
+        Event::NewOperator => sim.memory = standby_operator_core::memory::Tracker::default(),
         Event::Looks(times) => {
             for _ in 0..*times {
                 sim.turn();
@@ -110,7 +110,7 @@ proptest! {
         }
         let phase = sim.settle();
         prop_assert_eq!(phase, Phase::Healthy, "{}", sim.text);
-        let wanted = sim.cluster.upkeep.built_from.clone();
+        let wanted = sim.cluster.desired.built_from.clone();
         prop_assert!(sim.pods.values().all(|pod| pod.built_from == wanted), "{}", sim.text);
         prop_assert_eq!(sim.pods.len(), sim.cluster.wanted.len(), "{}", sim.text);
         prop_assert_eq!(sim.claims.len(), sim.cluster.wanted.len(), "{}", sim.text);

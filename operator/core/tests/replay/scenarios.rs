@@ -442,7 +442,7 @@ fn adopted(instances: u32) -> Sim {
     sim.cluster.had_view = false;
     sim.cluster.deleting = false;
     sim.scale(instances);
-    sim.memory = standby_operator_core::memory::Memory::default();
+    sim.memory = standby_operator_core::memory::Tracker::default();
     settled(&mut sim, Phase::Healthy);
     assert!(sim.acknowledged > written);
     sim
@@ -471,7 +471,7 @@ fn a_larger_cluster_fills_new_volumes_beside_those_that_were_kept() {
 fn a_fenced_replica_does_not_stand_in_for_the_synchronous_node() {
     let mut sim = Sim::new(3);
     sim.say("db-3 is fenced, and the image changes");
-    sim.cluster.orders.fenced.insert("db-3".into());
+    sim.cluster.requests.fenced.insert("db-3".into());
     sim.template("2");
     settled(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
@@ -506,7 +506,7 @@ fn a_foreign_volume_is_refused_and_kept() {
 fn claims_grow_with_the_specification() {
     let mut sim = Sim::new(3);
     sim.say("storage.size: 2Gi");
-    sim.cluster.upkeep.storage_bytes = 2 << 30;
+    sim.cluster.desired.storage_bytes = 2 << 30;
     settled(&mut sim, Phase::Healthy);
     assert!(sim.claims.values().all(|claim| claim.bytes == 2 << 30));
     assert_transcript("pvc_expansion", &sim);

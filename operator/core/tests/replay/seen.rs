@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, OF_ANOTHER_CLUSTER, Position, View};
 use standby_operator_core::detect::Loss;
 use standby_operator_core::observe::{
-    ClaimFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation,
-    Peer, PodFacts, PrimaryLink, Recorded, Stream,
+    Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
+    PrimaryLink, PvcFacts, Recorded, Stream,
 };
 
 use super::{Claim, Host, Pod, Process, Sim};
@@ -17,8 +17,8 @@ impl Sim {
         let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
         for (name, claim) in &self.claims {
             let facts = nodes.entry(name.clone()).or_default();
-            facts.claim = Some(self.claim_facts(claim));
-            facts.made_here = claim.resource == self.resource;
+            facts.pvc = Some(self.claim_facts(claim));
+            facts.pvc_created_for_cluster = claim.resource == self.resource;
         }
         for (name, pod) in &self.pods {
             let facts = nodes.entry(name.clone()).or_default();
@@ -48,27 +48,27 @@ impl Sim {
         }
     }
 
-    fn claim_facts(&self, claim: &Claim) -> ClaimFacts {
+    fn claim_facts(&self, claim: &Claim) -> PvcFacts {
         let volume = claim
             .volume
             .as_ref()
             .and_then(|volume| self.volumes.get(volume));
         let bound = volume.and_then(|volume| volume.host.clone());
-        ClaimFacts {
+        PvcFacts {
             uid: claim.uid.clone(),
             deleting: claim.deleting,
             owned: claim.owned,
             volume: None,
-            looked_up: true,
-            home: bound
+            topology_known: true,
+            volume_host: bound
                 .as_ref()
                 .map_or(HostFacts::Unknown, |host| host_facts(self.hosts[host])),
-            room_elsewhere: self.free_host().is_some(),
+            schedulable_elsewhere: self.free_host().is_some(),
             bound_to_host: bound,
             lost: claim.lost,
             requested_bytes: claim.bytes,
             expandable: Some(true),
-            grows_when_mounted: None,
+            resize_pending_since: None,
         }
     }
 
@@ -87,7 +87,7 @@ impl Sim {
                 .as_ref()
                 .is_some_and(|h| self.hosts[h] == Host::Cordoned),
             since: pod.since,
-            waits: if self.broken.contains(&pod.built_from) {
+            waiting_reason: if self.broken.contains(&pod.built_from) {
                 "ImagePullBackOff".into()
             } else {
                 String::new()
@@ -111,9 +111,9 @@ impl Sim {
         }
         Container {
             terminated: [id].into(),
-            ended: true,
-            ended_why: "Error, exit code 137".into(),
-            last_words: if self.refuses_to_start(name) {
+            exited: true,
+            exit_reason: "Error, exit code 137".into(),
+            termination_message: if self.refuses_to_start(name) {
                 format!("--cluster-id: {OF_ANOTHER_CLUSTER} another, not c0ffee")
             } else {
                 String::new()
@@ -149,7 +149,7 @@ impl Sim {
             serving: serves,
             drained: role == NodeRole::SteppedDown
                 && view.is_some_and(|v| v.synchronous.iter().all(|n| self.linked(&node, n))),
-            wants_handover: pod.deleting.is_some() && role == NodeRole::Primary,
+            wants_switchover: pod.deleting.is_some() && role == NodeRole::Primary,
             peers: if leads { self.peers(&node) } else { Vec::new() },
             link,
             node,

@@ -7,11 +7,11 @@ use proptest::prelude::*;
 use standby_api::names;
 use standby_core::{Index, Micros, NodeId, View};
 use standby_operator_core::detect::Loss;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
     HostFacts, LinkState, NodeFacts, NodeRole, Observation, Peer, PrimaryLink, Recorded, Stream,
 };
-use standby_operator_core::orders::Orders;
+use standby_operator_core::orders::Requests;
 use standby_operator_core::plan::{Action, Phase, Plan, check_record, plan};
 
 use crate::support::{claim, facts, id, peer, pod, report};
@@ -188,7 +188,7 @@ impl World {
     fn observe(&self) -> Observation {
         let mut cluster = facts();
         cluster.may_go_alone = self.may_go_alone;
-        cluster.orders = Orders::read(&self.annotations);
+        cluster.requests = Requests::read(&self.annotations);
         cluster.policy.nodes = self
             .preferred
             .map(|serial| id(serial).name)
@@ -199,7 +199,7 @@ impl World {
             let node = id(serial);
             let state = &self.nodes[&node];
             let mut pod = pod(serial);
-            pod.container.ended = !state.alive && state.noticed;
+            pod.container.exited = !state.alive && state.noticed;
             pod.deleting_since = state.leaving.then_some(Micros(0));
             let live = state.alive && !state.cut;
             let said = live.then(|| self.report(serial));
@@ -207,8 +207,8 @@ impl World {
                 node.name,
                 NodeFacts {
                     pod: Some(pod),
-                    claim: Some(claim(serial)),
-                    made_here: true,
+                    pvc: Some(claim(serial)),
+                    pvc_created_for_cluster: true,
                     host: HostFacts::Ready,
                     stream: if live {
                         Stream::Alive
@@ -302,8 +302,8 @@ impl World {
     fn apply(&mut self, plan: &Plan) {
         for planned in &plan.actions {
             match &planned.action {
-                Action::RecordView { next, basis } => {
-                    check_record(basis, next).expect("every recorded view obeys the rules");
+                Action::RecordView { next, precondition } => {
+                    check_record(precondition, next).expect("every recorded view obeys the rules");
                     if let Some(recorded) = &self.recorded {
                         recorded
                             .check_successor(next)
@@ -312,7 +312,7 @@ impl World {
                     self.recorded = Some(next.clone());
                     return;
                 }
-                Action::Push { await_nodes, .. } => self.push(await_nodes),
+                Action::PushView { await_nodes, .. } => self.push(await_nodes),
                 Action::StepDown { node, epoch } => {
                     for (id, state) in &mut self.nodes {
                         let of_epoch = state.adopted.as_ref().is_some_and(|v| v.epoch == *epoch);
@@ -326,7 +326,7 @@ impl World {
         }
     }
 
-    fn operator(&mut self, memory: &mut Memory, now: &mut Micros) -> Phase {
+    fn operator(&mut self, memory: &mut Tracker, now: &mut Micros) -> Phase {
         *now = now.plus(STEP);
         let observation = self.observe();
         memory.observe(&observation, *now);
@@ -342,7 +342,7 @@ impl World {
         self.annotations.insert(annotation.to_owned(), value);
     }
 
-    fn happen(&mut self, event: Event, memory: &mut Memory, now: &mut Micros) {
+    fn happen(&mut self, event: Event, memory: &mut Tracker, now: &mut Micros) {
         match event {
             Event::Crash(serial) => {
                 let node = self.node(serial);
@@ -385,13 +385,13 @@ impl World {
             Event::Operator => {
                 self.operator(memory, now);
             }
-            Event::NewOperator => *memory = Memory::default(),
+            Event::NewOperator => *memory = Tracker::default(),
         }
     }
 
     /// All faults end, and nobody is fenced or paused any more; nodes and operator go on. The phases
     /// passed.
-    fn heal(&self, memory: &Memory, now: Micros) -> Result<(), Vec<Phase>> {
+    fn heal(&self, memory: &Tracker, now: Micros) -> Result<(), Vec<Phase>> {
         let (mut world, mut memory, mut now) = (self.clone(), memory.clone(), now);
         for serial in 1..=NODES {
             world.happen(Event::Restart(serial), &mut memory, &mut now);
@@ -443,7 +443,7 @@ proptest! {
         may_go_alone: bool,
         events in prop::collection::vec(event(), 0..80),
     ) {
-        let (mut world, mut memory, mut now) = (World::new(may_go_alone), Memory::default(), Micros(0));
+        let (mut world, mut memory, mut now) = (World::new(may_go_alone), Tracker::default(), Micros(0));
         for event in events {
             world.happen(event, &mut memory, &mut now);
         }
@@ -458,7 +458,7 @@ proptest! {
 fn no_reachable_state_is_without_exit() {
     const DEPTH: usize = 4;
     let mut start = World::new(false);
-    let (mut memory, mut now) = (Memory::default(), Micros(0));
+    let (mut memory, mut now) = (Tracker::default(), Micros(0));
     for _ in 0..8 {
         start.operator(&mut memory, &mut now);
         start.write();

@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    ClaimFacts, ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
-    Observation, Peer, PodFacts, PrimaryLink, Recorded, Stream, Upkeep,
+    ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
+    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream,
 };
-use standby_operator_core::orders::Orders;
+use standby_operator_core::orders::Requests;
 use standby_operator_core::plan::{Action, Plan, plan};
 use standby_operator_core::policy::Policy;
 
@@ -39,14 +39,14 @@ pub fn facts() -> ClusterFacts {
         automatic: true,
         thresholds: Thresholds::default(),
         replace_after: Micros::from_millis(60_000),
-        write_stuck: Micros::from_millis(3_000),
-        orders: Orders::default(),
+        stuck_write_timeout: Micros::from_millis(3_000),
+        requests: Requests::default(),
         policy: Policy::default(),
         hibernated: false,
         had_view: false,
-        upkeep: Upkeep {
+        desired: DesiredResources {
             built_from: TEMPLATE.into(),
-            ..Upkeep::default()
+            ..DesiredResources::default()
         },
     }
 }
@@ -67,13 +67,13 @@ pub fn pod(serial: u32) -> PodFacts {
     }
 }
 
-pub fn claim(serial: u32) -> ClaimFacts {
-    ClaimFacts {
+pub fn claim(serial: u32) -> PvcFacts {
+    PvcFacts {
         uid: format!("claim-{serial}"),
-        looked_up: true,
-        room_elsewhere: true,
+        topology_known: true,
+        schedulable_elsewhere: true,
         owned: true,
-        ..ClaimFacts::default()
+        ..PvcFacts::default()
     }
 }
 
@@ -92,14 +92,14 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         applied: Index(10),
         serving: false,
         drained: false,
-        wants_handover: false,
+        wants_switchover: false,
         peers: Vec::new(),
         link: None,
         stall: None,
         applying: Micros(0),
         syncing: Micros(0),
-        doubt: String::new(),
-        doubts_view: false,
+        refusal: String::new(),
+        refuses_view: false,
         log_unconfirmed: false,
         wants_switchover_to: None,
         disk_total_bytes: 1 << 30,
@@ -174,8 +174,8 @@ pub fn observed(view: Option<View>) -> Observation {
                     role_label: role.map(Into::into),
                     ..pod(serial)
                 }),
-                claim: Some(claim(serial)),
-                made_here: true,
+                pvc: Some(claim(serial)),
+                pvc_created_for_cluster: true,
                 host: HostFacts::Ready,
                 stream: Stream::Alive,
                 report: Some(report),
@@ -219,7 +219,7 @@ pub trait ObservationExt {
     fn facts(&mut self, serial: u32) -> &mut NodeFacts;
     fn said(&mut self, serial: u32) -> &mut NodeReport;
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts;
-    fn claim_of(&mut self, serial: u32) -> &mut ClaimFacts;
+    fn claim_of(&mut self, serial: u32) -> &mut PvcFacts;
     fn lose(&mut self, serial: u32);
     /// A node knows of commits in the healthy view that its primary lacks (V11).
     fn knows_more(&mut self, serial: u32);
@@ -228,13 +228,13 @@ pub trait ObservationExt {
 
 impl ObservationExt for Observation {
     fn first_plan(&self, now: Micros) -> Plan {
-        let mut memory = Memory::default();
+        let mut memory = Tracker::default();
         memory.observe(self, now);
         plan(self, &mut memory, now)
     }
 
     fn order(&mut self, annotation: &str, value: &str) {
-        self.cluster.orders = Orders::read(&[(annotation.to_owned(), value.to_owned())].into());
+        self.cluster.requests = Requests::read(&[(annotation.to_owned(), value.to_owned())].into());
     }
 
     fn facts(&mut self, serial: u32) -> &mut NodeFacts {
@@ -257,8 +257,8 @@ impl ObservationExt for Observation {
             .expect("a pod of the fixture")
     }
 
-    fn claim_of(&mut self, serial: u32) -> &mut ClaimFacts {
-        let claim = self.facts(serial).claim.as_mut();
+    fn claim_of(&mut self, serial: u32) -> &mut PvcFacts {
+        let claim = self.facts(serial).pvc.as_mut();
         claim.expect("a claim of the fixture")
     }
 
@@ -269,7 +269,7 @@ impl ObservationExt for Observation {
     fn knows_more(&mut self, serial: u32) {
         let said = self.said(serial);
         said.last.epoch = healthy_view().epoch;
-        (said.doubt, said.doubts_view) = ("the primary's log parts from this one".into(), true);
+        (said.refusal, said.refuses_view) = ("the primary's log parts from this one".into(), true);
     }
 
     fn link(&mut self, serial: u32, state: LinkState) {

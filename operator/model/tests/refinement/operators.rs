@@ -10,13 +10,13 @@ use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
 use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    ClaimFacts, ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
-    Observation, Peer, PodFacts, PrimaryLink, Recorded, Stream, WriteStall,
+    ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation,
+    Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, WriteStall,
 };
-use standby_operator_core::orders::Orders;
-use standby_operator_core::plan::{Action, Basis, Plan, check_record, plan};
+use standby_operator_core::orders::Requests;
+use standby_operator_core::plan::{Action, Plan, Precondition, check_record, plan};
 use standby_operator_core::policy::Policy;
 
 use crate::world::World;
@@ -24,10 +24,10 @@ use crate::world::World;
 /// An operator.
 #[derive(Debug, Default)]
 pub struct Operator {
-    memory: Memory,
+    memory: Tracker,
     reports: BTreeMap<usize, NodeReport>,
     /// What it decided and has not written yet.
-    pub decided: Option<(View, Basis)>,
+    pub decided: Option<(View, Precondition)>,
 }
 
 fn cluster(available: bool) -> ClusterFacts {
@@ -40,14 +40,14 @@ fn cluster(available: bool) -> ClusterFacts {
         deleting: false,
         hibernated: false,
         had_view: true,
-        upkeep: standby_operator_core::observe::Upkeep::default(),
+        desired: standby_operator_core::observe::DesiredResources::default(),
         retain_volumes: false,
         may_go_alone: available,
         automatic: true,
         thresholds: Thresholds::default(),
         replace_after: Micros::from_millis(60_000),
-        write_stuck: Micros::from_millis(300),
-        orders: Orders::default(),
+        stuck_write_timeout: Micros::from_millis(300),
+        requests: Requests::default(),
         policy: Policy::default(),
     }
 }
@@ -86,7 +86,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         applied: status.commit,
         serving: status.serving,
         drained: status.drained,
-        wants_handover: false,
+        wants_switchover: false,
         link: status.primary_link.as_ref().map(|link| PrimaryLink {
             state: match link.state {
                 replica::LinkState::Up => LinkState::Up,
@@ -103,12 +103,12 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
             local_disk: stall.local_disk,
             nodes: stall.nodes,
         }),
-        doubt: status
+        refusal: status
             .doubt
             .map(|doubt| doubt.to_string())
             .unwrap_or_default(),
         view: status.view,
-        doubts_view: false,
+        refuses_view: false,
         log_unconfirmed: status.log_unconfirmed,
         wants_switchover_to: None,
         disk_total_bytes: 1 << 30,
@@ -151,17 +151,17 @@ impl Operator {
                     host: Some(format!("host-{at}")),
                     container: Container {
                         running: run,
-                        ended: ended && rng.random_bool(0.7),
+                        exited: ended && rng.random_bool(0.7),
                         ..Container::default()
                     },
                     ..PodFacts::default()
                 }),
-                claim: Some(ClaimFacts {
+                pvc: Some(PvcFacts {
                     uid: format!("claim-{}", place.node.volume),
                     owned: true,
-                    ..ClaimFacts::default()
+                    ..PvcFacts::default()
                 }),
-                made_here: true,
+                pvc_created_for_cluster: true,
                 host: HostFacts::Ready,
                 stream: if lost {
                     Stream::Lost(Loss::Refused)
@@ -200,11 +200,11 @@ impl Operator {
         let mut told = None;
         for planned in &plan.actions {
             match &planned.action {
-                Action::RecordView { next, basis } => {
-                    self.decided = Some((next.clone(), basis.clone()));
+                Action::RecordView { next, precondition } => {
+                    self.decided = Some((next.clone(), precondition.clone()));
                     break;
                 }
-                Action::Push { await_nodes, .. } => told = Some(await_nodes.clone()),
+                Action::PushView { await_nodes, .. } => told = Some(await_nodes.clone()),
                 _ => {}
             }
         }
@@ -213,16 +213,16 @@ impl Operator {
 
     /// Writes what was decided, if what it was decided on is recorded still.
     pub fn write(&mut self, recorded: Option<&View>) -> Option<View> {
-        let (next, basis) = self.decided.take()?;
-        let as_planned = match &basis {
-            Basis::Nothing => recorded.is_none(),
-            Basis::View(view) => recorded == Some(view),
-            Basis::Nodes {
+        let (next, precondition) = self.decided.take()?;
+        let as_planned = match &precondition {
+            Precondition::NoView => recorded.is_none(),
+            Precondition::View(view) => recorded == Some(view),
+            Precondition::Recovery {
                 recorded: planned, ..
             } => recorded == planned.as_ref(),
-            Basis::Loss { .. } => false,
+            Precondition::DataLoss { .. } => false,
         };
-        let allowed = as_planned && check_record(&basis, &next).is_ok();
+        let allowed = as_planned && check_record(&precondition, &next).is_ok();
         allowed.then_some(next)
     }
 

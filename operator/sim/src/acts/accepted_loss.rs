@@ -27,7 +27,7 @@ pub(super) fn play(world: &mut World, cast: &Cast) {
     world.tell_fault("order: fence");
     world.annotate(names::ANNOTATION_FENCE, &primary);
     let gave_up = until(world, 45 * SECOND, |world| {
-        world.phase() == Some(Phase::GaveUp)
+        world.phase() == Some(Phase::PrimaryFenced)
     });
     if !gave_up || !lacks_nothing(world, third) {
         return;

@@ -32,17 +32,17 @@ pub enum Ask {
     /// Write the lease over the version that was read: for whom, and for how long.
     WriteLease(Option<u64>, String, Micros),
     /// Apply a claim.
-    CreateClaim(String, bool, u64),
+    CreatePvc(String, bool, u64),
     /// Ask for a larger volume.
-    GrowClaim(String, u64),
+    ExpandPvc(String, u64),
     /// Let a claim go with the cluster, or outlive it.
-    OwnClaim(String, bool),
+    OwnPvc(String, bool),
     /// Create a pod.
     CreatePod(String, String),
     /// Delete exactly this pod.
     DeletePod(String, String, bool),
     /// Delete exactly this claim.
-    DeleteClaim(String, String),
+    DeletePvc(String, String),
     /// Write a pod's role.
     LabelPod(String, String),
     /// Let go of the cluster and its view.
@@ -229,7 +229,7 @@ impl World {
                 return Response::Written(version);
             }
             Ask::WriteSlice(target, over) => self.write_slice(target, over),
-            Ask::CreateClaim(..) | Ask::GrowClaim(..) | Ask::OwnClaim(..) => self.change_claim(ask),
+            Ask::CreatePvc(..) | Ask::ExpandPvc(..) | Ask::OwnPvc(..) => self.change_claim(ask),
             Ask::CreatePod(name, built_from) => {
                 if self.api.objects.pods.contains_key(&name) {
                     return Response::Conflict;
@@ -251,7 +251,7 @@ impl World {
                 Response::Written(self.api.bump())
             }
             Ask::DeletePod(name, uid, force) => self.delete_pod(&name, &uid, force),
-            Ask::DeleteClaim(name, uid) => self.delete_claim(&name, &uid),
+            Ask::DeletePvc(name, uid) => self.delete_claim(&name, &uid),
             Ask::LabelPod(name, role) => match self.api.pods().get_mut(&name) {
                 None => Response::NotFound,
                 Some(pod) => {
@@ -266,7 +266,7 @@ impl World {
 
     pub(super) fn change_claim(&mut self, ask: Ask) -> Response {
         match ask {
-            Ask::CreateClaim(name, owned, bytes) => {
+            Ask::CreatePvc(name, owned, bytes) => {
                 if !self.api.objects.claims.contains_key(&name) {
                     let uid = self.api.uid("claim");
                     let claim = Claim {
@@ -279,14 +279,14 @@ impl World {
                 }
                 Response::Written(self.api.bump())
             }
-            Ask::GrowClaim(name, bytes) => match self.api.claims().get_mut(&name) {
+            Ask::ExpandPvc(name, bytes) => match self.api.claims().get_mut(&name) {
                 None => Response::NotFound,
                 Some(claim) => {
                     claim.bytes = bytes;
                     Response::Written(self.api.bump())
                 }
             },
-            Ask::OwnClaim(name, own) => match self.api.claims().get_mut(&name) {
+            Ask::OwnPvc(name, own) => match self.api.claims().get_mut(&name) {
                 None => Response::NotFound,
                 Some(claim) => {
                     claim.owned = own;

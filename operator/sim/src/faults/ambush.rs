@@ -14,18 +14,18 @@ const WAITED_FOR: [Phase; 18] = [
     Phase::Adopting,
     Phase::Establishing,
     Phase::ReplacingSynchronous,
-    Phase::EndingPromise,
-    Phase::PreparingHandover,
-    Phase::PreparingHandover,
-    Phase::PreparingHandover,
-    Phase::PreparingHandover,
-    Phase::HandingOver,
-    Phase::HandingOver,
-    Phase::HandingOver,
-    Phase::HandingOver,
-    Phase::GaveUp,
+    Phase::DroppingPendingStandby,
+    Phase::PreparingSwitchover,
+    Phase::PreparingSwitchover,
+    Phase::PreparingSwitchover,
+    Phase::PreparingSwitchover,
+    Phase::SwitchingOver,
+    Phase::SwitchingOver,
+    Phase::SwitchingOver,
+    Phase::SwitchingOver,
+    Phase::PrimaryFenced,
     Phase::Suspected,
-    Phase::HeldBack,
+    Phase::FailoverThrottled,
     Phase::FailingOver,
     Phase::Starting,
     Phase::Hibernating,
@@ -98,7 +98,7 @@ impl World {
         let later = soon + self.rng.between(MS, 900 * MS);
         let apt = self.rng.permille(650);
         match phase {
-            Phase::PreparingHandover if apt => match self.rng.below(4) {
+            Phase::PreparingSwitchover if apt => match self.rng.below(4) {
                 0 => vec![(0, Strike::Target)],
                 1 => vec![(0, Strike::Target), (soon, Strike::OrderWithdrawn)],
                 2 => vec![(0, Strike::OrdersLost), (soon, Strike::OrderWithdrawn)],
@@ -108,7 +108,7 @@ impl World {
                     (later, Strike::Primary),
                 ],
             },
-            Phase::HandingOver if apt => match self.rng.below(4) {
+            Phase::SwitchingOver if apt => match self.rng.below(4) {
                 0 => vec![(0, Strike::OrdersLost), (soon, Strike::StandbyLeaves)],
                 3 => vec![(0, Strike::PrimaryStops), (MS, Strike::StandbyLeaves)],
                 1 => vec![(soon, Strike::Standby), (later, Strike::Operator)],

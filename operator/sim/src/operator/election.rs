@@ -12,7 +12,7 @@ const RETRY: Time = 100 * MS;
 
 impl World {
     pub(super) fn election_turn(&mut self, which: usize) {
-        if self.operators[which].election.leads() {
+        if self.operators[which].election.is_leader() {
             self.elect(which);
         } else {
             self.read_lease(which);
@@ -21,7 +21,7 @@ impl World {
 
     fn read_lease(&mut self, which: usize) {
         let election = &self.operators[which].election;
-        let limit = election.call_limit(Call::Read, &LeaseTimes::default());
+        let limit = election.call_timeout(Call::Read, &LeaseTimes::default());
         let purpose = Purpose::Look(self.operator_now(which));
         self.call(which, purpose, Ask::ReadLease, limit.0);
     }
@@ -39,7 +39,7 @@ impl World {
             Verdict::Acquire | Verdict::Renew => {
                 let over = operator.lease_version;
                 let ask = Ask::WriteLease(over, operator.name.clone(), election.duration(&times));
-                let limit = election.call_limit(Call::Write, &times);
+                let limit = election.call_timeout(Call::Write, &times);
                 self.call(which, Purpose::Elect(now), ask, limit.0);
             }
         }
@@ -58,19 +58,19 @@ impl World {
         let name = operator.name.clone();
         match (purpose, answer) {
             (Purpose::Look(sent), Response::Lease(lease)) => {
-                operator.election.read(&times, sent, now);
+                operator.election.record_read(&times, sent, now);
                 operator.lease_version = lease.as_ref().map(|(.., version)| *version);
                 if let Some((holder, duration, version)) = lease {
                     operator
                         .election
-                        .saw(&holder, &version.to_string(), duration, now);
+                        .observe(&holder, &version.to_string(), duration, now);
                 }
                 return self.elect(which);
             }
             (Purpose::Elect(sent), Response::Written(version)) => {
                 operator
                     .election
-                    .wrote(&name, &version.to_string(), &times, sent, now);
+                    .record_write(&name, &version.to_string(), &times, sent, now);
                 operator.lease_version = Some(version);
                 if !operator.leading {
                     operator.leading = true;
@@ -81,12 +81,16 @@ impl World {
                 }
             }
             // Somebody else, or our own write whose answer was lost.
-            (Purpose::Elect(_), Response::Conflict) if operator.election.leads() => {
+            (Purpose::Elect(_), Response::Conflict) if operator.election.is_leader() => {
                 self.read_lease(which);
                 return;
             }
-            (Purpose::Look(_), Response::Timeout) => operator.election.timed_out(Call::Read, now),
-            (Purpose::Elect(_), Response::Timeout) => operator.election.timed_out(Call::Write, now),
+            (Purpose::Look(_), Response::Timeout) => {
+                operator.election.record_timeout(Call::Read, now)
+            }
+            (Purpose::Elect(_), Response::Timeout) => {
+                operator.election.record_timeout(Call::Write, now)
+            }
             _ => {}
         }
         let operator = &self.operators[which];

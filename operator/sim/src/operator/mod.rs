@@ -78,7 +78,7 @@ pub enum OperatorEvent {
     /// A turn of the election.
     Election,
     /// A turn of the actor, if it is still the planned one.
-    Turn(u64),
+    RolloutStep(u64),
     /// A stream dials its node.
     Dial(String),
     /// The dial succeeds, or not.
@@ -223,7 +223,7 @@ impl World {
         match event {
             OperatorEvent::List => self.list(which),
             OperatorEvent::Election => self.election_turn(which),
-            OperatorEvent::Turn(stamp) => self.actor_turn(which, stamp),
+            OperatorEvent::RolloutStep(stamp) => self.actor_turn(which, stamp),
             OperatorEvent::Dial(pod) => self.stream_dials(which, &pod),
             OperatorEvent::Dialled(pod, stamp) => self.stream_dialled(which, &pod, stamp),
             OperatorEvent::Ping(pod, stamp) => self.stream_pings(which, &pod, stamp),

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 
 use jiff::Timestamp;
 use standby_core::Micros;
-use standby_operator_core::observe::{ClaimFacts, HostFacts, NodeFacts, Observation, PodFacts};
+use standby_operator_core::observe::{HostFacts, NodeFacts, Observation, PodFacts, PvcFacts};
 
 use super::Actor;
 use crate::world::World;
@@ -40,24 +40,24 @@ impl World {
             if let Some(host) = claim.host {
                 home = self.host_facts(which, host, &mut actor.seen, now);
             }
-            nodes.entry(name.clone()).or_default().claim = Some(ClaimFacts {
+            nodes.entry(name.clone()).or_default().pvc = Some(PvcFacts {
                 uid: claim.uid.clone(),
                 deleting: claim.deleting,
                 owned: claim.owned,
                 volume: claim.volume.map(|volume| format!("v{volume}")),
-                looked_up: true,
+                topology_known: true,
                 bound_to_host: claim.host.map(|host| format!("h{host}")),
-                home,
-                room_elsewhere: self.room(which),
+                volume_host: home,
+                schedulable_elsewhere: self.room(which),
                 lost: false,
                 requested_bytes: claim.bytes,
                 expandable: Some(true),
-                grows_when_mounted: None,
+                resize_pending_since: None,
             });
         }
         for (name, pod) in cache.pods.1.iter() {
             let facts = nodes.entry(name.clone()).or_default();
-            let volume = facts.claim.as_ref().and_then(|claim| claim.volume.clone());
+            let volume = facts.pvc.as_ref().and_then(|claim| claim.volume.clone());
             let unplaced = if pod.host.is_none() {
                 "Unschedulable"
             } else {
@@ -72,7 +72,7 @@ impl World {
                 ip: pod.ip.map(|ip| format!("10.0.{}.{}", ip / 250, ip % 250)),
                 host: pod.host.map(|host| format!("h{host}")),
                 zone: pod.host.map(zone),
-                over: pod.over,
+                finished: pod.over,
                 container: pod.container.clone(),
                 deleting_since: pod
                     .deleting
@@ -86,11 +86,11 @@ impl World {
                 }),
                 // Pods start at once where they are put, and none is given up for what its host says.
                 host_ready_since: Micros(0),
-                unprepared_since: None,
+                sandbox_pending_since: None,
                 since: since(&mut actor.seen.pods, &pod.uid, now),
-                made: None,
-                waits: unplaced.to_owned(),
-                follows: volume,
+                created_at: None,
+                waiting_reason: unplaced.to_owned(),
+                pinned_volume: volume,
                 uid: pod.uid.clone(),
             });
         }

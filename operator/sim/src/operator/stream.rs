@@ -325,7 +325,7 @@ impl World {
             || stream
                 .report
                 .as_ref()
-                .is_none_or(|before| report.is_news(before));
+                .is_none_or(|before| report.differs_significantly(before));
         stream.report = Some(report);
         if news {
             self.wake(which);

@@ -25,7 +25,10 @@ impl World {
             return;
         }
         let actions = plan.actions.iter().map(|planned| &planned.action);
-        let rest: Vec<Action> = actions.filter(|action| !action.is_hot()).cloned().collect();
+        let rest: Vec<Action> = actions
+            .filter(|action| !action.is_on_failover_path())
+            .cloned()
+            .collect();
         if rest.is_empty() {
             return;
         }
@@ -56,7 +59,7 @@ impl World {
         };
         match action.clone() {
             // Only a live look tells whether the volume can be spared.
-            Action::DeleteClaim { .. } => self.call(which, Purpose::Spare, Ask::ReadView, USUAL),
+            Action::DeletePvc { .. } => self.call(which, Purpose::Spare, Ask::ReadView, USUAL),
             action => {
                 if let Some(ask) = asks(&action, which, self) {
                     self.call(which, Purpose::Work, ask, USUAL);
@@ -78,13 +81,13 @@ impl World {
             return;
         };
         if purpose == Purpose::Spare {
-            let Action::DeleteClaim { node, uid } = action else {
+            let Action::DeletePvc { node, uid } = action else {
                 return;
             };
             let spare = matches!(answer, Response::View(Some((view, _)))
                 if view.complete.iter().all(|complete| complete.name != node));
             if spare {
-                self.call(which, Purpose::Work, Ask::DeleteClaim(node, uid), USUAL);
+                self.call(which, Purpose::Work, Ask::DeletePvc(node, uid), USUAL);
                 return;
             }
         }
@@ -107,21 +110,21 @@ fn cluster_of(world: &World, which: usize) -> Option<&ValidatedCluster> {
 /// What to ask the API server for an action; none when there is nothing to ask.
 fn asks(action: &Action, which: usize, world: &mut World) -> Option<Ask> {
     Some(match action {
-        Action::CreateClaim { node } => {
+        Action::CreatePvc { node } => {
             let cluster = cluster_of(world, which)?;
             let (retain, bytes) = (cluster.storage.retain, cluster.storage.size_bytes);
-            Ask::CreateClaim(node.clone(), !retain, bytes)
+            Ask::CreatePvc(node.clone(), !retain, bytes)
         }
-        Action::GrowClaim { node, bytes } => Ask::GrowClaim(node.clone(), *bytes),
+        Action::ExpandPvc { node, bytes } => Ask::ExpandPvc(node.clone(), *bytes),
         Action::CreatePod { node } => {
             let built_from = pod::built_from(cluster_of(world, which)?);
             Ask::CreatePod(node.clone(), built_from)
         }
         Action::DeletePod { node, uid, force } => Ask::DeletePod(node.clone(), uid.clone(), *force),
         Action::Release => Ask::Release,
-        Action::OwnClaim { node } => Ask::OwnClaim(node.clone(), true),
+        Action::OwnPvc { node } => Ask::OwnPvc(node.clone(), true),
         Action::LabelPod { node, role } => Ask::LabelPod(node.clone(), (*role).to_owned()),
-        Action::RetainClaims { nodes } => Ask::OwnClaim(nodes.first()?.clone(), false),
+        Action::RetainPvcs { nodes } => Ask::OwnPvc(nodes.first()?.clone(), false),
         other => {
             world.report.not_carried_out(other);
             return None;

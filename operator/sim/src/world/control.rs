@@ -192,7 +192,7 @@ impl World {
             applied: process.applied().index,
             serving: status.serving,
             drained: status.drained,
-            wants_handover: process.ending.is_some(),
+            wants_switchover: process.ending.is_some(),
             wants_switchover_to: None,
             peers: status.peers.iter().map(peer).collect(),
             link: status.primary_link.as_ref().map(|link| PrimaryLink {
@@ -212,12 +212,12 @@ impl World {
                 local_disk: stall.local_disk,
                 nodes: stall.nodes.clone(),
             }),
-            doubt: status
+            refusal: status
                 .doubt
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
-            doubts_view: status.doubt.as_ref().is_some_and(Doubt::is_about_view),
+            refuses_view: status.doubt.as_ref().is_some_and(Doubt::is_about_view),
             log_unconfirmed: status.log_unconfirmed,
             disk_total_bytes: 1 << 30,
             disk_free_bytes: if full { 0 } else { 1 << 29 },

@@ -57,9 +57,9 @@ pub fn note_room(
     let used: BTreeSet<String> = pods().filter_map(|pod| pod.host.clone()).collect();
     let mut hosts = hosts();
     hosts.retain(|host| takes_pods(host, cluster) && !(alone && used.contains(&host.name_any())));
-    for claim in nodes.values_mut().filter_map(|facts| facts.claim.as_mut()) {
+    for claim in nodes.values_mut().filter_map(|facts| facts.pvc.as_mut()) {
         let volume = claim.volume.as_deref();
-        claim.room_elsewhere = hosts.iter().any(|host| volumes.fits(volume, host));
+        claim.schedulable_elsewhere = hosts.iter().any(|host| volumes.fits(volume, host));
     }
 }
 

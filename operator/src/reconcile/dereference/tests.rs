@@ -72,8 +72,8 @@ fn a_container_that_waits_for_its_restart_has_ended() {
         &json!({"waiting": {"reason": "CrashLoopBackOff"}}),
         &ended,
     ));
-    assert!(facts.ended);
-    assert_eq!(facts.ended_why, "Error, exit code 137");
+    assert!(facts.exited);
+    assert_eq!(facts.exit_reason, "Error, exit code 137");
     assert!(facts.terminated.contains("containerd://one"));
 }
 
@@ -81,7 +81,7 @@ fn a_container_that_waits_for_its_restart_has_ended() {
 fn the_last_words_of_a_node_that_ended_are_read_from_the_end_of_its_log() {
     let said = |log: &str| {
         let ended = json!({"terminated": {"exitCode": 1, "message": log}});
-        container(&pod(&ended, &json!({}))).last_words
+        container(&pod(&ended, &json!({}))).termination_message
     };
     let log = "{\"level\":\"INFO\",\"message\":\"hello\"}\n{\"level\":\"ERROR\",\"message\":\"no disk\"}\n";
     assert_eq!(said(log), "no disk");
@@ -94,7 +94,7 @@ fn a_container_that_runs_again_has_not_ended_but_the_one_before_has() {
     let ended = json!({"terminated": {"exitCode": 137, "containerID": "containerd://one"}});
     let running = json!({"running": {"startedAt": "2026-01-01T00:00:00Z"}});
     let facts = container(&pod(&running, &ended));
-    assert!(!facts.ended);
+    assert!(!facts.exited);
     assert_eq!(facts.running.as_deref(), Some("containerd://two"));
     assert!(facts.terminated.contains("containerd://one"));
 }
@@ -102,7 +102,7 @@ fn a_container_that_runs_again_has_not_ended_but_the_one_before_has() {
 #[test]
 fn a_first_container_that_waits_for_its_image_has_not_ended() {
     let waiting = json!({"waiting": {"reason": "ContainerCreating"}});
-    assert!(!container(&pod(&waiting, &json!({}))).ended);
+    assert!(!container(&pod(&waiting, &json!({}))).exited);
 }
 
 fn host(spec: &serde_json::Value) -> Node {
@@ -203,7 +203,7 @@ fn a_claim_says_how_large_it_is_whether_it_can_grow_and_whether_it_is_lost() {
     let facts = claim_facts(&claim, "", &volumes);
     assert_eq!((facts.requested_bytes, facts.expandable), (2 << 30, None));
     let grown = "2026-01-01T00:00:00Z".parse().expect("a time");
-    assert!(facts.lost && facts.grows_when_mounted == Some(grown));
+    assert!(facts.lost && facts.resize_pending_since == Some(grown));
     volumes.expandable.insert("fast".into(), true);
     assert_eq!(claim_facts(&claim, "", &volumes).expandable, Some(true));
     let by_hand = PersistentVolumeClaim::default();
@@ -295,7 +295,7 @@ fn a_pod_can_leave_a_cordoned_host_for_one_that_takes_it_and_its_volume() {
     let could_leave = |volume: &str, hosts: &[Arc<Node>]| {
         let node = |on: &str, cordoned| {
             let mut facts = NodeFacts::default();
-            facts.claim.get_or_insert_default().volume = Some(volume.into());
+            facts.pvc.get_or_insert_default().volume = Some(volume.into());
             let pod = facts.pod.get_or_insert_default();
             (pod.host, pod.cordoned) = (Some(on.into()), cordoned);
             facts
@@ -306,8 +306,8 @@ fn a_pod_can_leave_a_cordoned_host_for_one_that_takes_it_and_its_volume() {
         ]
         .into();
         note_room(|| hosts.to_vec(), &volumes, &apart(), &mut nodes);
-        let claim = nodes["db-1"].claim.as_ref();
-        claim.expect("it has one").room_elsewhere
+        let claim = nodes["db-1"].pvc.as_ref();
+        claim.expect("it has one").schedulable_elsewhere
     };
     assert!(could_leave("anywhere", &all));
     assert!(!could_leave("zonal", &all), "no other host is in its zone");

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::facts::cluster_facts;
-use standby_operator_core::memory::Memory;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{ClusterFacts, Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 use standby_operator_core::status::{Moment, status};
@@ -95,7 +95,7 @@ pub struct Actor {
     /// When things were first seen.
     pub seen: FirstSeen,
     /// The planner's memory.
-    pub memory: Memory,
+    pub memory: Tracker,
     /// What is recorded, as far as is known.
     pub recorded: Recorded,
     /// The specification in force.
@@ -139,7 +139,7 @@ impl Actor {
             streams: BTreeMap::new(),
             new_streams: Vec::new(),
             seen: FirstSeen::default(),
-            memory: Memory::default(),
+            memory: Tracker::default(),
             recorded: Recorded::Unknown,
             cluster: None,
             object: None,
@@ -254,7 +254,7 @@ impl World {
         };
         actor.stamp += 1;
         let stamp = actor.stamp;
-        self.operator_later(which, after, OperatorEvent::Turn(stamp));
+        self.operator_later(which, after, OperatorEvent::RolloutStep(stamp));
     }
 
     pub(super) fn actor_turn(&mut self, which: usize, stamp: u64) {
@@ -382,9 +382,9 @@ impl World {
                 self.compare(which, planned, found);
             }
             (Purpose::Record, Wait::Record(planned), Response::Written(version)) => {
-                let (next, basis) = planned.1.view_to_record().expect("it was planned");
+                let (next, precondition) = planned.1.view_to_record().expect("it was planned");
                 let next = next.clone();
-                if basis.is_recovery() {
+                if precondition.is_recovery() {
                     // The Service's slice was put back too.
                     actor.announced = None;
                 }

@@ -4,7 +4,7 @@ use standby_api::StandbyViewSpec;
 use standby_core::View;
 use standby_operator_core::build::view::join_losses;
 use standby_operator_core::observe::Observation;
-use standby_operator_core::plan::{Basis, Phase, Plan, check_record};
+use standby_operator_core::plan::{Phase, Plan, Precondition, check_record};
 
 use super::{HOT, Wait};
 use crate::api::{Ask, Purpose, Recording};
@@ -26,21 +26,22 @@ impl World {
         planned: Box<(Observation, Plan)>,
         found: Option<(View, u64)>,
     ) {
-        let (next, basis) = planned.1.view_to_record().expect("it was planned");
+        let (next, precondition) = planned.1.view_to_record().expect("it was planned");
         let recorded = found.as_ref().map(|(view, _)| view);
-        if !basis.is(recorded) {
+        if !precondition.holds(recorded) {
             return self.superseded(which);
         }
-        if let Err(error) = check_record(basis, next) {
+        if let Err(error) = check_record(precondition, next) {
             self.broken("rules", format!("a planned view breaks a rule: {error}"));
         }
         let mut spec = StandbyViewSpec::from(next);
-        if let Some(consent) = basis.consent(next) {
+        if let Some(consent) = precondition.approval(next) {
             spec = spec.with_consent(consent);
         }
         let known = &planned.0.losses;
-        let losses = join_losses(known, basis.loss().map_or(&[], std::slice::from_ref));
-        let planned_move = planned.1.phase == Phase::HandingOver && matches!(basis, Basis::View(_));
+        let losses = join_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
+        let planned_move = planned.1.phase == Phase::SwitchingOver
+            && matches!(precondition, Precondition::View(_));
         let recording = Recording {
             spec,
             losses,

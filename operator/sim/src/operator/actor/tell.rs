@@ -27,7 +27,7 @@ impl World {
             .actions
             .iter()
             .find_map(|planned| match &planned.action {
-                Action::Push {
+                Action::PushView {
                     await_nodes,
                     previous_stopped,
                 } => Some(Rc::new(Push {
@@ -70,11 +70,11 @@ impl World {
             plan.actions
                 .iter()
                 .find_map(|planned| match &planned.action {
-                    Action::Announce { node, .. } => {
+                    Action::PublishEndpoint { node, .. } => {
                         let ip = pods.get(node).and_then(|pod| pod.ip);
                         Some(ip.map(|ip| (node.clone(), ip)))
                     }
-                    Action::Withdraw => Some(None),
+                    Action::WithdrawEndpoint => Some(None),
                     _ => None,
                 });
         let Some(target) = wanted else { return };
@@ -120,7 +120,7 @@ impl World {
             Response::Written(version) => {
                 actor.slice_version = Some(*version);
                 if let Some((name, _)) = &target {
-                    actor.memory.announced(name, now);
+                    actor.memory.endpoint_published(name, now);
                 }
                 actor.announced = Some((target, now));
                 actor.announce_retry.note(true, now, HOT_RETRY_MAX_MS);

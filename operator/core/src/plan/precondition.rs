@@ -11,13 +11,13 @@ const MAY_LOSE_LENGTH_MAX: usize = 1_000;
 
 /// What a view is recorded on top of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Basis {
+pub enum Precondition {
     /// Nothing: there must be no view object.
-    Nothing,
+    NoView,
     /// This recorded view, and no other.
     View(View),
     /// This recorded view, and a person's consent to losing what the promoted node lacks.
-    Loss {
+    DataLoss {
         /// The recorded view.
         view: View,
         /// What is kept for ever.
@@ -25,7 +25,7 @@ pub enum Basis {
     },
     /// Nothing, or something older than the nodes have: every node was asked, or a person consented to
     /// going on without (V10).
-    Nodes {
+    Recovery {
         /// What is recorded, if anything.
         recorded: Option<View>,
         /// The proof.
@@ -35,24 +35,24 @@ pub enum Basis {
     },
 }
 
-impl Basis {
+impl Precondition {
     /// What may be lost by it, and is kept for ever.
     #[must_use]
     pub fn loss(&self) -> Option<&DataLoss> {
         match self {
-            Self::Nothing | Self::View(_) => None,
-            Self::Loss { record, .. } => Some(record),
-            Self::Nodes { record, .. } => record.as_ref(),
+            Self::NoView | Self::View(_) => None,
+            Self::DataLoss { record, .. } => Some(record),
+            Self::Recovery { record, .. } => record.as_ref(),
         }
     }
 
     /// Whether `recorded` is exactly what was planned on.
     #[must_use]
-    pub fn is(&self, recorded: Option<&View>) -> bool {
+    pub fn holds(&self, recorded: Option<&View>) -> bool {
         match self {
-            Self::Nothing => recorded.is_none(),
-            Self::View(view) | Self::Loss { view, .. } => recorded == Some(view),
-            Self::Nodes { recorded: was, .. } => recorded == was.as_ref(),
+            Self::NoView => recorded.is_none(),
+            Self::View(view) | Self::DataLoss { view, .. } => recorded == Some(view),
+            Self::Recovery { recorded: was, .. } => recorded == was.as_ref(),
         }
     }
 
@@ -60,7 +60,7 @@ impl Basis {
     /// before may be gone or older too.
     #[must_use]
     pub fn is_recovery(&self) -> bool {
-        matches!(self, Self::Nodes { .. })
+        matches!(self, Self::Recovery { .. })
     }
 
     /// What `next` says of the consent to it, if no rule allows it by itself.
@@ -68,10 +68,10 @@ impl Basis {
     /// # Panics
     /// Never: an epoch would have to pass 63 bits.
     #[must_use]
-    pub fn consent(&self, next: &View) -> Option<Consent> {
+    pub fn approval(&self, next: &View) -> Option<Consent> {
         let (kind, by, why, may_lose) = match self {
-            Self::Nothing | Self::View(_) => return None,
-            Self::Loss { record, .. } => (
+            Self::NoView | Self::View(_) => return None,
+            Self::DataLoss { record, .. } => (
                 ConsentKind::AcceptDataLoss,
                 record.by.clone(),
                 record.why.clone(),
@@ -82,7 +82,7 @@ impl Basis {
                 ),
             ),
             // V10: continuing a lost view names its evidence.
-            Self::Nodes {
+            Self::Recovery {
                 recovery,
                 record: None,
                 ..
@@ -92,7 +92,7 @@ impl Basis {
                 "the view object was lost or restored, and every node was asked".into(),
                 format!("nothing: {}", recovery.evidence),
             ),
-            Self::Nodes {
+            Self::Recovery {
                 recovery,
                 record: Some(record),
                 ..
