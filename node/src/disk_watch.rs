@@ -165,7 +165,7 @@ mod tests {
         let full = io::Error::from(io::ErrorKind::StorageFull);
         assert!(is_disk_full(&full));
         let wrapped = LogError::Io {
-            doing: "append",
+            operation: "append",
             source: full,
         };
         assert!(is_disk_full(&wrapped));

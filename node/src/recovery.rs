@@ -2,7 +2,7 @@
 //!
 //! It never repairs by guessing: what cannot be continued is refilled from the primary.
 
-use standby_core::replica::Doubt;
+use standby_core::replica::RefusalReason;
 use standby_core::{LogOutline, Position};
 use standby_store::log::{LogError, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
@@ -13,7 +13,7 @@ pub struct Fitted {
     /// The log's outline.
     pub outline: LogOutline,
     /// Why the node must not lead.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<RefusalReason>,
 }
 
 /// Whether the state could be rebuilt if it were lost: from the log, or from another node that has everything.
@@ -35,7 +35,7 @@ pub fn fit(
         last: recovered.last,
     };
     if let Some(damage) = &recovered.damaged {
-        let doubt = Some(Doubt::DamagedLog {
+        let doubt = Some(RefusalReason::DamagedLog {
             what: damage.to_string(),
         });
         return Ok(Fitted { outline, doubt });
@@ -45,7 +45,7 @@ pub fn fit(
         let base = recovered.base;
         return Ok(Fitted {
             outline,
-            doubt: Some(Doubt::LostState { applied, base }),
+            doubt: Some(RefusalReason::LostState { applied, base }),
         });
     }
     if outline.epoch_at(applied.index) == Some(applied.epoch) {
@@ -75,7 +75,7 @@ mod tests {
 
     use bytes::Bytes;
     use standby_core::{Entry, Epoch, Index};
-    use standby_etcd::state::{EtcdState, REWRITTEN_FROM};
+    use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
     use standby_interface::StateMachine as _;
     use standby_store::engine::{FjallEngine, FjallOptions};
     use standby_store::log::{Log, LogOptions};
@@ -118,7 +118,7 @@ mod tests {
     fn a_state_that_the_log_cannot_continue_is_doubted() {
         assert!(matches!(
             fitted(Position::START).doubt,
-            Some(Doubt::LostState { .. })
+            Some(RefusalReason::LostState { .. })
         ));
     }
 
@@ -145,7 +145,7 @@ mod tests {
     }
 
     fn state_in(volume: &Volume) -> EtcdState {
-        let options = FjallOptions::with_apart(REWRITTEN_FROM);
+        let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
         let engine = FjallEngine::open(&volume.engine_dir(), &options);
         EtcdState::open(Arc::new(engine.expect("it opens"))).expect("it is whole")
     }

@@ -18,7 +18,7 @@ use crossbeam_channel::bounded;
 use prometheus::Registry;
 use standby_core::View;
 use standby_core::replica::Input;
-use standby_etcd::server::{EtcdServer, Onward, ServerOptions};
+use standby_etcd::server::{EtcdServer, Forwarder, ServerOptions};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts};
 use standby_etcd::state::Outcome;
 use standby_interface::{Role, RoleInfo};
@@ -122,7 +122,9 @@ async fn serve(
         Some(error) = unserved.recv() => Err(error),
     };
     if told.is_ok() {
-        engine.hand_over(config.standalone, server.onward()).await;
+        engine
+            .hand_over(config.standalone, server.forwarder())
+            .await;
     }
     shutdown.cancel();
     tasks.close();
@@ -210,7 +212,7 @@ impl Engine {
         let options = ServerOptions {
             watch_progress_interval_ms,
             registry,
-            onward: self.onward.clone(),
+            forwarder: self.forwarder.clone(),
         };
         EtcdServer::new(node, self.hub.clone(), options)
     }
@@ -267,7 +269,7 @@ impl Engine {
 
     /// A primary asks to be relieved, and waits a while for it; one that just was lets its clients go on to
     /// the next for a moment longer.
-    async fn hand_over(&self, standalone: bool, onward: &Onward) {
+    async fn hand_over(&self, standalone: bool, forwarder: &Forwarder) {
         let mut role = self.handles.role.clone();
         let leads = role.borrow().role.is_primary();
         if !standalone && leads {
@@ -283,7 +285,7 @@ impl Engine {
                 return;
             }
         }
-        if onward.is_away() {
+        if forwarder.is_active() {
             tokio::time::sleep(Duration::from_millis(RELIEVED_MS)).await;
         }
     }

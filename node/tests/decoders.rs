@@ -13,7 +13,7 @@ use standby_core::{
     ClusterId, Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, View,
 };
 use standby_node::peers::wire::{self, Packet};
-use standby_store::log::{Seal, decode_frame, encode_frame};
+use standby_store::log::{FrameContext, decode_frame, encode_frame};
 
 fn at(epoch: u64, index: u64) -> Position {
     Position::new(Epoch(epoch), Index(index))
@@ -118,7 +118,7 @@ proptest! {
         index in prop::sample::select(vec![0, 1, 2, u64::MAX]),
     ) {
         let mut frames = BytesMut::new();
-        encode_frame(Seal::WIRE, 0, &Entry::open(at(1, index)), &mut frames);
+        encode_frame(FrameContext::WIRE, 0, &Entry::open(at(1, index)), &mut frames);
         decode(wire::encode_append(Epoch(1), at(1, previous), Index(0), frames.freeze()));
     }
 
@@ -128,7 +128,7 @@ proptest! {
         segment in 0..3_u64,
     ) {
         let given = bytes.len();
-        let seal = Seal::of_segment(segment, 7);
+        let seal = FrameContext::of_segment(segment, 7);
         if let Ok(frame) = decode_frame(seal, &bytes.into()) {
             prop_assert!(frame.bytes <= given);
         }
@@ -142,10 +142,10 @@ proptest! {
     ) {
         let entry = Entry::data(at(3, 9), payload.into());
         let mut bytes = Vec::new();
-        encode_frame(Seal::of_segment(1, 7), 0, &entry, &mut bytes);
+        encode_frame(FrameContext::of_segment(1, 7), 0, &entry, &mut bytes);
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
-        if let Ok(frame) = decode_frame(Seal::of_segment(1, 7), &bytes.into()) {
+        if let Ok(frame) = decode_frame(FrameContext::of_segment(1, 7), &bytes.into()) {
             prop_assert_eq!(frame.entry, entry, "only the padding is not checked");
         }
     }

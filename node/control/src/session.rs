@@ -140,7 +140,9 @@ mod tests {
     async fn what_one_end_tells_the_other_hears_in_order() {
         let (mut operator, mut node) = pair(8);
         for sequence in 1..=3 {
-            operator.tell(&order(sequence)).expect("the send buffer has space");
+            operator
+                .tell(&order(sequence))
+                .expect("the send buffer has space");
         }
         let told = async {
             // Only flushes; no message arrives.
@@ -164,7 +166,8 @@ mod tests {
     async fn an_end_that_takes_nothing_is_heard_all_the_same() {
         let (mut operator, mut node) = pair(16);
         // More than the connection buffers, in both directions.
-        node.tell(&report(1, 4_000)).expect("the send buffer has space");
+        node.tell(&report(1, 4_000))
+            .expect("the send buffer has space");
         operator.tell(&order(1)).expect("the send buffer has space");
         let serving = async {
             let ordered = node.hear().await.expect("the session is open");
@@ -185,7 +188,9 @@ mod tests {
         let (mut operator, mut node) = pair(16);
         node.tell(&report(1, UNSENT_BYTES_MAX * 2))
             .expect("a single message is always accepted");
-        let refused = node.tell(&report(2, 1)).expect_err("the send buffer is full");
+        let refused = node
+            .tell(&report(2, 1))
+            .expect_err("the send buffer is full");
         assert!(matches!(refused, SessionError::Full(waits) if waits > UNSENT_BYTES_MAX));
         let mut sequence = 0;
         let full = loop {
@@ -218,7 +223,10 @@ mod tests {
             .write_all(&[0, 0, 0, 2, 0xff, 0xff])
             .await
             .expect("the write succeeds");
-        let error = operator.hear().await.expect_err("the frame is not a message");
+        let error = operator
+            .hear()
+            .await
+            .expect_err("the frame is not a message");
         assert!(matches!(error, SessionError::Decode(_)), "{error}");
     }
 }

@@ -95,7 +95,7 @@ impl fmt::Display for ClusterId {
 
 /// Part of the error that a node exits with when its volume belongs to another cluster. Such a node
 /// sends no report, so the operator searches its termination message for this text.
-pub const OF_ANOTHER_CLUSTER: &str = "data directory belongs to cluster";
+pub const FOREIGN_VOLUME_MESSAGE: &str = "data directory belongs to cluster";
 
 /// The random identifier of a volume, generated on first use. 16 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

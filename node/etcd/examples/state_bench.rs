@@ -10,7 +10,7 @@ use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_etcd::command;
 use standby_etcd::pb::etcdserverpb::{PutRequest, RangeRequest};
-use standby_etcd::state::{EtcdState, EventSink, REWRITTEN_FROM};
+use standby_etcd::state::{EtcdState, EventSink, HOT_KEYS_FROM};
 use standby_etcd::watch::RevisionEvents;
 use standby_interface::StateMachine;
 use standby_store::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
@@ -88,7 +88,7 @@ fn main() {
         }
         if wanted != "memory" {
             let dir = tempfile::tempdir().expect("a directory for the engine");
-            let options = FjallOptions::with_apart(REWRITTEN_FROM);
+            let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
             let engine = FjallEngine::open(dir.path(), &options).expect("a new engine");
             measure("fjall", keys, Arc::new(engine));
         }

@@ -1,6 +1,6 @@
 //! What clients are refused with. The texts and codes are etcd's: clients match both.
 
-use standby_interface::Refusal;
+use standby_interface::ReplicationError;
 use tonic::{Code, Status};
 
 use crate::limits::MAX_TXN_LEVELS;
@@ -115,17 +115,17 @@ impl From<standby_store::engine::EngineError> for EtcdError {
 
 /// A refusal of replication. An outcome that is not known stays "unavailable", never a definite
 /// failure.
-impl From<Refusal> for EtcdError {
-    fn from(refusal: Refusal) -> Self {
+impl From<ReplicationError> for EtcdError {
+    fn from(refusal: ReplicationError) -> Self {
         match refusal {
-            Refusal::NotPrimary => Self::NotSupportedForLearner,
-            Refusal::RoleLost => Self::LeaderChanged,
-            Refusal::Timeout { .. } => Self::Timeout,
-            Refusal::Overloaded => Self::TooManyRequests,
-            Refusal::TooLarge { .. } => Self::RequestTooLarge,
-            Refusal::DiskFull { .. } => Self::NoSpace,
-            Refusal::NotSynchronous { .. } => Self::BadLeaderTransferee,
-            Refusal::ShuttingDown => Self::Stopped,
+            ReplicationError::NotPrimary => Self::NotSupportedForLearner,
+            ReplicationError::RoleLost => Self::LeaderChanged,
+            ReplicationError::Timeout { .. } => Self::Timeout,
+            ReplicationError::Overloaded => Self::TooManyRequests,
+            ReplicationError::TooLarge { .. } => Self::RequestTooLarge,
+            ReplicationError::DiskFull { .. } => Self::NoSpace,
+            ReplicationError::NotSynchronous { .. } => Self::BadLeaderTransferee,
+            ReplicationError::ShuttingDown => Self::Stopped,
         }
     }
 }

@@ -23,7 +23,7 @@ pub enum Renewal {
     /// There is no such lease.
     Unknown,
     /// The lease ran out, but is not yet gone: its fate is to be waited for.
-    RanOut,
+    Expired,
     /// This node is not the primary (any more).
     NotPrimary,
 }
@@ -229,7 +229,7 @@ impl Lessor {
         match term.timers.get(&id).copied() {
             None => Renewal::Unknown,
             // `now` may have been read before its expiry was sent.
-            Some(timer) if timer.retry.is_some() || timer.deadline <= now => Renewal::RanOut,
+            Some(timer) if timer.retry.is_some() || timer.deadline <= now => Renewal::Expired,
             Some(timer) => {
                 let deadline = now.plus(span_of(timer.grant.ttl_s));
                 term.set(

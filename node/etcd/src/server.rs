@@ -16,5 +16,5 @@ mod preface;
 pub use connections::Lifetimes;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};
-pub use forward::Onward;
+pub use forward::Forwarder;
 pub use listen::{ALPN_PROTOCOLS, ClientServer, TlsSource};

@@ -6,5 +6,5 @@ mod replication;
 
 pub use machine::{MachineError, SnapshotChunk, SnapshotSource, StateMachine};
 pub use replication::{
-    MemberInfo, Refusal, Replication, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };

@@ -19,7 +19,7 @@ pub enum MachineError {
     },
     /// An entry or a snapshot cannot be decoded: it is damaged, or a newer version wrote it.
     #[error("state at {position}: cannot decode: {what}")]
-    Incomprehensible {
+    Undecodable {
         /// The position of the entry or snapshot.
         position: Position,
         /// What is wrong with it.

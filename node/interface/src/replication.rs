@@ -50,7 +50,7 @@ pub struct RoleInfo {
 
 /// Why a replication request failed. The request had no effect unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ReplicationError {
     /// This node is not the primary; nothing was written.
     #[error("this node is not the primary")]
     NotPrimary,
@@ -124,7 +124,8 @@ pub struct StatusInfo {
 }
 
 /// The future returned by [`Replication`] methods.
-pub type ReplicationFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Refusal>> + Send + 'a>>;
+pub type ReplicationFuture<'a, T> =
+    Pin<Box<dyn Future<Output = Result<T, ReplicationError>> + Send + 'a>>;
 
 /// Replication, as a protocol server sees it. `O` is the state machine's outcome.
 pub trait Replication<O>: Send + Sync + 'static {

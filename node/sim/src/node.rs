@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_core::replica::{Doubt, Mutant, ReadTicket, Replica, SessionId, Start, Timing};
+use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, SessionId, Start, Timing};
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
 
 use crate::disk::{Disk, Durable, command_of};
@@ -89,7 +89,7 @@ impl SimNode {
                     .disk
                     .damage
                     .clone()
-                    .map(|what| Doubt::DamagedLog { what }),
+                    .map(|what| RefusalReason::DamagedLog { what }),
                 timing,
             },
             now,

@@ -1,5 +1,5 @@
 //! The simulation's teeth: each rule is broken on purpose, in every node, and some seed must notice.
-//! `GrantWhileStoring` and `ConflictOverlooked` are left to tests of the core (`v2_no_lease_is_granted_…`,
+//! `GrantWhileStoring` and `ConflictIgnored` are left to tests of the core (`v2_no_lease_is_granted_…`,
 //! `v10_another_view_…`).
 //! A simulation that would let one of these pass proves nothing by passing itself.
 
@@ -36,7 +36,7 @@ fn assert_noticed(mutant: Mutant, seeds: u64) {
 
 #[test]
 fn entries_of_a_lower_epoch_is_noticed() {
-    assert_noticed(Mutant::AppendOfLowerEpoch, 5);
+    assert_noticed(Mutant::AppendFromLowerEpoch, 5);
 }
 
 #[test]
@@ -56,17 +56,17 @@ fn a_commit_with_nobody_is_noticed() {
 
 #[test]
 fn a_promise_that_is_not_kept_is_noticed() {
-    assert_noticed(Mutant::PromiseIgnored, 20);
+    assert_noticed(Mutant::PendingStandbyIgnored, 20);
 }
 
 #[test]
 fn a_node_complete_with_a_part_is_noticed() {
-    assert_noticed(Mutant::CompleteWithPartOfLog, 40);
+    assert_noticed(Mutant::CompleteWithPartialLog, 40);
 }
 
 #[test]
 fn an_answer_to_an_earlier_presentation_is_noticed() {
-    assert_noticed(Mutant::AnswerToEarlierHello, 20);
+    assert_noticed(Mutant::StaleWelcomeAccepted, 20);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn assert_noticed_by(script: fn(u64, Option<Mutant>), mutant: Mutant) {
 fn a_new_primary_that_does_not_wait_for_leases_is_noticed() {
     assert_noticed_by(
         scenario::a_granter_is_promoted_at_once,
-        Mutant::ServeBeforeLeaseIsOver,
+        Mutant::ServeBeforeLeaseExpiry,
     );
 }
 
@@ -112,7 +112,7 @@ fn a_lease_granted_two_epochs_ago_and_forgotten_is_noticed() {
 fn a_proof_about_one_primary_taken_for_all_is_noticed() {
     assert_noticed_by(
         scenario::the_second_primary_is_proven_dead_the_first_is_not,
-        Mutant::ProofTakenForAll,
+        Mutant::StopProofClearsAllGrants,
     );
 }
 
@@ -128,7 +128,7 @@ fn a_lease_without_the_promised_nodes_is_noticed() {
 fn a_cut_of_what_is_committed_is_noticed() {
     assert_noticed_by(
         scenario::the_volume_of_the_primary_is_put_back,
-        Mutant::CutCommitted,
+        Mutant::TruncateCommitted,
     );
 }
 
@@ -144,7 +144,7 @@ fn a_primary_that_begins_to_write_in_a_view_it_may_have_led_is_noticed() {
 fn a_view_with_nobody_that_is_led_twice_is_noticed() {
     assert_noticed_by(
         scenario::a_view_with_nobody_is_told_to_a_volume_that_was_put_back,
-        Mutant::RunOverlooked,
+        Mutant::RunIgnored,
     );
 }
 
@@ -152,7 +152,7 @@ fn a_view_with_nobody_that_is_led_twice_is_noticed() {
 fn a_standby_that_was_put_back_while_the_primary_restarted_is_noticed() {
     assert_noticed_by(
         scenario::the_standby_is_put_back_while_the_primary_restarts,
-        Mutant::CompleteTakenOnTrust,
+        Mutant::CompleteNodeUnchecked,
     );
 }
 
@@ -160,6 +160,6 @@ fn a_standby_that_was_put_back_while_the_primary_restarted_is_noticed() {
 fn an_old_primary_that_was_put_back_while_another_took_over_is_noticed() {
     assert_noticed_by(
         scenario::the_old_primary_is_put_back_while_another_takes_over,
-        Mutant::CompleteTakenOnTrust,
+        Mutant::CompleteNodeUnchecked,
     );
 }

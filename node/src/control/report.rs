@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use standby_control::v1;
 use standby_core::Epoch;
-use standby_core::replica::{Doubt, LinkState, PeerStatus, RoleKind, Status as CoreStatus};
+use standby_core::replica::{LinkState, PeerStatus, RefusalReason, RoleKind, Status as CoreStatus};
 
 use super::Session;
 use crate::limits::STALL_TOLD_MS;
@@ -78,7 +78,10 @@ impl Session {
             version: env!("CARGO_PKG_VERSION").into(),
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
-            doubts_view: status.doubt.as_ref().is_some_and(Doubt::is_about_view),
+            doubts_view: status
+                .doubt
+                .as_ref()
+                .is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),
             quota_reached: self.shared.quota_reached.load(Ordering::Relaxed),
             log_unconfirmed: status.log_unconfirmed,

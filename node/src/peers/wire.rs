@@ -8,7 +8,7 @@ use standby_core::ClusterId;
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
-use standby_store::log::{Seal, decode_frame, encode_frame, frame_bytes};
+use standby_store::log::{FrameContext, decode_frame, encode_frame, frame_bytes};
 
 /// What comes over a connection.
 #[derive(Debug)]
@@ -218,7 +218,7 @@ pub fn encode(message: &Message) -> Bytes {
                 .sum();
             let mut frames = BytesMut::with_capacity(size);
             for entry in entries {
-                encode_frame(Seal::WIRE, 0, entry, &mut frames);
+                encode_frame(FrameContext::WIRE, 0, entry, &mut frames);
             }
             return encode_append(*epoch, *previous, *commit, frames.freeze());
         }
@@ -363,7 +363,7 @@ fn decode_append(append: WireAppend) -> Result<Message, WireError> {
     let mut rest = append.frames;
     let mut before = previous;
     while !rest.is_empty() {
-        let frame = decode_frame(Seal::WIRE, &rest)
+        let frame = decode_frame(FrameContext::WIRE, &rest)
             .map_err(|error| WireError::Content(format!("append.frames: {error}")))?;
         let position = frame.entry.position;
         // Checked: a peer may claim the last index there is.

@@ -10,7 +10,7 @@ use std::vec;
 
 use crossbeam_channel::Sender;
 use standby_core::{Entry, Index, Position};
-use standby_interface::{MachineError, Refusal, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, ReplicationError, SnapshotSource, StateMachine};
 use standby_store::log::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
@@ -34,7 +34,7 @@ pub enum ApplyJob<O> {
         waiters: Vec<(Index, Reply<O>)>,
     },
     /// Answer reads once everything before this job is applied.
-    Reads(Vec<oneshot::Sender<Result<(), Refusal>>>),
+    Reads(Vec<oneshot::Sender<Result<(), ReplicationError>>>),
     /// Open a snapshot for a follower.
     Snapshot(SnapshotRequest),
     /// A piece of a snapshot from the primary; the first empties the state.

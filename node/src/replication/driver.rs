@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use standby_core::replica::{Input, Output, ReadTicket, Replica, RoleKind, SessionId, Status};
 use standby_core::{Epoch, Index, Message, NodeId, Position, View};
-use standby_interface::{Refusal, RoleInfo};
+use standby_interface::{ReplicationError, RoleInfo};
 use standby_store::volume::{PeerAddress, StoredView};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -60,7 +60,7 @@ pub enum Command {
     /// Commands of clients wait.
     Proposed,
     /// A linearizable read that found no lease.
-    Read(oneshot::Sender<Result<(), Refusal>>),
+    Read(oneshot::Sender<Result<(), ReplicationError>>),
     /// Everything the core knows, now.
     Status(oneshot::Sender<Status>),
     /// News from the other threads and the control port.
@@ -162,7 +162,7 @@ pub struct Driver<O> {
     parts: DriverParts<O>,
     links: BTreeMap<SessionId, mpsc::UnboundedSender<PeerLink>>,
     pending: Pending<O>,
-    reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), Refusal>>>,
+    reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), ReplicationError>>>,
     next_ticket: u64,
     /// When to look next for clients that gave up.
     forget_due: Micros,
@@ -408,7 +408,11 @@ impl<O: Send + 'static> Driver<O> {
         self.publish();
     }
 
-    fn carry_out(&mut self, output: Output, ready: &mut Vec<oneshot::Sender<Result<(), Refusal>>>) {
+    fn carry_out(
+        &mut self,
+        output: Output,
+        ready: &mut Vec<oneshot::Sender<Result<(), ReplicationError>>>,
+    ) {
         match output {
             Output::StoreView(view) => self.log_job(LogJob::StoreView(self.stored(view))),
             Output::Append(entries) => {
@@ -469,7 +473,7 @@ impl<O: Send + 'static> Driver<O> {
             Output::ReadRefused(ticket) => {
                 if let Some(reply) = self.reads.remove(&ticket) {
                     // A client that has gone does not need the answer.
-                    let _ = reply.send(Err(Refusal::RoleLost));
+                    let _ = reply.send(Err(ReplicationError::RoleLost));
                 }
             }
             Output::Role(kind) => self.role_changed(kind),
@@ -489,7 +493,7 @@ impl<O: Send + 'static> Driver<O> {
         self.digest_due = Micros(0);
         self.under_way.clear();
         if !matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
-            self.pending.refuse_all(&Refusal::RoleLost);
+            self.pending.refuse_all(&ReplicationError::RoleLost);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
 use standby_interface::{
-    MemberInfo, Refusal, Replication, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::log::LogReader;
@@ -51,12 +51,12 @@ struct Waiting<'a> {
 }
 
 impl<'a> Waiting<'a> {
-    fn enter(shared: &'a Shared, bytes: usize) -> Result<Self, Refusal> {
+    fn enter(shared: &'a Shared, bytes: usize) -> Result<Self, ReplicationError> {
         let count = shared.waiting.fetch_add(1, Ordering::Relaxed);
         let total = shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
         let entered = Self { shared, bytes };
         if count >= PROPOSALS_IN_FLIGHT_MAX || total >= PROPOSALS_IN_FLIGHT_BYTES {
-            return Err(Refusal::Overloaded);
+            return Err(ReplicationError::Overloaded);
         }
         Ok(entered)
     }
@@ -97,21 +97,23 @@ impl Drop for Wish<'_> {
 
 impl<O: Send + 'static> NodeReplication<O> {
     async fn answer<T>(
-        reply: oneshot::Receiver<Result<T, Refusal>>,
+        reply: oneshot::Receiver<Result<T, ReplicationError>>,
         limit_ms: u64,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ReplicationError> {
         match tokio::time::timeout(Duration::from_millis(limit_ms), reply).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(Refusal::ShuttingDown),
-            Err(_) => Err(Refusal::Timeout { after_ms: limit_ms }),
+            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
+            Err(_) => Err(ReplicationError::Timeout { after_ms: limit_ms }),
         }
     }
 
-    fn send(&self, command: Command) -> Result<(), Refusal> {
-        self.driver.send(command).map_err(|_| Refusal::ShuttingDown)
+    fn send(&self, command: Command) -> Result<(), ReplicationError> {
+        self.driver
+            .send(command)
+            .map_err(|_| ReplicationError::ShuttingDown)
     }
 
-    async fn applied(&self, index: Index) -> Result<(), Refusal> {
+    async fn applied(&self, index: Index) -> Result<(), ReplicationError> {
         if self.shared.applied() >= index {
             return Ok(());
         }
@@ -119,18 +121,18 @@ impl<O: Send + 'static> NodeReplication<O> {
         let waited = applied.wait_for(|now| *now >= index);
         match tokio::time::timeout(Duration::from_millis(READ_TIMEOUT_MS), waited).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(Refusal::ShuttingDown),
-            Err(_) => Err(Refusal::Timeout {
+            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
+            Err(_) => Err(ReplicationError::Timeout {
                 after_ms: READ_TIMEOUT_MS,
             }),
         }
     }
 
     /// A larger command would be refused by the log, after which this node could not go on.
-    fn fits_into_log(payload: &Bytes) -> Result<(), Refusal> {
+    fn fits_into_log(payload: &Bytes) -> Result<(), ReplicationError> {
         let (given_bytes, most_bytes) = (payload.len(), FRAME_PAYLOAD_MAX_BYTES);
         if given_bytes > most_bytes {
-            return Err(Refusal::TooLarge {
+            return Err(ReplicationError::TooLarge {
                 given_bytes,
                 most_bytes,
             });
@@ -138,12 +140,12 @@ impl<O: Send + 'static> NodeReplication<O> {
         Ok(())
     }
 
-    fn disk_has_room(&self) -> Result<(), Refusal> {
+    fn disk_has_room(&self) -> Result<(), ReplicationError> {
         if !self.shared.disk_full.load(Ordering::Relaxed) {
             return Ok(());
         }
         let total = self.shared.disk_total.load(Ordering::Relaxed);
-        Err(Refusal::DiskFull {
+        Err(ReplicationError::DiskFull {
             free_bytes: self.shared.disk_free.load(Ordering::Relaxed),
             needed_bytes: crate::disk_watch::reserve_bytes(total),
         })
@@ -151,18 +153,18 @@ impl<O: Send + 'static> NodeReplication<O> {
 
     /// Has the operator told whom clients want for a primary, until it is so or for as long as a
     /// command may take.
-    async fn ask_for_switchover(&self, name: String) -> Result<(), Refusal> {
+    async fn ask_for_switchover(&self, name: String) -> Result<(), ReplicationError> {
         let Some(view) = self.view.borrow().clone() else {
-            return Err(Refusal::NotPrimary);
+            return Err(ReplicationError::NotPrimary);
         };
         if view.primary != self.node {
-            return Err(Refusal::NotPrimary);
+            return Err(ReplicationError::NotPrimary);
         }
         if view.primary.name == name {
             return Ok(());
         }
         if !view.synchronous.iter().any(|node| node.name == name) {
-            return Err(Refusal::NotSynchronous { name });
+            return Err(ReplicationError::NotSynchronous { name });
         }
         tracing::info!(to = name, "a client asks for a switchover");
         let wish = Wish::make(&self.shared, view.epoch, name.clone());
@@ -176,10 +178,10 @@ impl<O: Send + 'static> NodeReplication<O> {
         let moved = tokio::time::timeout(Duration::from_millis(after_ms), moved).await;
         drop(wish);
         match moved {
-            Err(_) => Err(Refusal::Timeout { after_ms }),
-            Ok(Err(_)) => Err(Refusal::ShuttingDown),
+            Err(_) => Err(ReplicationError::Timeout { after_ms }),
+            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
             Ok(Ok(info)) if info.primary.as_ref().is_some_and(|n| n.name == name) => Ok(()),
-            Ok(Ok(_)) => Err(Refusal::RoleLost),
+            Ok(Ok(_)) => Err(ReplicationError::RoleLost),
         }
     }
 
@@ -241,7 +243,7 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
                 return self.applied(index).await;
             }
             if matches!(self.role.borrow().role, Role::Follower | Role::Unassigned) {
-                return Err(Refusal::NotPrimary);
+                return Err(ReplicationError::NotPrimary);
             }
             let waiting = Waiting::enter(&self.shared, 0)?;
             let (reply, answer) = oneshot::channel();

@@ -188,7 +188,7 @@ impl LogThread {
     /// Notes on disk how far the log is durable. A damaged log says so by itself, and its node waits to
     /// be told what becomes of it.
     fn mark(&mut self) {
-        self.settle_view();
+        self.mirror_view();
         match self.log.mark() {
             Ok(()) | Err(LogError::Damaged(_)) => {}
             Err(error) => fatal("marking the log", &error),
@@ -196,8 +196,8 @@ impl LogThread {
     }
 
     /// Nobody waits for the second copy of the view.
-    fn settle_view(&mut self) {
-        let settled = self.volume.settle_view();
+    fn mirror_view(&mut self) {
+        let settled = self.volume.mirror_view();
         settled.unwrap_or_else(|error| fatal("storing the view a second time", &error));
     }
 
@@ -259,7 +259,7 @@ impl LogThread {
     }
 
     fn release(&mut self, checkpoint: Index, peers: Index, retain_bytes: u64) {
-        self.settle_view();
+        self.mirror_view();
         // Nothing is kept for nodes that come back while the disk is full, or the state needs the room.
         let wants_room = self.shared.wants_room();
         let keep_bytes = if wants_room { 0 } else { retain_bytes };

@@ -46,8 +46,8 @@ impl Disk for SmallDisk {
         self.inner.remove(name)
     }
 
-    fn sync_names(&self) -> io::Result<()> {
-        self.inner.sync_names()
+    fn sync_dir(&self) -> io::Result<()> {
+        self.inner.sync_dir()
     }
 }
 
@@ -56,7 +56,7 @@ fn bench() -> Bench {
     let volume = Volume::open(dir.path(), "a").expect("a new volume opens");
     let options = LogOptions {
         segment_bytes: 16 << 10,
-        prepare_ahead: false,
+        preallocate: false,
         ..LogOptions::default()
     };
     let full = Arc::new(AtomicBool::new(false));

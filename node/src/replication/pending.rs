@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use standby_core::{Index, Position};
-use standby_interface::Refusal;
+use standby_interface::ReplicationError;
 use tokio::sync::oneshot;
 
 use crate::limits::{UNCOMMITTED_BYTES, UNCOMMITTED_MAX, UNCOMMITTED_STALLED_DIVISOR};
 
 /// Where the answer to a command goes.
-pub type Reply<O> = oneshot::Sender<Result<(Position, O), Refusal>>;
+pub type Reply<O> = oneshot::Sender<Result<(Position, O), ReplicationError>>;
 
 /// A command that waits.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl<O> Pending<O> {
 
     /// Answers everything with a refusal: the node lost its role, and what becomes of the commands is
     /// not known.
-    pub fn refuse_all(&mut self, refusal: &Refusal) {
+    pub fn refuse_all(&mut self, refusal: &ReplicationError) {
         self.bytes = 0;
         for Waiting { reply, .. } in self.waiting.drain(..) {
             // A client that has gone does not need the answer.
@@ -98,7 +98,7 @@ mod tests {
         assert!(!pending.has_room(LARGE_DISK));
         assert_eq!(pending.through(Index(1)).len(), 1);
         assert!(pending.has_room(LARGE_DISK));
-        pending.refuse_all(&Refusal::RoleLost);
+        pending.refuse_all(&ReplicationError::RoleLost);
         assert!(pending.through(Index(2)).is_empty());
     }
 

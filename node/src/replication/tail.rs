@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
-use standby_store::log::{LogError, LogReader, Seal, encode_frame, frame_bytes};
+use standby_store::log::{FrameContext, LogError, LogReader, encode_frame, frame_bytes};
 
 use super::log_thread_bytes;
 use crate::limits::TAIL_BYTES;
@@ -94,7 +94,7 @@ impl Tail {
             Some(stands) if stands == after => {}
             None if after.index < self.log.base().index => {
                 return Err(LogError::Released {
-                    asked: from,
+                    requested: from,
                     first: self.log.base().index.next(),
                 });
             }
@@ -110,7 +110,7 @@ impl Tail {
             .sum();
         let mut bytes = BytesMut::with_capacity(size);
         for entry in &entries {
-            encode_frame(Seal::WIRE, 0, entry, &mut bytes);
+            encode_frame(FrameContext::WIRE, 0, entry, &mut bytes);
         }
         Ok(Some(TailFrames {
             bytes: bytes.freeze(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use standby_core::{Epoch, NodeId};
 use standby_etcd::limits::REQUESTS_HELD_MS;
-use standby_etcd::server::{EtcdServer, Onward};
+use standby_etcd::server::{EtcdServer, Forwarder};
 use standby_etcd::state::Outcome;
 use standby_interface::{Role, RoleInfo};
 use tokio::sync::watch;
@@ -43,7 +43,7 @@ impl Clients {
             let steps_down = now.role == Role::SteppedDown && moved_out != Some(now.epoch);
             // Requests are held from before the role changes, and a role that is held for a moment only may
             // not be seen.
-            let held = self.server.onward().is_away() && now.role != Role::SteppedDown;
+            let held = self.server.forwarder().is_active() && now.role != Role::SteppedDown;
             if steps_down || (held && (!now.role.is_primary() || now.epoch != epoch)) {
                 if steps_down {
                     moved_out = Some(now.epoch);
@@ -67,16 +67,16 @@ impl Clients {
     /// long as hosts may take to follow the Service. Whatever comes of it, they are answered here in the
     /// end.
     async fn move_out(&mut self) {
-        let onward = self.server.onward().clone();
-        onward.hold();
+        let forwarder = self.server.forwarder().clone();
+        forwarder.hold();
         let limit = Duration::from_millis(REQUESTS_HELD_MS);
-        let (next, connection) = match timeout(limit, self.find_way(&onward)).await {
+        let (next, connection) = match timeout(limit, self.find_way(&forwarder)).await {
             Ok(Ok(Some(way))) => way,
-            Ok(Ok(None)) => return onward.end(),
-            Ok(Err(error)) => return self.gives_up(&onward, &error.to_string()),
+            Ok(Ok(None)) => return forwarder.stop(),
+            Ok(Err(error)) => return self.gives_up(&forwarder, &error.to_string()),
             Err(_) => {
                 let why = format!("nobody leads after {REQUESTS_HELD_MS} ms");
-                return self.gives_up(&onward, &why);
+                return self.gives_up(&forwarder, &why);
             }
         };
         self.close(&PASSED_ON_CLOSED_AFTER_MS);
@@ -86,7 +86,7 @@ impl Clients {
             _ = connection => Some("the connection to it ended"),
             _ = self.role.wait_for(elsewhere) => Some("another is primary by now"),
         };
-        onward.end();
+        forwarder.stop();
         if let Some(why) = ended_early {
             tracing::info!(why, "requests are passed on to the next primary no more");
             self.close(&CLIENTS_CLOSED_AFTER_MS);
@@ -94,17 +94,20 @@ impl Clients {
     }
 
     /// Clients are refused until they have found the next primary by themselves.
-    fn gives_up(&self, onward: &Onward, why: &str) {
-        onward.end();
+    fn gives_up(&self, forwarder: &Forwarder, why: &str) {
+        forwarder.stop();
         tracing::warn!(why, "requests are not passed on to the next primary");
         self.close(&CLIENTS_CLOSED_AFTER_MS);
     }
 
     /// The next primary may be busy with its promotion: it is tried a few times.
-    async fn find_way(&self, onward: &Onward) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
+    async fn find_way(
+        &self,
+        forwarder: &Forwarder,
+    ) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
         let mut tries = 1;
         loop {
-            match self.pass_on(onward).await {
+            match self.forward_to(forwarder).await {
                 Err(error) if tries < PASS_ON_TRIES && error.kind() != io::ErrorKind::TimedOut => {
                     tracing::debug!(%error, "the next primary is not reached yet");
                     tries += 1;
@@ -117,7 +120,10 @@ impl Clients {
 
     /// Waits until another node leads, which shows in that this one follows it, and connects to it.
     /// Nothing when this node leads again.
-    async fn pass_on(&self, onward: &Onward) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
+    async fn forward_to(
+        &self,
+        forwarder: &Forwarder,
+    ) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
         let settled = |info: &RoleInfo| match info.role {
             Role::Primary | Role::PrimaryWaiting => true,
             Role::Follower => info.primary_alive,
@@ -136,9 +142,11 @@ impl Clients {
             ("https", Some(tls)) => {
                 let limit = Duration::from_millis(HANDSHAKE_MS);
                 let stream = tls.connect(stream, &next.name, limit).await;
-                onward.pass_on(stream.map_err(io::Error::other)?).await
+                forwarder
+                    .forward_to(stream.map_err(io::Error::other)?)
+                    .await
             }
-            ("http", _) => onward.pass_on(stream).await,
+            ("http", _) => forwarder.forward_to(stream).await,
             _ => {
                 let tls = self
                     .tls

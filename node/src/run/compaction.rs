@@ -83,7 +83,7 @@ pub(super) async fn compact(node: Node<Arc<NodeReplication<Outcome>>>, retention
                 // Watches that end are better than writes that are refused.
                 if !node.is_near_quota() || node.role().role != Role::Primary {
                     hurry = Hurry::default();
-                    past.recent().filter(|_| view.has_little_room())
+                    past.recent().filter(|_| view.needs_compaction())
                 } else if hurry.is_time() {
                     let recent = past.recent().filter(|old| *old > view.compacted_revision());
                     recent.or(Some(view.current_revision()))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
 use standby_core::{ClusterId, Epoch, NodeId, View};
-use standby_etcd::server::Onward;
+use standby_etcd::server::Forwarder;
 use standby_etcd::state::{EtcdState, Outcome, ReadView};
 use standby_etcd::watch::WatchHub;
 use standby_interface::{Role, RoleInfo, StateMachine};
@@ -43,7 +43,7 @@ pub(super) struct Engine {
     pub view: ReadView,
     pub hub: WatchHub,
     /// The way of clients to the next primary.
-    pub onward: Onward,
+    pub forwarder: Forwarder,
     pub stored_epoch: Epoch,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     let cluster_id = config.cluster_id.clone();
     let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));
     volume.bind(&cluster_id).context("--cluster-id")?;
-    volume.confirm_view()?;
+    volume.ensure_view_durable()?;
     let stored = volume.load_view()?;
     let node = NodeId {
         name: config.name.clone(),
@@ -112,9 +112,9 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         reader: reader.clone(),
         retain_bytes: retain_bytes(config, &shared),
     };
-    let onward = Onward::default();
+    let forwarder = Forwarder::default();
     let client_url = config.client_url();
-    let handles = start_threads(parts, &shared, (clock, &client_url, &onward), servers)?;
+    let handles = start_threads(parts, &shared, (clock, &client_url, &forwarder), servers)?;
     disk_watch::start(
         config.data_dir.clone(),
         Arc::clone(&shared),
@@ -132,7 +132,7 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         tail,
         view,
         hub,
-        onward,
+        forwarder,
         stored_epoch,
     })
 }
@@ -243,7 +243,7 @@ pub(super) struct Handles {
 fn start_threads(
     parts: Parts,
     shared: &Arc<Shared>,
-    (clock, client_url, onward): (Clock, &str, &Onward),
+    (clock, client_url, forwarder): (Clock, &str, &Forwarder),
     servers: &Handle,
 ) -> anyhow::Result<Handles> {
     // Unbounded, since the driver must never wait for the others: what is under way is bounded where
@@ -279,7 +279,7 @@ fn start_threads(
         shared: Arc::clone(shared),
         servers: servers.clone(),
     };
-    let onward = onward.clone();
+    let forwarder = forwarder.clone();
     let driving = Driver::new(DriverParts {
         replica: parts.replica,
         inbox,
@@ -295,7 +295,7 @@ fn start_threads(
         addresses,
         changed,
         retain_bytes: parts.retain_bytes,
-        hold_clients: Box::new(move || onward.hold()),
+        hold_clients: Box::new(move || forwarder.hold()),
     });
     spawn("log", move || log_thread.run())?;
     spawn("apply", move || apply_thread.run())?;

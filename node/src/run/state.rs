@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use standby_etcd::state::{EtcdState, REWRITTEN_FROM};
+use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
 use standby_interface::MachineError;
 use standby_store::engine::{
     Batch, Engine, EngineError, EngineSnapshot, FjallEngine, FjallOptions, Pair, PairIter,
     Reclaimed,
 };
-use standby_store::limits::ENGINE_REFILL_LEAVES_BYTES;
+use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 use standby_store::volume::Volume;
 
 use super::engine::with_room;
@@ -44,7 +44,7 @@ pub(super) fn open(
     let (dir, aside) = (volume.engine_dir(), volume.damaged_engine_dir());
     let open_now = || open_in(volume, signs);
     let damage = match open_now() {
-        Err(error) if can_rebuild && is_damage(&error) => error,
+        Err(error) if can_rebuild && is_corruption(&error) => error,
         opened => return opened.map(|state| (state, false)),
     };
     let kept_in = aside.display();
@@ -75,7 +75,7 @@ pub(super) fn forget_damaged(volume: &Volume) -> anyhow::Result<()> {
 fn open_in(volume: &Volume, signs: &Signs) -> anyhow::Result<EtcdState> {
     let (dir, options) = (
         volume.engine_dir(),
-        FjallOptions::with_apart(REWRITTEN_FROM),
+        FjallOptions::with_hot_keys_from(HOT_KEYS_FROM),
     );
     let engine = with_room("opening the state", || FjallEngine::open(&dir, &options))?;
     let engine = Checked {
@@ -89,12 +89,12 @@ fn open_in(volume: &Volume, signs: &Signs) -> anyhow::Result<EtcdState> {
 }
 
 /// Whether it is for what the files hold that the state cannot be opened.
-fn is_damage(error: &anyhow::Error) -> bool {
+fn is_corruption(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         let machine = cause.downcast_ref::<MachineError>();
         let engine = cause.downcast_ref::<EngineError>();
-        matches!(machine, Some(MachineError::Incomprehensible { .. }))
-            || engine.is_some_and(EngineError::is_damage)
+        matches!(machine, Some(MachineError::Undecodable { .. }))
+            || engine.is_some_and(EngineError::is_corruption)
     })
 }
 
@@ -111,7 +111,7 @@ struct Checked {
 impl Checked {
     /// What comes instead needs the room more than a state that nobody can read.
     fn make_room(&self) -> Result<(), EngineError> {
-        if self.engine.free_bytes() < ENGINE_REFILL_LEAVES_BYTES {
+        if self.engine.free_bytes() < ENGINE_RESYNC_RESERVE_BYTES {
             return FjallEngine::destroy(&self.aside);
         }
         Ok(())
@@ -140,7 +140,7 @@ impl Checked {
 /// Lets through what was read, and nothing that would have to be damage.
 fn checked<T>(rebuildable: &Rebuildable, read: Result<T, EngineError>) -> Result<T, EngineError> {
     match read {
-        Err(error) if rebuildable.holds() && error.is_damage() => end_process(&Fatal {
+        Err(error) if rebuildable.holds() && error.is_corruption() => end_process(&Fatal {
             what: "reading the state",
             error: error.to_string(),
         }),
@@ -183,18 +183,18 @@ impl Engine for Checked {
         })
     }
 
-    fn begin_refill(&self) -> Result<(), EngineError> {
+    fn begin_resync(&self) -> Result<(), EngineError> {
         self.make_room()?;
-        self.engine.begin_refill()
+        self.engine.begin_resync()
     }
 
-    fn refill(&self, batch: Batch) -> Result<(), EngineError> {
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
         self.make_room()?;
-        self.engine.refill(batch)
+        self.engine.write_resync(batch)
     }
 
-    fn finish_refill(&self) -> Result<(), EngineError> {
-        self.engine.finish_refill()
+    fn finish_resync(&self) -> Result<(), EngineError> {
+        self.engine.finish_resync()
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -207,7 +207,7 @@ impl Engine for Checked {
 
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
         match checked(&self.rebuildable, self.engine.reclaim())? {
-            Reclaimed::NoRoom {
+            Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
             } if self.has_more_room(needed_bytes.saturating_sub(free_bytes)) => {

@@ -13,7 +13,7 @@ const ENTRIES: u64 = 40;
 fn small() -> FjallOptions {
     FjallOptions {
         memtable_bytes: 512,
-        ..FjallOptions::with_apart(REWRITTEN_FROM)
+        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     }
 }
 
@@ -142,7 +142,7 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     let _mounted = Mounted(dir.path());
     let options = FjallOptions {
         memtable_bytes: 1 << 20,
-        ..FjallOptions::with_apart(REWRITTEN_FROM)
+        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     };
     let opened = FjallEngine::open(&dir.path().join("engine"), &options);
     let engine = Checked {
@@ -159,12 +159,15 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     let kept = dir.path().join("log");
     std::fs::write(&kept, vec![1; 140 << 20]).expect("it fits");
     let refused = engine.engine.reclaim().expect("the disk works");
-    assert!(matches!(refused, Reclaimed::NoRoom { .. }), "{refused:?}");
+    assert!(
+        matches!(refused, Reclaimed::InsufficientSpace { .. }),
+        "{refused:?}"
+    );
     let room = Arc::clone(&engine.log_room);
     room.hold(1 << 20);
     let refused = engine.reclaim().expect("the disk works");
     assert!(
-        matches!(refused, Reclaimed::NoRoom { .. }),
+        matches!(refused, Reclaimed::InsufficientSpace { .. }),
         "it has too little"
     );
     room.hold(140 << 20);

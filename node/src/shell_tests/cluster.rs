@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use standby_core::replica::{Input, RoleKind, Status};
 use standby_core::{NodeId, Position, View};
-use standby_interface::Refusal;
+use standby_interface::ReplicationError;
 use standby_store::volume::PeerAddress;
 use tokio::sync::oneshot;
 use turmoil::{Builder, Sim};
@@ -76,7 +76,7 @@ impl Dice {
     }
 }
 
-type Answer = Result<(Position, ()), Refusal>;
+type Answer = Result<(Position, ()), ReplicationError>;
 
 /// Some nodes, and the recorded view.
 pub struct Cluster {

@@ -171,7 +171,7 @@ fn open(seat: &Seat) -> turmoil::Result<Found> {
     };
     let options = LogOptions {
         segment_bytes: SEGMENT_BYTES,
-        prepare_ahead: false,
+        preallocate: false,
         ..LogOptions::default()
     };
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options)?;

@@ -31,20 +31,20 @@ pub trait Disk: Send + Sync {
     /// The names of all files.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes a new, empty file. The name is durable after [`Disk::sync_names`].
+    /// Makes a new, empty file. The name is durable after [`Disk::sync_dir`].
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens a file that exists.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives a file another name, durable after [`Disk::sync_names`].
+    /// Gives a file another name, durable after [`Disk::sync_dir`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file, durable after [`Disk::sync_names`].
+    /// Removes a file, durable after [`Disk::sync_dir`].
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes the names of the directory durable.
-    fn sync_names(&self) -> io::Result<()>;
+    fn sync_dir(&self) -> io::Result<()>;
 }
 
 /// A directory of the file system.
@@ -117,7 +117,7 @@ impl Disk for DirectoryDisk {
         fs::remove_file(self.path.join(name))
     }
 
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_dir(&self) -> io::Result<()> {
         sync_directory(&self.path)
     }
 }

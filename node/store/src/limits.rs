@@ -86,7 +86,7 @@ pub const ENGINE_MERGE_LEAVES_MORE_BYTES: u64 = SEGMENT_BYTES / 2;
 pub const ENGINE_MERGE_LEAVES_BYTES: u64 = 4 * SEGMENT_BYTES;
 
 /// With less than this left of the disk, what the engine holds goes before what is to take its place is whole.
-pub const ENGINE_REFILL_LEAVES_BYTES: u64 = ENGINE_MERGE_LEAVES_BYTES;
+pub const ENGINE_RESYNC_RESERVE_BYTES: u64 = ENGINE_MERGE_LEAVES_BYTES;
 
 /// So often it is looked whether what an image sees is flushed; then it goes on holding what is written in memory.
 pub const ENGINE_IMAGE_LOOKS_MAX: u32 = 1_000;

@@ -111,9 +111,9 @@ type Image = Box<dyn EngineSnapshot>;
 fn refill(engines: [&dyn Engine; 2], step: &Refill, begun: &mut bool) {
     for engine in engines {
         match step {
-            Refill::Begin => engine.begin_refill().unwrap(),
-            Refill::Fill(changes) if *begun => engine.refill(batch(changes)).unwrap(),
-            Refill::Finish if *begun => engine.finish_refill().unwrap(),
+            Refill::Begin => engine.begin_resync().unwrap(),
+            Refill::Fill(changes) if *begun => engine.write_resync(batch(changes)).unwrap(),
+            Refill::Finish if *begun => engine.finish_resync().unwrap(),
             _ => {}
         }
     }
@@ -249,16 +249,16 @@ fn a_kill_while_an_engine_is_filled_anew_leaves_one_content_or_the_other() {
     };
     for (round, before, next) in [(1, [].as_slice(), ["a", "n"]), (2, &["a", "n"], ["b", "z"])] {
         // One that breaks off leaves nothing.
-        engine.begin_refill().unwrap();
-        engine.refill(one("never")).unwrap();
-        engine.begin_refill().unwrap();
+        engine.begin_resync().unwrap();
+        engine.write_resync(one("never")).unwrap();
+        engine.begin_resync().unwrap();
         for key in next {
-            engine.refill(one(key)).unwrap();
+            engine.write_resync(one(key)).unwrap();
         }
         engine.persist().unwrap();
         assert_eq!(keys(&engine), before, "round {round}");
         assert_eq!(after_a_kill(), before, "round {round}");
-        engine.finish_refill().unwrap();
+        engine.finish_resync().unwrap();
         assert_eq!(keys(&engine), next, "round {round}");
         assert_eq!(after_a_kill(), next, "round {round}");
     }
@@ -291,9 +291,9 @@ fn what_was_replaced_takes_no_space() {
         let value = vec![number; 100 << 10];
         engine.write(batch(&[(vec![number], Some(value))])).unwrap();
     }
-    engine.begin_refill().unwrap();
-    engine.refill(one("a")).unwrap();
-    engine.finish_refill().unwrap();
+    engine.begin_resync().unwrap();
+    engine.write_resync(one("a")).unwrap();
+    engine.finish_resync().unwrap();
     assert!(engine.disk_bytes() < 1 << 20);
     let names = || -> Vec<_> {
         let there = fs::read_dir(dir.path()).unwrap();
@@ -302,8 +302,8 @@ fn what_was_replaced_takes_no_space() {
     assert_eq!(names(), ["2"]);
     // A reader keeps what it reads.
     let mut read = engine.range(Bound::Unbounded, Bound::Unbounded);
-    engine.begin_refill().unwrap();
-    engine.finish_refill().unwrap();
+    engine.begin_resync().unwrap();
+    engine.finish_resync().unwrap();
     assert_eq!(read.next().unwrap().unwrap().0, "a");
     drop(read);
     assert_eq!(names(), ["3"]);
@@ -429,6 +429,6 @@ fn damage_in_a_sealed_journal_is_found_at_every_opening_and_leaves_no_silent_hol
     bytes[0] ^= 0x80;
     fs::write(&sealed, bytes).unwrap();
     for _ in 0..2 {
-        assert!(open().unwrap_err().is_damage());
+        assert!(open().unwrap_err().is_corruption());
     }
 }

@@ -15,7 +15,7 @@ const VALUE_BYTES: usize = 64 << 10;
 fn open(dir: &Path) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MIB,
-        ..FjallOptions::with_apart(b"s")
+        ..FjallOptions::with_hot_keys_from(b"s")
     };
     FjallEngine::open(dir, &options).unwrap()
 }
@@ -139,7 +139,10 @@ fn what_a_snapshot_kept_is_let_go_of_before_it_is_looked_for_room() {
     let image = engine.snapshot();
     assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
     let refused = engine.reclaim().unwrap();
-    assert!(matches!(refused, Reclaimed::NoRoom { .. }), "{refused:?}");
+    assert!(
+        matches!(refused, Reclaimed::InsufficientSpace { .. }),
+        "{refused:?}"
+    );
     drop(image);
     assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
 }
@@ -152,7 +155,7 @@ fn a_disk_without_room_for_what_is_left_is_not_filled() {
     let count = fill(&engine, 176 * MIB);
     let refused = engine.reclaim().unwrap();
     assert!(
-        matches!(refused, Reclaimed::NoRoom { needed_bytes, free_bytes }
+        matches!(refused, Reclaimed::InsufficientSpace { needed_bytes, free_bytes }
         if needed_bytes > 176 * MIB && free_bytes < 176 * MIB),
         "{refused:?}"
     );

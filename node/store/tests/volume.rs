@@ -131,7 +131,7 @@ fn written_twice(dir: &Path) -> (Volume, std::path::PathBuf) {
 fn any_bit_of_either_copy_may_flip_and_the_last_view_is_known() {
     let dir = tempfile::tempdir().unwrap();
     let (mut volume, path) = written_twice(dir.path());
-    volume.settle_view().unwrap();
+    volume.mirror_view().unwrap();
     let good = fs::read(&path).unwrap();
     assert_eq!(good.len(), 2 * SLOT);
     assert!(good[MEANT..SLOT].iter().all(|byte| *byte == 0));
@@ -158,7 +158,7 @@ fn any_bit_of_either_copy_may_flip_and_the_last_view_is_known() {
 fn what_is_damaged_in_both_copies_is_never_taken_for_a_view() {
     let dir = tempfile::tempdir().unwrap();
     let (mut volume, path) = written_twice(dir.path());
-    volume.settle_view().unwrap();
+    volume.mirror_view().unwrap();
     let good = fs::read(&path).unwrap();
     let damaged = |file: Vec<u8>, what: usize| {
         fs::write(&path, file).unwrap();

@@ -58,13 +58,13 @@ const STEPS: [Step; 10] = [
     |volume| volume.bind(&ClusterId("c1".into())),
     |volume| volume.store_view(&stored(1, "10.0.0.2:2380")),
     |volume| volume.store_view(&stored(2, "10.0.0.2:2380")),
-    Volume::settle_view,
+    Volume::mirror_view,
     // Only addresses change.
     |volume| volume.store_view(&stored(2, "10.0.0.7:2380")),
     |volume| volume.renew_identity().map(drop),
     |volume| volume.store_view(&stored(5, "10.0.0.7:2380")),
-    Volume::confirm_view,
-    Volume::settle_view,
+    Volume::ensure_view_durable,
+    Volume::mirror_view,
     |volume| volume.bind(&ClusterId("c1".into())),
 ];
 

@@ -282,7 +282,9 @@ impl LoopbackCluster {
         let report = self
             .wait(at, "a node ID", |report| report.node.is_some())
             .await?;
-        Ok(NodeId::try_from(report.node.context("the report has no node ID")?)?)
+        Ok(NodeId::try_from(
+            report.node.context("the report has no node ID")?,
+        )?)
     }
 
     /// Validates and records the next view, and pushes it to every running node.

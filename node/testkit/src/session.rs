@@ -44,7 +44,10 @@ impl Session {
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let (orders, mut waiting) = mpsc::channel(ORDERS_QUEUED_MAX);
-        let first = node.hear().await?.context("the session closed before the first report")?;
+        let first = node
+            .hear()
+            .await?
+            .context("the session closed before the first report")?;
         let (sender, reports) = watch::channel(first);
         tokio::spawn(async move {
             loop {

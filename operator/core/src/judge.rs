@@ -360,7 +360,8 @@ fn cut_off(observation: &Observation, view: &View, report: &NodeReport) -> Optio
 /// Whether a node says that its log or its state has stood still for too long, whatever its role.
 #[must_use]
 pub fn disk_hangs(observation: &Observation, report: &NodeReport) -> bool {
-    report.syncing >= observation.cluster.stuck_write_timeout || report.applying >= state_stuck(observation)
+    report.syncing >= observation.cluster.stuck_write_timeout
+        || report.applying >= state_stuck(observation)
 }
 
 /// Whether the node of this name says that its disk is full or hangs.

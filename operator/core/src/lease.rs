@@ -158,7 +158,10 @@ pub struct Election {
 impl Election {
     /// Takes in a look at the lease. The same version seen again does not restart its time.
     pub fn observe(&mut self, holder: &str, version: &str, duration: Micros, now: Micros) {
-        let same = self.observed.as_ref().filter(|seen| seen.version == version);
+        let same = self
+            .observed
+            .as_ref()
+            .filter(|seen| seen.version == version);
         self.observed = Some(Seen {
             holder: holder.to_owned(),
             version: version.to_owned(),
@@ -261,7 +264,10 @@ pub enum Verdict {
 /// Decides for `me` at `now`.
 #[must_use]
 pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) -> Verdict {
-    let holds = election.observed.as_ref().is_some_and(|seen| seen.holder == me);
+    let holds = election
+        .observed
+        .as_ref()
+        .is_some_and(|seen| seen.holder == me);
     if let Some(renewed) = election.renewed {
         let age = now.since(renewed);
         if !holds || age >= election.writes.of(times.renew_deadline) {

@@ -246,14 +246,18 @@ impl Tracker {
     #[must_use]
     pub fn recent_suspicion_failovers(&self, observation: &Observation, now: Micros) -> usize {
         let within = observation.cluster.policy.limit.within;
-        let recent = self.suspicion_failovers.iter().filter(|at| now.since(**at) < within);
+        let recent = self
+            .suspicion_failovers
+            .iter()
+            .filter(|at| now.since(**at) < within);
         recent.count()
     }
 
     /// A failover was decided: starts its clock, unless it is the one already running.
     pub fn failover_decided(&mut self, failover: Failover) {
         if failover.reason != FailureReason::Handover {
-            self.last_failed.insert(failover.old.clone(), failover.detected);
+            self.last_failed
+                .insert(failover.old.clone(), failover.detected);
         }
         let running = self
             .failover
@@ -311,7 +315,10 @@ impl Tracker {
             if failover.recorded.is_none() && failover.reason.is_suspicion() {
                 self.suspicion_failovers.push(now);
                 // More than the highest limit are never counted.
-                let surplus = self.suspicion_failovers.len().saturating_sub(SUSPICIONS_MAX);
+                let surplus = self
+                    .suspicion_failovers
+                    .len()
+                    .saturating_sub(SUSPICIONS_MAX);
                 self.suspicion_failovers.drain(..surplus);
             }
             failover.recorded.get_or_insert(now);

@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fault {
     /// V2: a node takes and acknowledges entries of a lower epoch than it has stored.
-    AppendOfLowerEpoch,
+    AppendFromLowerEpoch,
     /// V2: a node goes back to a lower view.
     AdoptLowerEpoch,
     /// V2: a node acts in an epoch before it has stored it, and forgets it in a crash.
@@ -27,13 +27,13 @@ pub enum Fault {
     /// V6: a follower keeps its own tail and appends behind it.
     TailKept,
     /// V6: a follower cuts more than what differs.
-    CutCommitted,
+    TruncateCommitted,
     /// V4: a node that was promised to be waited for is not, but is reported complete.
-    PromiseIgnored,
+    PendingStandbyIgnored,
     /// V4: a promise is taken back within the epoch.
     PromiseTakenBack,
     /// V4: a follower with only a part of the log is reported complete.
-    CompleteWithPartOfLog,
+    CompleteWithPartialLog,
     /// V4: an operator records a node that the primary did not report complete.
     RecordUnreported,
     /// V3: an operator decides on a view from its cache.
@@ -57,13 +57,13 @@ pub enum Fault {
     /// An empty volume takes the identity of the one that was lost.
     NameReused,
     /// V5: a new primary serves although leases it granted may still hold.
-    ServeBeforeLeaseIsOver,
+    ServeBeforeLeaseExpiry,
     /// V5: a restarted node forgets that it may have granted a lease.
     RestartForgetsGrants,
     /// V5: an acknowledgement is not counted as a grant.
     AcknowledgementGrantsNothing,
     /// V5: the proof that one former primary ended is taken for all before it.
-    ProofTakenForAll,
+    StopProofClearsAllGrants,
     /// V5: the operator says that the old primary ended, and does not know it.
     PromotedOnSuspicion,
     /// V5: leases of the view's synchronous nodes are enough, those of promised nodes are not asked.
@@ -85,13 +85,13 @@ pub enum Fault {
     /// V11: a node whose log nobody has confirmed is promoted although another has more.
     ShorterLogPromoted,
     /// V3, V11: a view that was recorded for one run of a process is led by the next.
-    RunOverlooked,
+    RunIgnored,
 }
 
 impl Fault {
     /// Every deliberate fault.
     pub const ALL: [Self; 41] = [
-        Self::AppendOfLowerEpoch,
+        Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
         Self::ResumeInSameEpoch,
@@ -102,10 +102,10 @@ impl Fault {
         Self::AcknowledgeBeforeDisk,
         Self::AcknowledgementOfEarlierEpoch,
         Self::TailKept,
-        Self::CutCommitted,
-        Self::PromiseIgnored,
+        Self::TruncateCommitted,
+        Self::PendingStandbyIgnored,
         Self::PromiseTakenBack,
-        Self::CompleteWithPartOfLog,
+        Self::CompleteWithPartialLog,
         Self::RecordUnreported,
         Self::TrustCachedView,
         Self::NoCompareAndSwap,
@@ -117,10 +117,10 @@ impl Fault {
         Self::ContinueAboveRecorded,
         Self::ContinueWithoutAsking,
         Self::NameReused,
-        Self::ServeBeforeLeaseIsOver,
+        Self::ServeBeforeLeaseExpiry,
         Self::RestartForgetsGrants,
         Self::AcknowledgementGrantsNothing,
-        Self::ProofTakenForAll,
+        Self::StopProofClearsAllGrants,
         Self::PromotedOnSuspicion,
         Self::LeaseBySynchronousOnly,
         Self::GrantWhileStoring,
@@ -131,6 +131,6 @@ impl Fault {
         Self::ShortenedTakenOnTrust,
         Self::ReportedTakenOnTrust,
         Self::ShorterLogPromoted,
-        Self::RunOverlooked,
+        Self::RunIgnored,
     ];
 }

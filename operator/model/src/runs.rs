@@ -247,12 +247,12 @@ fn bounds_for(fault: Fault) -> Bounds {
         Fault::ShortenedTakenOnTrust
         | Fault::ReportedTakenOnTrust
         | Fault::ShorterLogPromoted
-        | Fault::RunOverlooked => SHORTENED,
+        | Fault::RunIgnored => SHORTENED,
         Fault::AcknowledgementGrantsNothing => OLD_LEASES,
         Fault::LeaseBySynchronousOnly => MORE_LEASES,
-        Fault::ServeBeforeLeaseIsOver
+        Fault::ServeBeforeLeaseExpiry
         | Fault::RestartForgetsGrants
-        | Fault::ProofTakenForAll
+        | Fault::StopProofClearsAllGrants
         | Fault::PromotedOnSuspicion
         | Fault::GrantWhileStoring
         | Fault::GrantOfLowerEpoch

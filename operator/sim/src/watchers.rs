@@ -5,7 +5,7 @@ use bytes::Bytes;
 use standby_etcd::limits::WATCH_HISTORY_BYTES;
 use standby_etcd::pb::etcdserverpb::WatchCreateRequest;
 use standby_etcd::pb::mvccpb::event::EventType;
-use standby_etcd::watch::{History as _, Item, Said, WatchStream};
+use standby_etcd::watch::{History as _, Item, ItemKind, WatchStream};
 
 use crate::clients::{KEYS, key};
 use crate::time::{MS, SECOND, Time};
@@ -151,7 +151,7 @@ impl World {
                     let read = process
                         .view
                         .read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
-                    served.stream.caught_up(&plan, read);
+                    served.stream.complete_read(&plan, read);
                 } else {
                     break;
                 }
@@ -182,10 +182,12 @@ impl World {
         if watcher.stream_number != stream_number {
             return;
         }
-        match item.said {
-            Said::Created | Said::Canceled => {}
-            Said::Refused(why) => self.broken("watch", format!("watcher {which}: refused: {why}")),
-            Said::Compacted(at) => {
+        match item.kind {
+            ItemKind::Created | ItemKind::Canceled => {}
+            ItemKind::Refused(why) => {
+                self.broken("watch", format!("watcher {which}: refused: {why}"))
+            }
+            ItemKind::Compacted(at) => {
                 if watcher.next >= self.history.model.compacted.max(2) {
                     let text = format!(
                         "watcher {which} at {} is told: compacted at {at}",
@@ -200,8 +202,8 @@ impl World {
                 watcher.stream_number += 1;
                 self.schedule(MS, Event::Watcher(which));
             }
-            Said::Progress => self.watcher_saw(which, &watcher, &[], item.revision),
-            Said::Events(_, events) => {
+            ItemKind::Progress => self.watcher_saw(which, &watcher, &[], item.revision),
+            ItemKind::Events(_, events) => {
                 let seen: Vec<(i64, Bytes, bool)> = events
                     .iter()
                     .filter_map(|event| {

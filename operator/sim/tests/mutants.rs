@@ -21,22 +21,22 @@ fn a_restarted_primary_that_goes_on_is_noticed() {
 
 #[test]
 fn entries_of_a_lower_epoch_are_noticed() {
-    assert!(catches(Mutant::AppendOfLowerEpoch, None, 20));
+    assert!(catches(Mutant::AppendFromLowerEpoch, None, 20));
 }
 
 #[test]
 fn a_promise_that_is_not_kept_is_noticed() {
-    assert!(catches(Mutant::PromiseIgnored, None, 20));
+    assert!(catches(Mutant::PendingStandbyIgnored, None, 20));
 }
 
 #[test]
 fn a_node_complete_with_a_part_is_noticed() {
-    assert!(catches(Mutant::CompleteWithPartOfLog, None, 20));
+    assert!(catches(Mutant::CompleteWithPartialLog, None, 20));
 }
 
 #[test]
 fn an_answer_to_an_earlier_presentation_is_noticed() {
-    assert!(catches(Mutant::AnswerToEarlierHello, None, 30));
+    assert!(catches(Mutant::StaleWelcomeAccepted, None, 30));
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn a_damaged_node_that_leads_is_noticed() {
 #[test]
 fn a_cut_of_what_is_committed_is_noticed() {
     let act = Some(Act::PrimaryPutBack);
-    assert!(catches(Mutant::CutCommitted, act, 20));
+    assert!(catches(Mutant::TruncateCommitted, act, 20));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn acknowledgements_that_are_forgotten_are_noticed() {
 #[test]
 fn a_new_primary_that_does_not_wait_for_leases_is_noticed() {
     let act = Some(Act::OldPrimaryLives);
-    assert!(catches(Mutant::ServeBeforeLeaseIsOver, act, 20));
+    assert!(catches(Mutant::ServeBeforeLeaseExpiry, act, 20));
 }
 
 #[test]

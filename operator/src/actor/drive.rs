@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use standby_api::{DataLoss, StandbyCluster};
 use standby_core::Epoch;
-use standby_operator_core::build::view::join_losses;
+use standby_operator_core::build::view::merge_losses;
 use standby_operator_core::facts::cluster_facts;
 use standby_operator_core::observe::{Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
@@ -24,7 +24,7 @@ impl Actor {
     pub(super) fn losses(&self) -> Vec<DataLoss> {
         let status = self.status.as_ref();
         let told = status.map_or(&[][..], |status| &status.data_loss);
-        join_losses(self.held.losses(), told)
+        merge_losses(self.held.losses(), told)
     }
 
     pub(super) fn reported_above(&self, epoch: Epoch) -> bool {

@@ -21,7 +21,7 @@ use standby_core::{Epoch, Micros};
 use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::Plan;
-use standby_operator_core::validate::{ValidatedCluster, for_failover, validate};
+use standby_operator_core::validate::{ValidatedCluster, validate, validate_for_failover};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span, warn};
@@ -326,7 +326,7 @@ impl Actor {
         if self.cluster.is_none() || self.partial {
             let adopted = dereference::adopted_id(&self.context, &self.key, &self.uid);
             let existing = dereference::highest_serial(&self.context, &self.key);
-            let taken = for_failover(object, &self.context.settings, adopted, existing);
+            let taken = validate_for_failover(object, &self.context.settings, adopted, existing);
             self.partial = taken.is_some();
             self.cluster = taken.map(Arc::new);
         }

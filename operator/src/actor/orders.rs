@@ -8,7 +8,7 @@ use standby_api::Client;
 use standby_control::{CLIENT_PORT, CONTROL_PORT, PEER_PORT, v1};
 use standby_core::View;
 use standby_operator_core::build::service::{self, Access};
-use standby_operator_core::build::view::told_losses;
+use standby_operator_core::build::view::loss_summary;
 use standby_operator_core::observe::{NodeFacts, Observation};
 use standby_operator_core::plan::{Action, Plan};
 use standby_operator_core::validate::ValidatedCluster;
@@ -91,7 +91,7 @@ impl Actor {
 /// The view as nodes are told it: with what was ever given up.
 fn told(view: &View, observation: &Observation) -> v1::View {
     View {
-        loss: told_losses(&observation.losses),
+        loss: loss_summary(&observation.losses),
         ..view.clone()
     }
     .borrow()

@@ -216,7 +216,7 @@ async fn create_pod(
             Err(error) if error.is_forbidden() => None,
             demand => demand?,
         };
-        build_pod::follow_volume(&mut pod, &volume, demand);
+        build_pod::pin_to_volume(&mut pod, &volume, demand);
     }
     create(context, cluster, node, &pod).await
 }

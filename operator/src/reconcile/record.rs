@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, PostParams};
 use standby_api::{ConsentKind, DataLoss, StandbyView, StandbyViewSpec};
 use standby_core::{View, ViewChange};
-use standby_operator_core::build::view::{join_losses, keep_losses, losses, view as build};
+use standby_operator_core::build::view::{losses, merge_losses, set_losses, view as build};
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::{Precondition, check_record};
 use standby_operator_core::validate::ValidatedCluster;
@@ -53,9 +53,9 @@ impl Held {
                 name: key.name.clone(),
                 source,
             })?;
-            self.losses = join_losses(&losses, &self.losses);
+            self.losses = merge_losses(&losses, &self.losses);
             // A person may have changed the view by hand, with consent: that is kept too.
-            self.losses = join_losses(&self.losses, by_hand(object).as_slice());
+            self.losses = merge_losses(&self.losses, by_hand(object).as_slice());
         }
         self.object = object;
         Ok(())
@@ -132,9 +132,9 @@ pub async fn record(
             "about to record a view that breaks a rule: {checked:?}"
         );
     }
-    let losses = join_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
+    let losses = merge_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
     let mut made = build(cluster, next, precondition.approval(next));
-    keep_losses(&mut made, &losses);
+    set_losses(&mut made, &losses);
     let written = write(context, key, made, object).await?;
     let recorded = parse(key, &written.spec)?;
     held.take(key, Some(written))?;

@@ -6,7 +6,7 @@ use crate::ids::{Epoch, NodeId};
 use crate::view::View;
 
 use super::follower::Follower;
-use super::{Doubt, Fault, Output, Replica, Role, SessionId};
+use super::{Fault, Output, RefusalReason, Replica, Role, SessionId};
 
 impl Replica {
     pub(super) fn on_view(
@@ -16,7 +16,7 @@ impl Replica {
         previous_stopped: bool,
     ) {
         if view.cluster_id != self.cluster_id {
-            self.raise_doubt(Doubt::ForeignView {
+            self.raise_doubt(RefusalReason::ForeignView {
                 cluster_id: view.cluster_id,
             });
             return;
@@ -121,7 +121,7 @@ impl Replica {
     /// Whether `view` differs from the view of the same epoch that is stored or being stored.
     fn contradicts(&self, view: &View) -> bool {
         let known = self.storing.as_ref().or(self.view.as_ref());
-        known.is_some_and(|known| !known.agrees_with(view)) && !self.has(Fault::ConflictOverlooked)
+        known.is_some_and(|known| !known.agrees_with(view)) && !self.has(Fault::ConflictIgnored)
     }
 
     pub(super) fn heard_view(&mut self, session: SessionId, view: View) {

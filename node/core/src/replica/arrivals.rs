@@ -9,7 +9,7 @@ use crate::ids::{Epoch, Index, NodeId};
 use crate::message::{Hello, Message, RejectReason};
 
 use super::primary::Peer;
-use super::{Doubt, Fault, Output, Replica, Role, SessionId};
+use super::{Fault, Output, RefusalReason, Replica, Role, SessionId};
 
 impl Replica {
     pub(super) fn on_hello(&mut self, session: SessionId, hello: Hello) {
@@ -135,7 +135,7 @@ impl Replica {
         // A view that names the node may already be recorded but not yet received.
         let reported = matches!(&self.role, Role::Primary(it) if it.complete.contains(&hello.node));
         let complete = (recorded || reported)
-            && !self.has(Fault::CompleteTakenOnTrust)
+            && !self.has(Fault::CompleteNodeUnchecked)
             && !self.has(Fault::AcknowledgedForgotten);
         let committed = self.log.position_at(self.commit).filter(|_| complete);
         seen.is_some_and(lacks) || committed.is_some_and(lacks)
@@ -156,7 +156,7 @@ impl Replica {
     }
 
     fn give_up_forked_log(&mut self) {
-        self.raise_doubt(Doubt::RolledBack);
+        self.raise_doubt(RefusalReason::RolledBack);
         self.take_role();
         // Truncate first, so that a crash during the discard leaves no entries that only appear to
         // match.

@@ -1,10 +1,11 @@
 //! Reasons for refusing to participate fully: their precedence, and what clears each.
 
-use super::{Doubt, Fault, Replica};
+use super::{Fault, RefusalReason, Replica};
 
 impl Replica {
     pub(super) fn bars_primacy(&self) -> bool {
-        !self.has(Fault::DamagedMayLead) && self.doubt.as_ref().is_some_and(Doubt::bars_primacy)
+        !self.has(Fault::DamagedMayLead)
+            && self.doubt.as_ref().is_some_and(RefusalReason::bars_primacy)
     }
 
     /// Whether two different views of the stored epoch were received (V10). Nothing is
@@ -14,10 +15,10 @@ impl Replica {
     }
 
     /// The most severe current refusal reason.
-    pub(super) fn reported_doubt(&self) -> Option<Doubt> {
+    pub(super) fn reported_doubt(&self) -> Option<RefusalReason> {
         let conflict = self.conflict.filter(|_| self.is_conflicted());
-        let conflict = conflict.map(|epoch| Doubt::ConflictingView { epoch });
-        let barring = self.doubt.clone().filter(Doubt::bars_primacy);
+        let conflict = conflict.map(|epoch| RefusalReason::ConflictingView { epoch });
+        let barring = self.doubt.clone().filter(RefusalReason::bars_primacy);
         barring
             .or(conflict)
             .or_else(|| self.doubt_of_standing())
@@ -27,15 +28,15 @@ impl Replica {
     /// Clears a `ForeignView` refusal. Called when this cluster's view arrives, or when no foreign
     /// view has arrived for a while: the sender had the wrong node.
     pub(super) fn forgive_foreigner(&mut self) {
-        if matches!(self.doubt, Some(Doubt::ForeignView { .. })) {
+        if matches!(self.doubt, Some(RefusalReason::ForeignView { .. })) {
             self.doubt = None;
         }
     }
 
     /// Sets the refusal reason. One that bars primacy is never replaced; it lasts until the volume
     /// is discarded.
-    pub(super) fn raise_doubt(&mut self, doubt: Doubt) {
-        let stands = self.doubt.as_ref().is_some_and(Doubt::bars_primacy);
+    pub(super) fn raise_doubt(&mut self, doubt: RefusalReason) {
+        let stands = self.doubt.as_ref().is_some_and(RefusalReason::bars_primacy);
         if !stands {
             self.doubt = Some(doubt);
             self.doubted_at = self.now;
@@ -44,7 +45,10 @@ impl Replica {
 
     /// Clears a refusal that concerned only the previous primary.
     pub(super) fn forgive_primary(&mut self) {
-        if matches!(self.doubt, Some(Doubt::PrimaryLacksCommitted { .. })) {
+        if matches!(
+            self.doubt,
+            Some(RefusalReason::PrimaryLacksCommitted { .. })
+        ) {
             self.doubt = None;
         }
     }

@@ -6,7 +6,7 @@ use crate::entry::{Entry, Position};
 use crate::ids::{Epoch, Index, Micros};
 use crate::message::{Hello, Message, RejectReason};
 
-use super::{Doubt, Fault, LinkState, Output, Replica, Role, SessionId};
+use super::{Fault, LinkState, Output, RefusalReason, Replica, Role, SessionId};
 
 /// Maximum delay before an unanswered `Hello` is resent.
 const HELLO_PAUSE_MAX: Micros = Micros::from_millis(4_000);
@@ -123,7 +123,7 @@ impl Replica {
                 epoch,
                 start,
                 attempt,
-            } if attempt == self.hello_attempt || self.has(Fault::AnswerToEarlierHello) => {
+            } if attempt == self.hello_attempt || self.has(Fault::StaleWelcomeAccepted) => {
                 self.on_welcome(session, epoch, start);
             }
             Message::SnapshotFollows { epoch, attempt } if attempt == self.hello_attempt => {
@@ -148,13 +148,13 @@ impl Replica {
                 self.on_heartbeat(session, epoch, sequence, commit, stuck);
             }
             Message::Reject(RejectReason::ForeignCluster) => {
-                self.raise_doubt(Doubt::RejectedAsForeign);
+                self.raise_doubt(RefusalReason::RejectedAsForeign);
             }
             Message::Reject(RejectReason::LacksCommitted) => {
                 self.primary_lacks_committed(session, Index(0));
             }
             Message::Reject(RejectReason::RolledBack) => {
-                self.raise_doubt(Doubt::RolledBack);
+                self.raise_doubt(RefusalReason::RolledBack);
                 self.outputs.push(Output::Discard);
             }
             _ => self.outputs.push(Output::Close(session)),
@@ -182,7 +182,7 @@ impl Replica {
         if !self.follows(epoch) {
             return;
         }
-        if start.index < self.commit && !self.has(Fault::CutCommitted) {
+        if start.index < self.commit && !self.has(Fault::TruncateCommitted) {
             self.primary_lacks_committed(session, start.index);
             return;
         }
@@ -215,10 +215,10 @@ impl Replica {
     fn primary_lacks_committed(&mut self, session: SessionId, start: Index) {
         let commit = self.commit;
         if let Some(epoch) = self.given_up() {
-            self.raise_doubt(Doubt::GivenUp { epoch });
+            self.raise_doubt(RefusalReason::GivenUp { epoch });
             self.outputs.push(Output::Discard);
         } else {
-            self.raise_doubt(Doubt::PrimaryLacksCommitted { start, commit });
+            self.raise_doubt(RefusalReason::PrimaryLacksCommitted { start, commit });
             self.outputs.push(Output::Close(session));
         }
     }
@@ -236,7 +236,7 @@ impl Replica {
         if !self.follows(epoch) {
             return;
         }
-        if let Some(Doubt::PrimaryLacksCommitted { start, .. }) = self.doubt {
+        if let Some(RefusalReason::PrimaryLacksCommitted { start, .. }) = self.doubt {
             // The primary has only released the point of divergence. This node may hold the last
             // copy of the entries that the primary lacks (V6).
             self.primary_lacks_committed(session, start);
@@ -271,7 +271,7 @@ impl Replica {
     }
 
     /// Whether a snapshot restore is in progress.
-    pub fn takes_in_snapshot(&self) -> bool {
+    pub fn is_restoring(&self) -> bool {
         self.restoring
     }
 
@@ -293,7 +293,7 @@ impl Replica {
         entries: Vec<Entry>,
         commit: Index,
     ) {
-        if epoch < self.epoch() && self.has(Fault::AppendOfLowerEpoch) {
+        if epoch < self.epoch() && self.has(Fault::AppendFromLowerEpoch) {
             self.append_of_lower_epoch(session, epoch, previous, entries);
             return;
         }
@@ -328,7 +328,7 @@ impl Replica {
         self.advance_commit();
     }
 
-    /// The faulty behavior of [`Fault::AppendOfLowerEpoch`].
+    /// The faulty behavior of [`Fault::AppendFromLowerEpoch`].
     fn append_of_lower_epoch(
         &mut self,
         session: SessionId,

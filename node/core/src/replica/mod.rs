@@ -32,7 +32,7 @@ use mutant::Mutant as Fault;
 pub use mutant::Mutant;
 use primary::Primary;
 use standing::Standing;
-pub use status::{Doubt, LinkState, PeerStatus, PrimaryLink, RoleKind, Status, WriteStall};
+pub use status::{LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status, WriteStall};
 
 /// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -90,7 +90,7 @@ pub struct Start {
     /// The applied index, which is also known to be committed.
     pub applied: Index,
     /// Why the node cannot act as a complete node, if recovery found a reason.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<RefusalReason>,
     /// The timing parameters.
     pub timing: Timing,
 }
@@ -240,7 +240,7 @@ pub struct Replica {
     reads_nothing: bool,
     /// The last committed position that each node acknowledged (V11).
     acknowledged: BTreeMap<NodeId, Position>,
-    doubt: Option<Doubt>,
+    doubt: Option<RefusalReason>,
     /// When `doubt` was last set.
     doubted_at: Micros,
     /// The last epoch for which two different views were received (V10).

@@ -8,9 +8,9 @@ use super::Replica;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// V2: entries from an epoch below the stored one are accepted and acknowledged.
-    AppendOfLowerEpoch,
+    AppendFromLowerEpoch,
     /// V5: a new primary serves while leases that it granted may still be valid.
-    ServeBeforeLeaseIsOver,
+    ServeBeforeLeaseExpiry,
     /// V1: the primary commits as soon as its own disk has the entry.
     AcknowledgeOnOwnDisk,
     /// V3: a restarted primary resumes in the same epoch.
@@ -19,23 +19,23 @@ pub enum Mutant {
     /// epoch.
     LeadUnseenView,
     /// V3: a node leads a view that is for another run of its process.
-    RunOverlooked,
+    RunIgnored,
     /// V1: entries commit in a view that cannot acknowledge.
     CommitInBareView,
     /// V4: the primary does not wait for a pending standby, but may still report it complete.
-    PromiseIgnored,
+    PendingStandbyIgnored,
     /// V4: a node counts as complete at the commit index, without the epoch's opening entry.
-    CompleteWithPartOfLog,
+    CompleteWithPartialLog,
     /// V6: a follower acts on the reply to an earlier `Hello`.
-    AnswerToEarlierHello,
+    StaleWelcomeAccepted,
     /// V2: leases are granted while a higher view is being stored.
     GrantWhileStoring,
     /// V5: reads need leases only from the view's synchronous nodes, not from pending standbys.
     LeaseBySynchronousOnly,
     /// V5: proof that one former primary stopped is applied to all earlier primaries.
-    ProofTakenForAll,
+    StopProofClearsAllGrants,
     /// V6: a follower truncates entries that it knows are committed.
-    CutCommitted,
+    TruncateCommitted,
     /// V5: an acknowledgement is not counted as a grant, so that a lease granted to a primary two
     /// epochs ago is forgotten.
     AcknowledgementGrantsNothing,
@@ -44,34 +44,34 @@ pub enum Mutant {
     /// V11: a damaged node may lead.
     DamagedMayLead,
     /// V11: a complete node is checked only against acknowledgements that this run saw.
-    CompleteTakenOnTrust,
+    CompleteNodeUnchecked,
     /// V10: a conflicting view of the stored epoch is ignored.
-    ConflictOverlooked,
+    ConflictIgnored,
 }
 
 impl Mutant {
     /// Every mutant.
     #[cfg(feature = "mutants")]
     pub const ALL: [Self; 19] = [
-        Self::AppendOfLowerEpoch,
-        Self::ServeBeforeLeaseIsOver,
+        Self::AppendFromLowerEpoch,
+        Self::ServeBeforeLeaseExpiry,
         Self::AcknowledgeOnOwnDisk,
         Self::ResumeInSameEpoch,
         Self::LeadUnseenView,
-        Self::RunOverlooked,
+        Self::RunIgnored,
         Self::CommitInBareView,
-        Self::PromiseIgnored,
-        Self::CompleteWithPartOfLog,
-        Self::AnswerToEarlierHello,
+        Self::PendingStandbyIgnored,
+        Self::CompleteWithPartialLog,
+        Self::StaleWelcomeAccepted,
         Self::GrantWhileStoring,
         Self::LeaseBySynchronousOnly,
-        Self::ProofTakenForAll,
-        Self::CutCommitted,
+        Self::StopProofClearsAllGrants,
+        Self::TruncateCommitted,
         Self::AcknowledgementGrantsNothing,
         Self::AcknowledgedForgotten,
         Self::DamagedMayLead,
-        Self::CompleteTakenOnTrust,
-        Self::ConflictOverlooked,
+        Self::CompleteNodeUnchecked,
+        Self::ConflictIgnored,
     ];
 }
 

@@ -92,7 +92,7 @@ impl Replica {
     /// and that primary had stopped granting by then. So an acknowledgement counts as a grant.
     /// Process start counts too, because an earlier run's grants are unknown.
     fn leases_end(&self) -> Micros {
-        if self.has(Fault::ServeBeforeLeaseIsOver) {
+        if self.has(Fault::ServeBeforeLeaseExpiry) {
             return Micros(0);
         }
         let latest = self.grants.values().max().copied().unwrap_or_default();
@@ -111,7 +111,7 @@ impl Replica {
     /// Drops the grants of the epoch before `epoch`, whose primary is proven to have stopped
     /// serving (V5). Grants of earlier epochs remain, because other nodes may hold them.
     pub(super) fn forget_grants_before(&mut self, epoch: Epoch) {
-        if self.has(Fault::ProofTakenForAll) {
+        if self.has(Fault::StopProofClearsAllGrants) {
             self.grants.clear();
         }
         self.grants.retain(|granted, _| granted.next() != epoch);
@@ -156,7 +156,7 @@ impl Replica {
     /// stored view.
     pub(super) fn refresh_primary(&mut self) {
         let serve_after = self.leases_end();
-        let keeps_promises = !self.has(Fault::PromiseIgnored);
+        let keeps_promises = !self.has(Fault::PendingStandbyIgnored);
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
@@ -288,8 +288,8 @@ impl Replica {
 
     /// Adds the awaited nodes that are in sync to the complete set (V4).
     fn note_complete(&mut self) {
-        let partly = self.has(Fault::CompleteWithPartOfLog);
-        let unawaited = self.has(Fault::PromiseIgnored);
+        let partly = self.has(Fault::CompleteWithPartialLog);
+        let unawaited = self.has(Fault::PendingStandbyIgnored);
         let Role::Primary(primary) = &mut self.role else {
             return;
         };

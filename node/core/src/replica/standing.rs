@@ -7,7 +7,7 @@
 
 use crate::view::View;
 
-use super::{Doubt, Fault, Replica, Role};
+use super::{Fault, RefusalReason, Replica, Role};
 
 /// Whether this process run may lead the stored view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Replica {
     }
 
     fn is_for_this_run(&self, view: &View) -> bool {
-        let overlooked = self.has(Fault::RunOverlooked) || self.has(Fault::LeadUnseenView);
+        let overlooked = self.has(Fault::RunIgnored) || self.has(Fault::LeadUnseenView);
         overlooked || view.run.is_empty() || view.run == self.run
     }
 
@@ -48,9 +48,9 @@ impl Replica {
     }
 
     /// Why this run does not lead a view that it stored. A later view clears the reason.
-    pub(super) fn doubt_of_standing(&self) -> Option<Doubt> {
+    pub(super) fn doubt_of_standing(&self) -> Option<RefusalReason> {
         let view = self.view.as_ref()?;
         (self.standing == Standing::NotLedBefore)
-            .then_some(Doubt::NotLedBefore { epoch: view.epoch })
+            .then_some(RefusalReason::NotLedBefore { epoch: view.epoch })
     }
 }

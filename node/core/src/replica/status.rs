@@ -29,7 +29,7 @@ pub enum RoleKind {
 
 /// Why a node refuses to participate fully.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum RefusalReason {
     /// The node received a view of another cluster.
     ForeignView {
         /// The other cluster.
@@ -77,7 +77,7 @@ pub enum Doubt {
     },
 }
 
-impl Doubt {
+impl RefusalReason {
     /// Whether the node may lack acknowledged writes, and so must not lead.
     #[must_use]
     pub fn bars_primacy(&self) -> bool {
@@ -107,7 +107,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for RefusalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ForeignView { cluster_id } => {
@@ -253,7 +253,7 @@ pub struct Status {
     /// Waiting writes, on a primary.
     pub write_stall: Option<WriteStall>,
     /// Why the node refuses to participate fully.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<RefusalReason>,
     /// This process run has neither led nor had its log matched by a recent primary, so a loss of
     /// fsynced data would be undetected (V11).
     pub log_unconfirmed: bool,
@@ -295,7 +295,7 @@ impl Replica {
     /// Whether any acknowledgement may change what the operator sees: an awaited node is not in
     /// sync yet, or the primary has stepped down. The simulator paces its reports by this.
     #[must_use]
-    pub fn expects_news(&self) -> bool {
+    pub fn has_pending_progress(&self) -> bool {
         matches!(&self.role, Role::Primary(primary)
             if !primary.wait_for.is_subset(&primary.complete) || primary.stepped_down)
     }

@@ -67,7 +67,7 @@ fn a_renewal_gives_the_full_time_again() {
 fn a_lease_that_ran_out_is_not_renewed_any_more() {
     let (mut m, lessor) = promoted(1);
     let view = m.state.view();
-    assert_eq!(lessor.renew(1, &view, seconds(120)), Renewal::RanOut);
+    assert_eq!(lessor.renew(1, &view, seconds(120)), Renewal::Expired);
     m.revoke(1).unwrap();
     assert_eq!(lessor.renew(1, &view, seconds(120)), Renewal::Unknown);
 }
@@ -148,6 +148,6 @@ fn a_renewal_that_read_the_clock_before_the_expiry_was_sent_promises_nothing() {
     assert_eq!(expired(&lessor, &m, seconds(111)), [1]);
     assert_eq!(
         lessor.renew(1, &m.state.view(), seconds(110)),
-        Renewal::RanOut
+        Renewal::Expired
     );
 }

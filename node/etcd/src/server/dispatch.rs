@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
-use super::forward::Onward;
+use super::forward::Forwarder;
 use crate::http::HttpApi;
 use crate::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
@@ -52,7 +52,7 @@ struct Servers<K, W, L, M, C, H> {
     cluster: ClusterServer<C>,
     health: HealthServer<H>,
     http: Arc<HttpApi>,
-    onward: Onward,
+    forwarder: Forwarder,
 }
 
 /// Requests larger than this never reach a service.
@@ -65,7 +65,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
         services: GrpcServices<K, W, L, M, C>,
         health: HealthServer<H>,
         http: HttpApi,
-        onward: Onward,
+        forwarder: Forwarder,
     ) -> Self {
         let GrpcServices {
             kv,
@@ -84,7 +84,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             cluster: ClusterServer::new(cluster),
             health,
             http: Arc::new(http),
-            onward,
+            forwarder,
         };
         Self {
             servers: Arc::new(servers),
@@ -115,12 +115,12 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<R
 
     fn call(&mut self, request: Request<Incoming>) -> Answer {
         let servers = &self.servers;
-        if !servers.onward.is_away() || !belongs_to_primary(&request) {
+        if !servers.forwarder.is_active() || !belongs_to_primary(&request) {
             return servers.answer(request);
         }
         let servers = Arc::clone(servers);
         Box::pin(async move {
-            match servers.onward.answer(request).await {
+            match servers.forwarder.answer(request).await {
                 Ok(response) => Ok(response),
                 Err(request) => servers.answer(request).await,
             }

@@ -17,7 +17,7 @@ use tower::Service;
 
 use super::connections::Lifetimes;
 use super::dispatch::{Dispatch, GrpcServices};
-use super::forward::Onward;
+use super::forward::Forwarder;
 use super::listen::{ClientServer, TlsSource};
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
@@ -39,7 +39,7 @@ pub struct ServerOptions {
     /// Where metrics are; `/metrics` shows it.
     pub registry: Registry,
     /// The way to the next primary.
-    pub onward: Onward,
+    pub forwarder: Forwarder,
 }
 
 /// The client side of a node. Cheap to clone.
@@ -69,8 +69,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
 
     /// The way to the next primary, for the time after a planned move.
     #[must_use]
-    pub fn onward(&self) -> &Onward {
-        &self.options.onward
+    pub fn forwarder(&self) -> &Forwarder {
+        &self.options.forwarder
     }
 
     /// Serves the client port on every listener until `shutdown`; returns once all connections are
@@ -146,7 +146,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         crate::watch::register_metrics(&self.hub, &self.options.registry)?;
         let checks = Arc::new(HealthChecks::new(kv, role, alarms));
         let http = HttpApi::new(checks, self.options.registry.clone())?;
-        let onward = self.options.onward.clone();
-        Ok(Dispatch::new(services, health, http, onward))
+        let forwarder = self.options.forwarder.clone();
+        Ok(Dispatch::new(services, health, http, forwarder))
     }
 }

@@ -37,7 +37,7 @@ enum Place {
 
 /// The way to the next primary. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Onward {
+pub struct Forwarder {
     shared: Arc<Shared>,
 }
 
@@ -60,14 +60,14 @@ impl Default for Shared {
     }
 }
 
-impl Onward {
+impl Forwarder {
     /// Holds requests: who will answer them is known in a moment.
     pub fn hold(&self) {
         self.set(Place::Awaited, true);
     }
 
     /// Answers requests here again, those that were held too.
-    pub fn end(&self) {
+    pub fn stop(&self) {
         self.set(Place::Here, false);
     }
 
@@ -76,7 +76,7 @@ impl Onward {
     ///
     /// # Errors
     /// When the other end does not speak HTTP/2. Nothing has changed then.
-    pub async fn pass_on<IO>(&self, io: IO) -> hyper::Result<JoinHandle<()>>
+    pub async fn forward_to<IO>(&self, io: IO) -> hyper::Result<JoinHandle<()>>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -107,7 +107,7 @@ impl Onward {
 
     /// Whether requests are for somebody else, or may be.
     #[must_use]
-    pub fn is_away(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.shared.away.load(Ordering::Acquire)
     }
 
@@ -159,21 +159,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn so_many_requests_are_held_and_one_more_is_answered_here_at_once() {
-        let onward = Onward::default();
-        onward.hold();
+        let forwarder = Forwarder::default();
+        forwarder.hold();
         let mut held = Vec::new();
         for _ in 0..REQUESTS_HELD_MAX {
-            let mut request = Box::pin(onward.there());
+            let mut request = Box::pin(forwarder.there());
             assert!(waits(&mut request).await);
             held.push(request);
         }
-        let mut more = Box::pin(onward.there());
+        let mut more = Box::pin(forwarder.there());
         assert!(!waits(&mut more).await, "it is told to go at once");
         // A place that is given back is taken by the next.
         held.pop();
-        let mut next = Box::pin(onward.there());
+        let mut next = Box::pin(forwarder.there());
         assert!(waits(&mut next).await);
-        onward.end();
+        forwarder.stop();
         assert!(next.await.is_none());
         for request in held {
             assert!(request.await.is_none(), "this is the place again");
@@ -182,10 +182,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_is_held_for_so_long_and_then_answered_here() {
-        let onward = Onward::default();
-        onward.hold();
+        let forwarder = Forwarder::default();
+        forwarder.hold();
         let begun = tokio::time::Instant::now();
-        assert!(onward.there().await.is_none());
+        assert!(forwarder.there().await.is_none());
         let waited = begun.elapsed().as_millis();
         assert!((u128::from(REQUESTS_HELD_MS)..u128::from(2 * REQUESTS_HELD_MS)).contains(&waited));
     }

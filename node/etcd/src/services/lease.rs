@@ -181,7 +181,7 @@ impl<R: Replication<Outcome>> Node<R> {
                 Renewal::Renewed(ttl_s) => return Ok(ttl_s),
                 Renewal::Unknown => return Ok(0),
                 Renewal::NotPrimary => return Err(EtcdError::LeaderChanged),
-                Renewal::RanOut => gone.await,
+                Renewal::Expired => gone.await,
             }
         }
     }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures::Stream;
-use standby_interface::{Refusal, Replication};
+use standby_interface::{Replication, ReplicationError};
 use standby_store::engine::Reclaimed;
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
@@ -143,7 +143,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             Reclaimed::Done => Ok(Response::new(DefragmentResponse {
                 header: Some(self.node.current_header()),
             })),
-            Reclaimed::NoRoom {
+            Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
             } => Err(Status::failed_precondition(format!(
@@ -192,8 +192,8 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             .ok_or(EtcdError::BadLeaderTransferee)?;
         let moved = self.node.replication().move_primary(target.name).await;
         moved.map_err(|refusal| match refusal {
-            Refusal::Timeout { .. } => EtcdError::TimeoutLeaderTransfer,
-            Refusal::NotPrimary => EtcdError::NotLeader,
+            ReplicationError::Timeout { .. } => EtcdError::TimeoutLeaderTransfer,
+            ReplicationError::NotPrimary => EtcdError::NotLeader,
             other => other.into(),
         })?;
         Ok(Response::new(MoveLeaderResponse { header: None }))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use standby_core::{ClusterId, Epoch, Micros};
-use standby_interface::{Refusal, Replication, Role, RoleInfo};
+use standby_interface::{Replication, ReplicationError, Role, RoleInfo};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -277,7 +277,7 @@ impl<R: Replication<Outcome>> Node<R> {
         match self.shared.replication.propose(payload, frees_space).await {
             Ok((_, outcome)) => Ok(outcome),
             // It may stand in the log and be committed yet: no answer may sound as if nothing had happened.
-            Err(Refusal::Timeout { .. }) => Err(EtcdError::Timeout),
+            Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
             Err(refusal) => Err(self.refused(refusal)),
         }
     }
@@ -299,12 +299,14 @@ impl<R: Replication<Outcome>> Node<R> {
             .map_err(|refusal| self.refused(refusal))
     }
 
-    fn refused(&self, refusal: Refusal) -> EtcdError {
+    fn refused(&self, refusal: ReplicationError) -> EtcdError {
         match (&refusal, self.role().role) {
             // Held for want of a view that can acknowledge, or of proof of primacy, or refused between two
             // primaries: to a client that is a cluster without a leader.
-            (Refusal::Timeout { .. }, Role::PrimaryWaiting | Role::SteppedDown)
-            | (Refusal::NotPrimary, Role::SteppedDown | Role::Unassigned) => EtcdError::NoLeader,
+            (ReplicationError::Timeout { .. }, Role::PrimaryWaiting | Role::SteppedDown)
+            | (ReplicationError::NotPrimary, Role::SteppedDown | Role::Unassigned) => {
+                EtcdError::NoLeader
+            }
             _ => refusal.into(),
         }
     }

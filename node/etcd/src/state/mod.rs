@@ -47,7 +47,7 @@ pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
 pub(crate) use range::{has_revision_filters, is_key_order};
-pub use records::REWRITTEN_FROM;
+pub use records::HOT_KEYS_FROM;
 pub use txn::{is_read_only, is_serializable};
 pub use view::ReadView;
 
@@ -282,7 +282,7 @@ fn storage(error: EngineError) -> MachineError {
 }
 
 fn incomprehensible(position: Position, what: impl Into<String>) -> MachineError {
-    MachineError::Incomprehensible {
+    MachineError::Undecodable {
         position,
         what: what.into(),
     }

@@ -83,7 +83,7 @@ pub(super) struct Restore {
 impl Restore {
     /// Begins beside what the engine holds.
     pub fn begin(engine: &dyn Engine) -> Result<Self, MachineError> {
-        engine.begin_refill().map_err(storage)?;
+        engine.begin_resync().map_err(storage)?;
         Ok(Self { last: None })
     }
 
@@ -115,7 +115,7 @@ impl Restore {
             self.last = Some(pair.key.clone());
             batch.put(pair.key, pair.value);
         }
-        engine.refill(batch).map_err(storage)
+        engine.write_resync(batch).map_err(storage)
     }
 
     /// Puts the restored state in the place of the old one, durably.
@@ -124,7 +124,7 @@ impl Restore {
         batch.put(records::META_APPLIED, records::encode_position(position));
         let format = records::encode_number(records::FORMAT);
         batch.put(records::META_FORMAT, format);
-        engine.refill(batch).map_err(storage)?;
-        engine.finish_refill().map_err(storage)
+        engine.write_resync(batch).map_err(storage)?;
+        engine.finish_resync().map_err(storage)
     }
 }

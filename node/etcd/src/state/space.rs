@@ -85,7 +85,7 @@ impl Shared {
     }
 
     /// Whether only an eighth of the quota is left, and not only for what is needed: a compaction would give room.
-    pub fn has_little_room(&self) -> bool {
+    pub fn needs_compaction(&self) -> bool {
         let quota = self.space.quota.load(Ordering::Relaxed);
         let merged = self.space.merged.load(Ordering::Relaxed);
         let taken = self.space.taken();
@@ -142,7 +142,7 @@ impl Shared {
                 let after_bytes = self.space.taken();
                 tracing::info!(before_bytes, after_bytes, "disk space was given back");
             }
-            Ok(Reclaimed::NoRoom {
+            Ok(Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
             }) => tracing::warn!(

@@ -153,8 +153,8 @@ impl ReadView {
 
     /// Whether the state has nearly reached its quota, and history takes part of it.
     #[must_use]
-    pub fn has_little_room(&self) -> bool {
-        self.shared.has_little_room()
+    pub fn needs_compaction(&self) -> bool {
+        self.shared.needs_compaction()
     }
 
     /// Whether there was a compaction since, or a snapshot that began to replace the state.

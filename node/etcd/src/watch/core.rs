@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::history::{HistoryChunk, HistoryError, RevisionEvents};
-use super::queue::{Item, NO_WATCH, Said, Shape, size_of_events};
+use super::queue::{Item, ItemKind, NO_WATCH, Shape, size_of_events};
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{ReadPlan, Serial, SharedEvents, Standing, Stream, StreamId, Watcher, reason};
 use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
@@ -114,15 +114,17 @@ impl WatchCore {
         let (range, watch_id) = match checked {
             Ok(checked) => checked,
             Err(refusal) => {
-                stream
-                    .queue
-                    .push(Item::plain(NO_WATCH, self.revision, Said::Refused(refusal)));
+                stream.queue.push(Item::plain(
+                    NO_WATCH,
+                    self.revision,
+                    ItemKind::Refused(refusal),
+                ));
                 return;
             }
         };
         stream
             .queue
-            .push(Item::plain(watch_id, self.revision, Said::Created));
+            .push(Item::plain(watch_id, self.revision, ItemKind::Created));
         let start = request.start_revision;
         let serial = self.next_serial;
         self.next_serial += 1;
@@ -167,7 +169,7 @@ impl WatchCore {
         self.watchers -= usize::from(watcher.standing != Standing::Ended);
         stream
             .queue
-            .push(Item::plain(watch_id, self.revision, Said::Canceled));
+            .push(Item::plain(watch_id, self.revision, ItemKind::Canceled));
     }
 
     /// A client's request for progress of the whole stream: answered if every watch of it is synced
@@ -181,7 +183,7 @@ impl WatchCore {
         if is_current && stream.live().next().is_some() {
             stream
                 .queue
-                .push(Item::plain(NO_WATCH, revision, Said::Progress));
+                .push(Item::plain(NO_WATCH, revision, ItemKind::Progress));
         }
     }
 
@@ -199,7 +201,7 @@ impl WatchCore {
             if watcher.progress == Some(true) && watcher.is_current(revision) {
                 stream
                     .queue
-                    .push(Item::plain(*watch_id, revision, Said::Progress));
+                    .push(Item::plain(*watch_id, revision, ItemKind::Progress));
             }
             watcher.progress = watcher.progress.map(|_| true);
         }
@@ -386,7 +388,7 @@ impl WatchCore {
 
     /// Takes in what history said to a plan. If it is being replaced by a snapshot, the next plan is made once
     /// that is in. After a storage failure the caller ends the stream.
-    pub fn caught_up(&mut self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
+    pub fn complete_read(&mut self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
         let Some(stream) = self.streams.get_mut(&plan.stream) else {
             return;
         };

@@ -156,9 +156,9 @@ impl WatchStream {
         self.hub.shared.lock().core.plan(self.id)
     }
 
-    /// The answer to a plan; see [`WatchCore::caught_up`].
-    pub fn caught_up(&self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
-        self.hub.shared.lock().core.caught_up(plan, read);
+    /// The answer to a plan; see [`WatchCore::complete_read`].
+    pub fn complete_read(&self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
+        self.hub.shared.lock().core.complete_read(plan, read);
     }
 
     /// Resolves when there may be something to send again. Remembers one wake-up that came before.

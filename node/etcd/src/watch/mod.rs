@@ -17,6 +17,6 @@ pub use self::core::{WatchCore, WatchCounts};
 pub use history::{History, HistoryChunk, HistoryError, RevisionEvents, Want, Wants};
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
-pub use queue::{Item, NO_WATCH, Said, Shape, fragments, responses};
+pub use queue::{Item, ItemKind, NO_WATCH, Shape, fragments, responses};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::{ReadPlan, StreamId};

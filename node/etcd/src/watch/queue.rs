@@ -28,7 +28,7 @@ pub struct Shape {
 
 /// What a queued item says.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Said {
+pub enum ItemKind {
     /// The watch exists from here on.
     Created,
     /// A create was refused.
@@ -51,7 +51,7 @@ pub struct Item {
     /// The header's revision.
     pub revision: i64,
     /// What it says.
-    pub said: Said,
+    pub kind: ItemKind,
     /// About how much memory it holds.
     bytes: usize,
 }
@@ -77,11 +77,11 @@ pub fn size_of_event(event: &Event) -> usize {
 impl Item {
     /// An item without events.
     #[must_use]
-    pub fn plain(watch_id: i64, revision: i64, said: Said) -> Self {
+    pub fn plain(watch_id: i64, revision: i64, kind: ItemKind) -> Self {
         Self {
             watch_id,
             revision,
-            said,
+            kind,
             bytes: ITEM_BYTES,
         }
     }
@@ -97,20 +97,20 @@ impl Item {
             watch_id: self.watch_id,
             ..WatchResponse::default()
         };
-        match self.said {
-            Said::Created => response.created = true,
-            Said::Refused(reason) => {
+        match self.kind {
+            ItemKind::Created => response.created = true,
+            ItemKind::Refused(reason) => {
                 response.created = true;
                 response.canceled = true;
                 reason.clone_into(&mut response.cancel_reason);
             }
-            Said::Canceled => response.canceled = true,
-            Said::Compacted(at) => {
+            ItemKind::Canceled => response.canceled = true,
+            ItemKind::Compacted(at) => {
                 response.canceled = true;
                 response.compact_revision = at;
             }
-            Said::Progress => {}
-            Said::Events(shape, events) => {
+            ItemKind::Progress => {}
+            ItemKind::Events(shape, events) => {
                 response.events = events.iter().map(|event| shaped(event, shape)).collect();
             }
         }
@@ -120,7 +120,7 @@ impl Item {
     /// Whether the watcher asked for large responses in pieces.
     #[must_use]
     pub fn fragments(&self) -> bool {
-        matches!(self.said, Said::Events(Shape { fragment: true, .. }, _))
+        matches!(self.kind, ItemKind::Events(Shape { fragment: true, .. }, _))
     }
 }
 
@@ -208,7 +208,7 @@ impl Queue {
         if let Some(Item {
             watch_id: last,
             revision: at,
-            said: Said::Events(of, queued),
+            kind: ItemKind::Events(of, queued),
             bytes: held,
         }) = self.items.back_mut()
             && *last == watch_id
@@ -225,7 +225,7 @@ impl Queue {
         self.items.push_back(Item {
             watch_id,
             revision,
-            said: Said::Events(shape, events),
+            kind: ItemKind::Events(shape, events),
             bytes,
         });
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::history::{HistoryChunk, Want, Wants};
-use super::queue::{Item, Queue, Said, Shape};
+use super::queue::{Item, ItemKind, Queue, Shape};
 use super::range::{KeyRange, RangeIndex};
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
@@ -79,7 +79,7 @@ pub(super) struct Stream {
     pub replaced: Option<u64>,
 }
 
-/// What a stream wants to read of history. Answered by [`super::WatchCore::caught_up`].
+/// What a stream wants to read of history. Answered by [`super::WatchCore::complete_read`].
 #[derive(Debug)]
 pub struct ReadPlan {
     pub(super) stream: StreamId,
@@ -206,7 +206,7 @@ impl Stream {
                 Standing::Lagging(next) if next < compacted => {
                     watcher.standing = Standing::Ended;
                     // etcd leaves the header's revision at 0 here.
-                    queue.push(Item::plain(*watch_id, 0, Said::Compacted(compacted)));
+                    queue.push(Item::plain(*watch_id, 0, ItemKind::Compacted(compacted)));
                     false
                 }
                 _ => true,

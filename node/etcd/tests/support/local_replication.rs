@@ -7,7 +7,8 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use standby_core::{ClusterId, Entry, Epoch, Index, NodeId, Position};
 use standby_interface::{
-    MemberInfo, Refusal, Replication, ReplicationFuture, Role, RoleInfo, StateMachine, StatusInfo,
+    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StateMachine,
+    StatusInfo,
 };
 use tokio::sync::{oneshot, watch};
 
@@ -100,8 +101,8 @@ impl<O: Send + 'static> Replication<O> for LocalReplication<O> {
         let (applied, outcome) = oneshot::channel();
         let sent = self.proposals.try_send(Proposal { payload, applied });
         Box::pin(async move {
-            sent.map_err(|_| Refusal::Overloaded)?;
-            outcome.await.map_err(|_| Refusal::ShuttingDown)
+            sent.map_err(|_| ReplicationError::Overloaded)?;
+            outcome.await.map_err(|_| ReplicationError::ShuttingDown)
         })
     }
 
@@ -110,12 +111,12 @@ impl<O: Send + 'static> Replication<O> for LocalReplication<O> {
         Box::pin(std::future::ready(if primary {
             Ok(())
         } else {
-            Err(Refusal::NotPrimary)
+            Err(ReplicationError::NotPrimary)
         }))
     }
 
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {
-        let refused = Refusal::NotSynchronous { name };
+        let refused = ReplicationError::NotSynchronous { name };
         Box::pin(std::future::ready(Err(refused)))
     }
 

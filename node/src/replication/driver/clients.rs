@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use standby_core::replica::ReadTicket;
 use standby_core::{Epoch, Micros};
-use standby_interface::Refusal;
+use standby_interface::ReplicationError;
 use tokio::sync::oneshot;
 
 use super::Driver;
@@ -33,11 +33,11 @@ impl<O: Send + 'static> Driver<O> {
             return;
         }
         if self.parts.replica.gives_way() {
-            return refuse(proposals, &Refusal::NotPrimary);
+            return refuse(proposals, &ReplicationError::NotPrimary);
         }
         let disk_bytes = self.parts.shared.disk_total.load(Ordering::Relaxed);
         if !self.pending.has_room(disk_bytes) {
-            return refuse(proposals, &Refusal::Overloaded);
+            return refuse(proposals, &ReplicationError::Overloaded);
         }
         let now = self.parts.clock.now();
         let payloads = proposals.iter().map(|(payload, _)| payload.clone());
@@ -51,7 +51,7 @@ impl<O: Send + 'static> Driver<O> {
                 self.under_way
                     .push_back(self.parts.replica.log().last().index);
             }
-            Err(_) => refuse(proposals, &Refusal::NotPrimary),
+            Err(_) => refuse(proposals, &ReplicationError::NotPrimary),
         }
     }
 
@@ -68,14 +68,17 @@ impl<O: Send + 'static> Driver<O> {
     /// Another is primary, and this node has only not stored that yet, for which its disk may take for ever:
     /// whoever waits here is better there.
     pub(super) fn let_clients_go(&mut self) {
-        self.pending.refuse_all(&Refusal::RoleLost);
+        self.pending.refuse_all(&ReplicationError::RoleLost);
         for reply in std::mem::take(&mut self.reads).into_values() {
             // A client that has gone does not need the answer.
-            let _ = reply.send(Err(Refusal::RoleLost));
+            let _ = reply.send(Err(ReplicationError::RoleLost));
         }
     }
 
-    pub(super) fn read(&mut self, reply: oneshot::Sender<Result<(), Refusal>>) -> ReadTicket {
+    pub(super) fn read(
+        &mut self,
+        reply: oneshot::Sender<Result<(), ReplicationError>>,
+    ) -> ReadTicket {
         self.next_ticket += 1;
         let ticket = ReadTicket(self.next_ticket);
         self.reads.insert(ticket, reply);
@@ -96,7 +99,7 @@ impl<O: Send + 'static> Driver<O> {
 }
 
 /// Refuses commands before anything of them is written.
-fn refuse<O>(proposals: Vec<Proposal<O>>, refusal: &Refusal) {
+fn refuse<O>(proposals: Vec<Proposal<O>>, refusal: &ReplicationError) {
     for (_, reply) in proposals {
         // A client that has gone does not need the answer.
         let _ = reply.send(Err(refusal.clone()));

@@ -17,7 +17,7 @@ impl<O: Send + 'static> Driver<O> {
                 }
             }
             Told::SnapshotBroken => {
-                if self.parts.replica.takes_in_snapshot() {
+                if self.parts.replica.is_restoring() {
                     end_process(&Fatal {
                         what: "a snapshot that was being taken in broke off",
                         error: "the next start goes on with the state that was there before, and asks for \

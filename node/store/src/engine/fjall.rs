@@ -61,7 +61,7 @@ pub struct FjallOptions {
 impl FjallOptions {
     /// As [`FjallOptions::apart_from`] says, the rest as the product has it.
     #[must_use]
-    pub fn with_apart(from: &'static [u8]) -> Self {
+    pub fn with_hot_keys_from(from: &'static [u8]) -> Self {
         Self {
             apart_from: Some(from),
             ..Self::default()
@@ -108,7 +108,7 @@ fn failed_io(error: io::Error) -> EngineError {
 
 /// Whether the library could not make sense of what it read. Not what a newer version wrote, nor what the
 /// system refuses: that may pass, or be mended from outside.
-pub(super) fn is_damage(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
+pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     use fjall::{Error, LsmError};
     match error.downcast_ref::<Error>() {
         Some(Error::Io(error) | Error::Storage(LsmError::Io(error))) => matches!(
@@ -235,15 +235,15 @@ impl Engine for FjallEngine {
         Box::new(Image::of(self.store()))
     }
 
-    fn begin_refill(&self) -> Result<(), EngineError> {
+    fn begin_resync(&self) -> Result<(), EngineError> {
         self.begin_filling()
     }
 
-    fn refill(&self, batch: Batch) -> Result<(), EngineError> {
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
         self.fill(&batch)
     }
 
-    fn finish_refill(&self) -> Result<(), EngineError> {
+    fn finish_resync(&self) -> Result<(), EngineError> {
         self.finish_filling()
     }
 

@@ -85,17 +85,17 @@ impl Engine for MemoryEngine {
         Box::new(MemorySnapshot(self.content()))
     }
 
-    fn begin_refill(&self) -> Result<(), EngineError> {
+    fn begin_resync(&self) -> Result<(), EngineError> {
         self.filled.lock().clear();
         Ok(())
     }
 
-    fn refill(&self, batch: Batch) -> Result<(), EngineError> {
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
         change(&mut self.filled.lock(), batch);
         Ok(())
     }
 
-    fn finish_refill(&self) -> Result<(), EngineError> {
+    fn finish_resync(&self) -> Result<(), EngineError> {
         *self.map.write() = Arc::new(std::mem::take(&mut self.filled.lock()));
         Ok(())
     }

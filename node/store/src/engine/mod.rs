@@ -25,8 +25,8 @@ impl EngineError {
     /// Whether what the engine wrote cannot be read as it was any more: trying again will not help, and the
     /// engine is to be filled anew.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
-        fjall::is_damage(&*self.0)
+    pub fn is_corruption(&self) -> bool {
+        fjall::is_corruption(&*self.0)
     }
 }
 
@@ -61,7 +61,7 @@ pub enum Reclaimed {
     /// What was removed takes no space any more.
     Done,
     /// The disk lacks the room that it takes to do it.
-    NoRoom {
+    InsufficientSpace {
         /// Room for what is left of the state, in bytes.
         needed_bytes: u64,
         /// Room that may be used for it, in bytes.
@@ -99,14 +99,14 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Begins to fill the engine anew, beside what it holds. What was begun before and never finished goes.
-    fn begin_refill(&self) -> Result<(), EngineError>;
+    fn begin_resync(&self) -> Result<(), EngineError>;
 
     /// Adds to what was begun; nobody reads it yet.
-    fn refill(&self, batch: Batch) -> Result<(), EngineError>;
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError>;
 
     /// Puts what was filled in the place of what the engine held, durably. A crash before leaves all that it held
     /// (or nothing, where the disk had no room for both), one afterwards all that was filled.
-    fn finish_refill(&self) -> Result<(), EngineError>;
+    fn finish_resync(&self) -> Result<(), EngineError>;
 
     /// Bytes of disk that the content takes, removed pairs included until their space is given back.
     fn disk_bytes(&self) -> u64;

@@ -25,14 +25,14 @@ const SEGMENT_AT: usize = 24;
 
 /// What binds frames to the place they were written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seal {
+pub struct FrameContext {
     /// The segment's number; zero on the wire.
     pub segment: u64,
     /// What the checksum starts from.
     pub seed: u32,
 }
 
-impl Seal {
+impl FrameContext {
     /// The seal of frames that travel between nodes.
     pub const WIRE: Self = Self {
         segment: 0,
@@ -97,7 +97,7 @@ pub const fn frame_bytes(payload: usize) -> usize {
     (FRAME_HEADER_BYTES + payload).next_multiple_of(FRAME_ALIGN_BYTES)
 }
 
-fn checksum(seal: Seal, head: &[u8], payload: &[u8]) -> u32 {
+fn checksum(seal: FrameContext, head: &[u8], payload: &[u8]) -> u32 {
     let crc = crc32c::crc32c_append(seal.seed, &head[..4]);
     let crc = crc32c::crc32c_append(crc, &head[8..FRAME_HEADER_BYTES]);
     crc32c::crc32c_append(crc, payload)
@@ -107,7 +107,7 @@ fn checksum(seal: Seal, head: &[u8], payload: &[u8]) -> u32 {
 ///
 /// # Panics
 /// If the payload is larger than [`FRAME_PAYLOAD_MAX_BYTES`]; the log and the proposer check first.
-pub fn encode_frame(seal: Seal, durable: u32, entry: &Entry, out: &mut impl BufMut) {
+pub fn encode_frame(seal: FrameContext, durable: u32, entry: &Entry, out: &mut impl BufMut) {
     let size = u32::try_from(entry.payload.len())
         .ok()
         .filter(|size| *size as usize <= FRAME_PAYLOAD_MAX_BYTES)
@@ -128,7 +128,7 @@ pub fn encode_frame(seal: Seal, durable: u32, entry: &Entry, out: &mut impl BufM
 }
 
 /// Reads the frame at the start of `bytes`; its payload shares their memory.
-pub fn decode_frame(seal: Seal, bytes: &Bytes) -> Result<Frame, FrameError> {
+pub fn decode_frame(seal: FrameContext, bytes: &Bytes) -> Result<Frame, FrameError> {
     let frame = check_frame(seal, bytes)?;
     let payload = bytes.slice(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + frame.payload);
     let entry = Entry {
@@ -171,7 +171,7 @@ pub(crate) fn claimed_segment(bytes: &[u8]) -> Option<u64> {
 }
 
 /// As [`decode_frame`], without taking the payload.
-pub(crate) fn check_frame(seal: Seal, bytes: &[u8]) -> Result<Checked, FrameError> {
+pub(crate) fn check_frame(seal: FrameContext, bytes: &[u8]) -> Result<Checked, FrameError> {
     if bytes.len() < FRAME_HEADER_BYTES {
         return Err(FrameError::Short {
             needed: FRAME_HEADER_BYTES,
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_back() {
-        let seal = Seal::of_segment(5, 99);
+        let seal = FrameContext::of_segment(5, 99);
         let mut out = Vec::new();
         encode_frame(seal, 4096, &entry(), &mut out);
         let frame = decode_frame(seal, &Bytes::from(out.clone())).unwrap();
@@ -237,13 +237,13 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_noticed() {
         let mut out = Vec::new();
-        encode_frame(Seal::WIRE, 0, &entry(), &mut out);
+        encode_frame(FrameContext::WIRE, 0, &entry(), &mut out);
         let meant = FRAME_HEADER_BYTES + entry().payload.len();
         for bit in 0..meant * 8 {
             let mut bytes = out.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             assert!(
-                decode_frame(Seal::WIRE, &Bytes::from(bytes)).is_err(),
+                decode_frame(FrameContext::WIRE, &Bytes::from(bytes)).is_err(),
                 "bit {bit}"
             );
         }
@@ -252,9 +252,13 @@ mod tests {
     #[test]
     fn a_frame_of_another_segment_or_salt_is_refused() {
         let mut out = Vec::new();
-        encode_frame(Seal::of_segment(5, 99), 0, &entry(), &mut out);
+        encode_frame(FrameContext::of_segment(5, 99), 0, &entry(), &mut out);
         let bytes = Bytes::from(out);
-        for seal in [Seal::of_segment(6, 99), Seal::of_segment(5, 98), Seal::WIRE] {
+        for seal in [
+            FrameContext::of_segment(6, 99),
+            FrameContext::of_segment(5, 98),
+            FrameContext::WIRE,
+        ] {
             assert!(decode_frame(seal, &bytes).is_err());
         }
     }
@@ -262,10 +266,10 @@ mod tests {
     #[test]
     fn a_short_frame_says_how_much_it_needs() {
         let mut out = Vec::new();
-        encode_frame(Seal::WIRE, 0, &entry(), &mut out);
+        encode_frame(FrameContext::WIRE, 0, &entry(), &mut out);
         let total = out.len();
         let bytes = Bytes::from(out);
-        let needs = |n: usize| decode_frame(Seal::WIRE, &bytes.slice(..n)).unwrap_err();
+        let needs = |n: usize| decode_frame(FrameContext::WIRE, &bytes.slice(..n)).unwrap_err();
         assert_eq!(
             needs(0),
             FrameError::Short {

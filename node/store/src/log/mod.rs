@@ -17,8 +17,8 @@ mod segment_pool;
 mod writer;
 
 pub use frame::{
-    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, Frame, FrameError, Seal, decode_frame, encode_frame,
-    frame_bytes,
+    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, Frame, FrameContext, FrameError, decode_frame,
+    encode_frame, frame_bytes,
 };
 pub use reader::LogReader;
 pub use segment::FRAMES_START;
@@ -43,7 +43,7 @@ pub struct LogOptions {
     pub cache_bytes: usize,
     /// Whether a helper thread fills the next segment file with zeros ahead of its use. Without it
     /// the writer does so itself when it needs the file (for tests that count every disk access).
-    pub prepare_ahead: bool,
+    pub preallocate: bool,
 }
 
 impl Default for LogOptions {
@@ -51,7 +51,7 @@ impl Default for LogOptions {
         Self {
             segment_bytes: limits::SEGMENT_BYTES,
             cache_bytes: limits::CACHE_BYTES,
-            prepare_ahead: true,
+            preallocate: true,
         }
     }
 }
@@ -102,10 +102,10 @@ pub struct Damage {
 pub enum LogError {
     /// The disk failed. **The process must end**: what of the last writes is on the disk is unknown,
     /// and a later sync that succeeds proves nothing. The writer refuses every later call.
-    #[error("log: cannot {doing}")]
+    #[error("log: cannot {operation}")]
     Io {
         /// What was tried.
-        doing: &'static str,
+        operation: &'static str,
         /// What the system said.
         #[source]
         source: io::Error,
@@ -130,10 +130,10 @@ pub enum LogError {
         most_bytes: usize,
     },
     /// The entry asked for lies below what the log still holds: a snapshot is needed.
-    #[error("log: entry {asked} was released, the log begins at {first}")]
+    #[error("log: entry {requested} was released, the log begins at {first}")]
     Released {
         /// What was asked for.
-        asked: Index,
+        requested: Index,
         /// The first entry that is held (or the next to be written).
         first: Index,
     },
@@ -182,8 +182,8 @@ impl LogError {
         )
     }
 
-    pub(crate) fn io(doing: &'static str) -> impl FnOnce(io::Error) -> Self {
-        move |source| Self::Io { doing, source }
+    pub(crate) fn io(operation: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io { operation, source }
     }
 }
 

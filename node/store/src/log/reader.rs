@@ -12,7 +12,7 @@ use standby_core::{Entry, Epoch, Index, Position};
 
 use super::LogError;
 use super::cache::Cache;
-use super::frame::{FRAME_HEADER_BYTES, FrameError, Seal, decode_frame, frame_bytes};
+use super::frame::{FRAME_HEADER_BYTES, FrameContext, FrameError, decode_frame, frame_bytes};
 use super::segment::Segment;
 use crate::disk::DiskFile;
 use crate::limits::READ_CHUNK_BYTES;
@@ -89,7 +89,7 @@ pub(super) fn note_epoch(epochs: &mut Vec<(Epoch, Index)>, position: Position) {
 /// A stretch of a file to look for frames in.
 struct Place {
     file: Arc<dyn DiskFile>,
-    seal: Seal,
+    seal: FrameContext,
     from: u32,
     end: u32,
     last: Index,
@@ -196,7 +196,7 @@ impl LogReader {
             let state = self.state.read();
             if from <= state.base.index {
                 return Err(LogError::Released {
-                    asked: from,
+                    requested: from,
                     first: state.base.index.next(),
                 });
             }

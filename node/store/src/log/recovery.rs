@@ -9,7 +9,7 @@ use std::sync::Arc;
 use standby_core::{Epoch, Index, Position};
 
 use super::frame::{
-    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameError, Seal, check_frame, claimed_segment,
+    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, claimed_segment,
     frame_bytes,
 };
 use super::reader::note_epoch;
@@ -338,7 +338,7 @@ impl Scan {
     /// The frame at `offset`, if a good one stands there.
     fn frame(
         &mut self,
-        seal: Seal,
+        seal: FrameContext,
         offset: u32,
     ) -> io::Result<Result<super::frame::Checked, FrameError>> {
         match check_frame(seal, self.at(offset, FRAME_HEADER_BYTES)?) {
@@ -351,7 +351,7 @@ impl Scan {
     }
 
     /// Looks for frames of this segment after the last good one, at `end`.
-    fn tail(&mut self, seal: Seal, end: u32) -> io::Result<Tail> {
+    fn tail(&mut self, seal: FrameContext, end: u32) -> io::Result<Tail> {
         let step = u32::try_from(FRAME_ALIGN_BYTES).expect("a small number");
         let mut tail = Tail {
             proven: 0,
@@ -380,7 +380,7 @@ impl Scan {
     }
 
     /// Bytes of a frame that was begun at `end` and is not whole, as far as its head can be read.
-    fn torn_bytes(&mut self, seal: Seal, end: u32) -> io::Result<u64> {
+    fn torn_bytes(&mut self, seal: FrameContext, end: u32) -> io::Result<u64> {
         let most = u64::from(self.size.saturating_sub(end));
         let head = self.at(end, FRAME_HEADER_BYTES)?;
         if claimed_segment(head) != Some(seal.segment) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use standby_core::{Epoch, Index, Position};
 
-use super::frame::Seal;
+use super::frame::FrameContext;
 use crate::disk::DiskFile;
 
 /// Where the first frame of a segment stands.
@@ -53,8 +53,8 @@ pub(crate) enum NoHeader {
 }
 
 impl Header {
-    pub fn seal(&self) -> Seal {
-        Seal::of_segment(self.id, self.salt)
+    pub fn seal(&self) -> FrameContext {
+        FrameContext::of_segment(self.id, self.salt)
     }
 
     fn encode(&self) -> [u8; HEADER_BYTES] {
@@ -141,7 +141,7 @@ impl Header {
 
 /// Notes in the file that everything below `durable` is durable, for the case that no later frame
 /// will say so.
-pub(crate) fn write_mark(file: &dyn DiskFile, seal: Seal, durable: u32) -> io::Result<()> {
+pub(crate) fn write_mark(file: &dyn DiskFile, seal: FrameContext, durable: u32) -> io::Result<()> {
     let mut bytes = [0; MARK_BYTES];
     bytes[..8].copy_from_slice(&seal.segment.to_le_bytes());
     bytes[8..12].copy_from_slice(&durable.to_le_bytes());
@@ -151,7 +151,7 @@ pub(crate) fn write_mark(file: &dyn DiskFile, seal: Seal, durable: u32) -> io::R
 }
 
 /// The mark of a segment; the start of its frames when there is none.
-pub(crate) fn read_mark(file: &dyn DiskFile, seal: Seal) -> io::Result<u32> {
+pub(crate) fn read_mark(file: &dyn DiskFile, seal: FrameContext) -> io::Result<u32> {
     let mut bytes = [0; MARK_BYTES];
     let whole = file.read_at(&mut bytes, MARK_AT)? == MARK_BYTES;
     let crc = crc32c::crc32c_append(seal.seed, &bytes[..12]);

@@ -45,9 +45,9 @@ impl Spares {
         disk: Arc<dyn Disk>,
         segment_bytes: u64,
         next_id: u64,
-        prepare_ahead: bool,
+        preallocate: bool,
     ) -> Result<Self, LogError> {
-        let helper = if prepare_ahead {
+        let helper = if preallocate {
             let helper = Helper::start(Arc::clone(&disk), segment_bytes);
             Some(helper.map_err(LogError::io("start the helper thread"))?)
         } else {
@@ -101,7 +101,7 @@ impl Spares {
                 .map_err(LogError::io("remove a segment"))?;
         }
         self.disk
-            .sync_names()
+            .sync_dir()
             .map_err(LogError::io("sync the log's directory"))
     }
 
@@ -137,7 +137,7 @@ impl Spares {
     }
 
     /// Has the helper make the next file if there is none.
-    pub fn prepare_ahead(&mut self) {
+    pub fn preallocate(&mut self) {
         self.collect();
         let wanted = self.usable() == 0 && self.helper.as_ref().is_some_and(|helper| !helper.busy);
         if wanted {
@@ -181,7 +181,7 @@ impl Spares {
             };
         }
         LogError::Io {
-            doing: "prepare a segment file",
+            operation: "prepare a segment file",
             source,
         }
     }
@@ -226,7 +226,7 @@ impl Helper {
             .recv_timeout(Duration::from_millis(SPARE_WAIT_MS));
         self.busy = false;
         outcome.map_err(|error| LogError::Io {
-            doing: "wait for the next segment file",
+            operation: "wait for the next segment file",
             source: io::Error::new(io::ErrorKind::TimedOut, error),
         })
     }
@@ -263,7 +263,7 @@ fn prepare(
 ) -> io::Result<Arc<dyn DiskFile>> {
     let name = spare_name(id);
     let file = disk.create(&name)?;
-    let filled = fill(file.as_ref(), segment_bytes, stop).and_then(|()| disk.sync_names());
+    let filled = fill(file.as_ref(), segment_bytes, stop).and_then(|()| disk.sync_dir());
     if let Err(error) = filled {
         if let Err(error) = disk.remove(&name) {
             tracing::warn!(%error, name, "cannot remove an unfinished segment file");

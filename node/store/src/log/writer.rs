@@ -78,7 +78,7 @@ impl LogWriter {
                 rest = later;
             }
         })?;
-        self.spares.prepare_ahead();
+        self.spares.preallocate();
         Ok(())
     }
 
@@ -357,7 +357,7 @@ impl LogWriter {
         };
         self.disk
             .rename(&spare_name(spare.id), &segment_name(id))
-            .and_then(|()| self.disk.sync_names())
+            .and_then(|()| self.disk.sync_dir())
             .map_err(LogError::io("name a segment"))?;
         header
             .write(spare.file.as_ref())

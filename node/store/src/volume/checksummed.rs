@@ -85,7 +85,7 @@ pub(super) fn replace(folder: Folder<'_>, name: &str, text: &[u8]) -> Result<(),
         .map_err(VolumeError::io("write", &path))?;
     disk.rename(&unfinished, name)
         .map_err(VolumeError::io("replace", &dir.join(name)))?;
-    disk.sync_names().map_err(VolumeError::io("sync", dir))
+    disk.sync_dir().map_err(VolumeError::io("sync", dir))
 }
 
 /// All that the file holds, up to a bound. Nothing only if there is no file of that name.

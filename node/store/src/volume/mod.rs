@@ -18,7 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use standby_core::{ClusterId, OF_ANOTHER_CLUSTER, VolumeId};
+use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, VolumeId};
 
 use crate::disk::{DirectoryDisk, Disk, make_directory};
 
@@ -33,10 +33,10 @@ const STATE_FILE: &str = "state";
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     /// The file system failed. After a failed write the process must end.
-    #[error("data directory: cannot {doing} {}", path.display())]
+    #[error("data directory: cannot {operation} {}", path.display())]
     Io {
         /// What was tried.
-        doing: &'static str,
+        operation: &'static str,
         /// With which file.
         path: PathBuf,
         /// What the system said.
@@ -84,7 +84,7 @@ pub enum VolumeError {
         found: String,
     },
     /// The volume belongs to another cluster.
-    #[error("{OF_ANOTHER_CLUSTER} {is}, not {given}; its data is left as it is")]
+    #[error("{FOREIGN_VOLUME_MESSAGE} {is}, not {given}; its data is left as it is")]
     OtherCluster {
         /// What the volume says.
         is: ClusterId,
@@ -95,11 +95,11 @@ pub enum VolumeError {
 
 impl VolumeError {
     pub(crate) fn io<'a>(
-        doing: &'static str,
+        operation: &'static str,
         path: &'a Path,
     ) -> impl FnOnce(io::Error) -> Self + use<'a> {
         move |source| Self::Io {
-            doing,
+            operation,
             path: path.to_owned(),
             source,
         }
@@ -294,7 +294,7 @@ impl Volume {
     ///
     /// # Errors
     /// After [`VolumeError::Io`] the process must end.
-    pub fn confirm_view(&mut self) -> Result<(), VolumeError> {
+    pub fn ensure_view_durable(&mut self) -> Result<(), VolumeError> {
         match self.read_view()? {
             Some((_, slots)) => slots.confirm(self.folder(), STATE_FILE),
             None => Ok(()),
@@ -306,7 +306,7 @@ impl Volume {
     ///
     /// # Errors
     /// After [`VolumeError::Io`] the process must end.
-    pub fn settle_view(&mut self) -> Result<(), VolumeError> {
+    pub fn mirror_view(&mut self) -> Result<(), VolumeError> {
         let Some(mut slots) = self.slots.take() else {
             return Ok(());
         };
@@ -343,7 +343,7 @@ fn lock(path: &Path) -> Result<File, VolumeError> {
             path: path.to_owned(),
         }),
         Err(TryLockError::Error(source)) => Err(VolumeError::Io {
-            doing: "lock",
+            operation: "lock",
             path: name,
             source,
         }),

@@ -256,7 +256,7 @@ impl Disk for FaultyDisk {
         self.name_change(NameChange::Remove(name.to_owned()))
     }
 
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_dir(&self) -> io::Result<()> {
         let mut inner = self.0.lock();
         inner.access().map_err(error_of)?;
         inner.pending.clear();
@@ -320,7 +320,7 @@ pub fn options() -> LogOptions {
     LogOptions {
         segment_bytes: SEGMENT,
         cache_bytes: 0,
-        prepare_ahead: false,
+        preallocate: false,
     }
 }
 

@@ -162,7 +162,8 @@ pub fn peer_alive(observation: &Observation, peer: &Peer) -> bool {
 /// Whether writes have waited for exactly this node longer than a stuck write path may last.
 #[must_use]
 pub fn holds_up_writes(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
-    stalled_by(primary, node).is_some_and(|waiting| waiting >= observation.cluster.stuck_write_timeout)
+    stalled_by(primary, node)
+        .is_some_and(|waiting| waiting >= observation.cluster.stuck_write_timeout)
 }
 
 /// For how long writes have waited for this node.

@@ -68,7 +68,8 @@ impl Tracker {
     /// otherwise they may have begun after everything had ended, and little may be known. Not those that began after
     /// their logs were last compared with a primary's: more may have been committed than was reported.
     pub(super) fn saw_whole(&mut self, observation: &Observation, view: &View) {
-        self.intact_runs.retain(|node, _| view.complete.contains(node));
+        self.intact_runs
+            .retain(|node, _| view.complete.contains(node));
         let known = self.committed.filter(|known| known.served == view.epoch);
         let Some(known) = known else { return };
         for report in observation.nodes.values().filter_map(NodeFacts::live) {
@@ -77,7 +78,8 @@ impl Tracker {
                 && report.at >= known.told_at
                 && known.is_held_by(report);
             if has {
-                self.intact_runs.insert(report.node.clone(), report.run.clone());
+                self.intact_runs
+                    .insert(report.node.clone(), report.run.clone());
             }
         }
     }

@@ -220,7 +220,7 @@ pub(super) fn recovered(
         epoch: whole(next.epoch.0),
         node: next.primary.name.clone(),
         from: whole(from),
-        // Nobody can tell what those who cannot be asked acknowledged: `told_losses` allows for that.
+        // Nobody can tell what those who cannot be asked acknowledged: `loss_summary` allows for that.
         loses_up_to: Some(whole(highest.0)),
         by: consent.by.clone(),
         why: consent.why.clone(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use standby_core::{Micros, NodeId, View};
 
 use super::steps::record;
-use super::{Precondition, Phase, Plan, Situation, handover, rolling};
+use super::{Phase, Plan, Precondition, Situation, handover, rolling};
 use crate::judge;
 use crate::limits;
 use crate::memory::Tracker;
@@ -74,7 +74,12 @@ pub(super) fn establish(
         !single,
         format!("{} acknowledges alone: {why}", view.primary.name),
     );
-    record(plan, view.go_alone(), Precondition::View(view.clone()), &why);
+    record(
+        plan,
+        view.go_alone(),
+        Precondition::View(view.clone()),
+        &why,
+    );
     true
 }
 

@@ -103,8 +103,7 @@ fn ends(observation: &Observation, name: &str, facts: &NodeFacts) -> Option<Stri
     }
     // Moving the role away from a volume that is about to go must not leave a view in which nothing
     // can be acknowledged.
-    let needed =
-        facts.active_pod().is_some() && !facts.stays() && !pair_without(observation, name);
+    let needed = facts.active_pod().is_some() && !facts.stays() && !pair_without(observation, name);
     judge::ending(observation, name, facts).filter(|_| !needed)
 }
 
@@ -206,7 +205,12 @@ pub(super) fn unfit(observation: &Observation, view: &View, name: &str) -> Optio
 }
 
 /// A better place for the primary, once the cluster has been healthy for a while and inside a window.
-fn preferred(observation: &Observation, memory: &Tracker, view: &View, now: Micros) -> Option<Move> {
+fn preferred(
+    observation: &Observation,
+    memory: &Tracker,
+    view: &View,
+    now: Micros,
+) -> Option<Move> {
     if !observation.cluster.policy.prefers() {
         return None;
     }
@@ -237,7 +241,9 @@ fn preferred_waits(
         MayMove::Yes if failed_lately(observation, memory, name, now) => {
             format!("{name} failed as primary not long ago")
         }
-        MayMove::Yes if memory.recent_suspicion_failovers(observation, now) >= policy.limit.count => {
+        MayMove::Yes
+            if memory.recent_suspicion_failovers(observation, now) >= policy.limit.count =>
+        {
             "the failovers of late have reached failover.limit".into()
         }
         MayMove::Yes if !settled => format!(
@@ -265,7 +271,10 @@ pub(super) fn later(
     now: Micros,
 ) -> Option<Later> {
     let view = observation.view()?;
-    if matches!(situation.phase, Phase::FailoverThrottled | Phase::Confirming) {
+    if matches!(
+        situation.phase,
+        Phase::FailoverThrottled | Phase::Confirming
+    ) {
         let target = candidate::best(observation, memory, view, false)?;
         return Some(Later {
             what: format!("promote {}", target.name),

@@ -57,7 +57,12 @@ fn may_speak(facts: &NodeFacts) -> bool {
 /// An operator that has just taken over records nothing that follows the recorded view before it has heard
 /// every node that may be heard, or given it time: what is recorded may have been put back (V10), and
 /// whoever was away since then takes it for the newest.
-pub(super) fn hear_first(observation: &Observation, memory: &Tracker, now: Micros, plan: &mut Plan) {
+pub(super) fn hear_first(
+    observation: &Observation,
+    memory: &Tracker,
+    now: Micros,
+    plan: &mut Plan,
+) {
     let Some(view) = observation.view() else {
         return;
     };

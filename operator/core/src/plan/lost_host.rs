@@ -7,7 +7,7 @@ use super::nodes::{delete_claim, delete_pod, in_view};
 use super::{Phase, Plan, Situation, spare, volumes};
 use crate::judge;
 use crate::limits;
-use crate::observe::{PvcFacts, HostFacts, NodeFacts, Observation, PodFacts};
+use crate::observe::{HostFacts, NodeFacts, Observation, PodFacts, PvcFacts};
 
 /// Whether the primary has stepped down or ended, and this is another node: then nobody acknowledges for anybody.
 fn leads_no_more(observation: &Observation, situation: &Situation, name: &str) -> bool {

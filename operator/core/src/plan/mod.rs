@@ -4,7 +4,6 @@
 //! Nothing here talks to anybody or reads a clock.
 
 mod action;
-mod precondition;
 mod consent;
 mod establish;
 mod failed;
@@ -17,6 +16,7 @@ mod options;
 mod orders;
 mod out_of_turn;
 mod outage;
+mod precondition;
 mod recovery;
 pub mod rolling;
 mod room;
@@ -38,10 +38,10 @@ use crate::observe::Observation;
 use crate::orders::RecoveryConsent;
 
 pub use action::{Action, PlannedAction};
-pub use precondition::Precondition;
 pub(crate) use consent::known;
 pub use options::Choice;
 pub use orders::{OrderVerdict, Outcome};
+pub use precondition::Precondition;
 pub use rolling::RolloutStep;
 pub use situation::{Situation, situation};
 pub use table::{Phase, phase_exits};
@@ -214,7 +214,10 @@ impl fmt::Display for Plan {
 }
 
 /// What may be recorded on top of `precondition`, checked once more right before writing.
-pub fn check_record(precondition: &Precondition, next: &View) -> Result<ViewChange, standby_core::ViewError> {
+pub fn check_record(
+    precondition: &Precondition,
+    next: &View,
+) -> Result<ViewChange, standby_core::ViewError> {
     match precondition {
         Precondition::NoView => next.check_first().map(|()| ViewChange::First),
         Precondition::View(view) => view.check_successor(next),

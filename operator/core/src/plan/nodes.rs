@@ -8,7 +8,7 @@ use super::rolling::{self, RolloutStep};
 use super::{Action, Later, Phase, Plan, Situation, establish, out_of_turn, volumes};
 use crate::limits;
 use crate::memory::Tracker;
-use crate::observe::{PvcFacts, NodeFacts, Observation, PodFacts, role_in};
+use crate::observe::{NodeFacts, Observation, PodFacts, PvcFacts, role_in};
 
 /// Why the primary's pod is the next to be replaced, once it is: its role is handed over first (V8).
 /// Every pod that can be replaced without that goes before.

@@ -43,7 +43,10 @@ pub(super) fn options(
     parted(observation, situation, &mut choices);
     match (situation.phase, observation.view()) {
         (Phase::RecoveryBlocked, _) => recovery(observation, situation, &mut choices),
-        (Phase::AwaitingManualFailover | Phase::FailoverBlocked | Phase::PrimaryFenced, Some(view)) => {
+        (
+            Phase::AwaitingManualFailover | Phase::FailoverBlocked | Phase::PrimaryFenced,
+            Some(view),
+        ) => {
             without_loss(observation, memory, situation, view, &mut choices);
             with_loss(observation, memory, view, &mut choices);
         }

@@ -1,7 +1,7 @@
 //! Pods that are replaced without waiting for their turn in a rolling change, which would never come: they do not work,
 //! and another pod may. Never touches a volume.
 
-use standby_core::{Micros, OF_ANOTHER_CLUSTER};
+use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
 
 use super::nodes::delete_pod;
 use super::{Plan, rolling};
@@ -57,7 +57,10 @@ pub(super) fn replace(
 /// volume is of another cluster: it says so each time. Nor one whose claim is being deleted: the pod is all that keeps it.
 fn ends_since(facts: &NodeFacts) -> Option<Micros> {
     let pod = facts.active_pod().filter(|_| facts.stays())?;
-    let foreign = pod.container.termination_message.contains(OF_ANOTHER_CLUSTER);
+    let foreign = pod
+        .container
+        .termination_message
+        .contains(FOREIGN_VOLUME_MESSAGE);
     let claim = facts.pvc.as_ref();
     let bound = claim.is_none_or(|claim| claim.bound_to_host.is_some() || !claim.topology_known);
     // Its pod keeps that host, and the volume on it, from being removed.
@@ -90,7 +93,10 @@ fn unheard_since(observation: &Observation, memory: &Tracker, name: &str) -> Opt
         Some(_) if view.is_some_and(|view| view.needs(name)) => {
             memory.synchronous_missing.since()?
         }
-        Some(_) => memory.catching_up.get(name).map_or(Micros(0), |(_, last)| *last),
+        Some(_) => memory
+            .catching_up
+            .get(name)
+            .map_or(Micros(0), |(_, last)| *last),
         None if observation.recorded == Recorded::Absent && !observation.cluster.had_view => {
             Micros(0)
         }

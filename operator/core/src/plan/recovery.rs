@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use standby_core::{Epoch, Micros, NodeId, OF_ANOTHER_CLUSTER, View};
+use standby_core::{Epoch, FOREIGN_VOLUME_MESSAGE, Micros, NodeId, View};
 
 use super::situation::Situation;
 use super::{Phase, Recovery, consent, hearing, outage};
 use crate::candidate;
 use crate::memory::Tracker;
-use crate::observe::{PvcFacts, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
+use crate::observe::{NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts};
 
 /// Views that cannot come from the recorded one: those that nodes have adopted, and one that was seen
 /// recorded before something older was put back.
@@ -118,7 +118,11 @@ fn never_used(observation: &Observation, memory: &Tracker) -> BTreeSet<String> {
             report.refusal.is_empty() && report.cluster_id == observation.cluster.id
         };
         let pod = facts.pod.as_ref();
-        let foreign = pod.is_some_and(|p| p.container.termination_message.contains(OF_ANOTHER_CLUSTER));
+        let foreign = pod.is_some_and(|p| {
+            p.container
+                .termination_message
+                .contains(FOREIGN_VOLUME_MESSAGE)
+        });
         facts.pvc_created_for_cluster && !foreign && facts.report.as_ref().is_none_or(plain)
     };
     let nodes = observation.nodes.iter();

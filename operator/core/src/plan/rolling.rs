@@ -14,7 +14,7 @@ use super::{Phase, Situation};
 use crate::judge;
 use crate::limits;
 use crate::observe::{
-    PvcFacts, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts,
+    HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts,
 };
 use crate::policy::MayMove;
 
@@ -143,7 +143,8 @@ fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
     let wanted = observation.cluster.wanted.iter();
     let can_serve = wanted.filter(|name| !observation.cluster.requests.fences(name));
     let few = can_serve.count() < 3 && !nothing_runs(facts);
-    let could_move = |claim: &PvcFacts| claim.bound_to_host.is_none() && claim.schedulable_elsewhere;
+    let could_move =
+        |claim: &PvcFacts| claim.bound_to_host.is_none() && claim.schedulable_elsewhere;
     let bound = few || !claim.is_some_and(could_move);
     let outdated = pod.built_from.as_deref() != Some(&upkeep.built_from);
     let outgrown = claim.is_some_and(|claim| outgrown(observation, claim, pod));
@@ -185,7 +186,10 @@ fn newest_fails(observation: &Observation, name: &str) -> bool {
     let newest = Some(&observation.cluster.desired.built_from);
     let away = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
     let fails = |facts: &NodeFacts| {
-        let home = facts.pvc.as_ref().map_or(facts.host, |claim| claim.volume_host);
+        let home = facts
+            .pvc
+            .as_ref()
+            .map_or(facts.host, |claim| claim.volume_host);
         let pod = facts.active_pod().filter(|_| facts.stays());
         let is_newest = pod.is_some_and(|pod| pod.built_from.as_ref() == newest);
         is_newest && facts.live().is_none() && !away(facts.host) && !away(home)
@@ -274,7 +278,12 @@ pub fn turn(observation: &Observation) -> RolloutStep {
 }
 
 /// Everybody works: who is next?
-fn choose(observation: &Observation, view: &View, all: &[Due<'_>], left: usize) -> Option<RolloutStep> {
+fn choose(
+    observation: &Observation,
+    view: &View,
+    all: &[Due<'_>],
+    left: usize,
+) -> Option<RolloutStep> {
     let replica = |due: &&Due<'_>| !due.role_only && !view.needs(due.name);
     if let Some(due) = all.iter().find(replica) {
         return Some(replace(due, false, left));
@@ -340,9 +349,9 @@ fn leads(observation: &Observation) -> Option<(&View, &NodeReport)> {
 /// Kubernetes and the operator agree that no process runs in the pod.
 fn nothing_runs(facts: &NodeFacts) -> bool {
     facts.live().is_none()
-        && facts
-            .active_pod()
-            .is_some_and(|pod| pod.finished || pod.container.exited || pod.container.running.is_none())
+        && facts.active_pod().is_some_and(|pod| {
+            pod.finished || pod.container.exited || pod.container.running.is_none()
+        })
 }
 
 /// Whether a node does its part and is there to stay.
@@ -484,7 +493,10 @@ pub(super) fn must_stay(
             .iter()
             .all(|name| fine(observation, view, primary, name).is_ok())
     });
-    let moving = matches!(turn, RolloutStep::Replace { .. } | RolloutStep::Demote { .. });
+    let moving = matches!(
+        turn,
+        RolloutStep::Replace { .. } | RolloutStep::Demote { .. }
+    );
     let one = kubelet_knows || (works && !moving && situation.phase == Phase::Healthy);
     Some(if one { all - 1 } else { all })
 }

@@ -6,7 +6,7 @@ use standby_api::DataLoss;
 use standby_core::{Epoch, Micros, NodeId, View};
 
 use super::consent::{self, AcceptedLoss};
-use super::{Action, Precondition, Phase, Plan, Situation, establish, hearing, hibernation};
+use super::{Action, Phase, Plan, Precondition, Situation, establish, hearing, hibernation};
 use crate::judge;
 use crate::limits;
 use crate::memory::Tracker;
@@ -72,7 +72,9 @@ fn step_without_view(
         }
         Phase::Recovering => recover(observation, memory, situation, None, plan),
         Phase::Deleting | Phase::ViewUnknown => {}
-        Phase::Hibernating | Phase::Hibernated => plan.act(Action::WithdrawEndpoint, &situation.why),
+        Phase::Hibernating | Phase::Hibernated => {
+            plan.act(Action::WithdrawEndpoint, &situation.why)
+        }
         _ => {
             push(
                 plan,
@@ -137,7 +139,9 @@ fn step_with_view(
         Phase::Hibernating | Phase::Hibernated => {
             return hibernation::step(memory, situation, view, now, plan);
         }
-        Phase::DroppingPendingStandby if establish::renew(observation, situation, view, plan) => return,
+        Phase::DroppingPendingStandby if establish::renew(observation, situation, view, plan) => {
+            return;
+        }
         Phase::Deleting | Phase::RecoveryBlocked => return,
         _ => {}
     }
@@ -335,7 +339,10 @@ fn announce(
 ) {
     if matches!(
         situation.phase,
-        Phase::FailoverBlocked | Phase::AwaitingManualFailover | Phase::PrimaryFenced | Phase::Starting
+        Phase::FailoverBlocked
+            | Phase::AwaitingManualFailover
+            | Phase::PrimaryFenced
+            | Phase::Starting
     ) {
         let failed = memory.primary_failed.held(now);
         let held = failed.max(memory.stepped_down.held(now));

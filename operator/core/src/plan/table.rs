@@ -148,7 +148,10 @@ impl Phase {
                     "it has drained, or the limit has passed: promoted",
                     Self::Adopting,
                 ),
-                ("nobody can take over after the step-down", Self::PrimaryFenced),
+                (
+                    "nobody can take over after the step-down",
+                    Self::PrimaryFenced,
+                ),
                 (
                     "the synchronous node fails before the step-down",
                     Self::ReplacingSynchronous,
@@ -220,7 +223,10 @@ impl Phase {
     pub fn is_stalled(self) -> bool {
         matches!(
             self,
-            Self::RecoveryBlocked | Self::FailoverBlocked | Self::AwaitingManualFailover | Self::PrimaryFenced
+            Self::RecoveryBlocked
+                | Self::FailoverBlocked
+                | Self::AwaitingManualFailover
+                | Self::PrimaryFenced
         )
     }
 }

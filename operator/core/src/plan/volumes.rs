@@ -1,13 +1,13 @@
 //! Volumes that end, that are too small, that a host does not find, or that a node refuses.
 
-use standby_core::{Micros, OF_ANOTHER_CLUSTER};
+use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
 
 use super::lost_host::terminating;
 use super::nodes::{delete_claim, delete_pod, in_view};
 use super::{Action, Phase, Plan, Situation, rolling, spare};
 use crate::judge;
 use crate::limits;
-use crate::observe::{PvcFacts, NodeFacts, Observation, PodFacts};
+use crate::observe::{NodeFacts, Observation, PodFacts, PvcFacts};
 
 /// Whether a node's volume may hold acknowledged writes that no other has.
 pub(super) fn may_be_needed(observation: &Observation, situation: &Situation, name: &str) -> bool {
@@ -167,7 +167,7 @@ pub(super) fn refused_volume(
     };
     let Some(report) = facts.live() else {
         let said = &pod.container.termination_message;
-        if said.contains(OF_ANOTHER_CLUSTER) {
+        if said.contains(FOREIGN_VOLUME_MESSAGE) {
             let text = format!(
                 "{name} does not start: {said}; if nobody needs that volume, delete the claim {name} and \
                  its pod"

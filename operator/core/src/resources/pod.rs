@@ -61,7 +61,7 @@ pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Po
 ///
 /// The scheduler does this too, but its topology spread calculation counts hosts that the volume
 /// can never reach, and may then find no host at all (kubernetes#116629).
-pub fn follow_volume(pod: &mut Pod, volume: &str, affinity: Option<NodeSelector>) {
+pub fn pin_to_volume(pod: &mut Pod, volume: &str, affinity: Option<NodeSelector>) {
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.insert(names::ANNOTATION_VOLUME.to_owned(), volume.to_owned());
     let Some(affinity) = affinity else { return };

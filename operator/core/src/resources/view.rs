@@ -30,7 +30,7 @@ pub fn losses(object: &StandbyView) -> Result<Vec<DataLoss>, serde_json::Error> 
 
 /// Stores the approved data losses in the view's annotation, so that both are written in one
 /// update.
-pub fn keep_losses(object: &mut StandbyView, losses: &[DataLoss]) {
+pub fn set_losses(object: &mut StandbyView, losses: &[DataLoss]) {
     if losses.is_empty() {
         return;
     }
@@ -41,7 +41,7 @@ pub fn keep_losses(object: &mut StandbyView, losses: &[DataLoss]) {
 
 /// Merges two lists of losses, oldest first. If both have an entry for an epoch, `first` wins.
 #[must_use]
-pub fn join_losses(first: &[DataLoss], second: &[DataLoss]) -> Vec<DataLoss> {
+pub fn merge_losses(first: &[DataLoss], second: &[DataLoss]) -> Vec<DataLoss> {
     let mut losses = first.to_vec();
     for loss in second {
         if !losses.iter().any(|known| known.epoch == loss.epoch) {
@@ -55,7 +55,7 @@ pub fn join_losses(first: &[DataLoss], second: &[DataLoss]) -> Vec<DataLoss> {
 /// Summarizes the losses for nodes: the last epoch that began with a loss, and an upper bound on
 /// the length of any discarded history.
 #[must_use]
-pub fn told_losses(losses: &[DataLoss]) -> Option<Loss> {
+pub fn loss_summary(losses: &[DataLoss]) -> Option<Loss> {
     let epoch = losses.iter().map(|loss| loss.epoch).max()?;
     let number = |number: i64| u64::try_from(number).unwrap_or_default();
     let up_to = |loss: &DataLoss| number(loss.loses_up_to.unwrap_or_default());

@@ -158,7 +158,7 @@ pub fn validate(
 /// pods and PVCs, and keeps the cluster from scaling down. Use the result to build missing pods and
 /// nothing else. Returns `None` if the name, namespace or UID is missing.
 #[must_use]
-pub fn for_failover(
+pub fn validate_for_failover(
     cluster: &StandbyCluster,
     settings: &Settings,
     adopted: Option<ClusterId>,

@@ -85,8 +85,12 @@ pub(super) fn options(plan: &Plan) -> Vec<OptionStatus> {
 /// What is about to be done, or would be if the cluster were not paused. What a plan repeats at every
 /// look, because it costs nothing when it is already so, is left out.
 pub(super) fn next(plan: &Plan) -> Vec<NextStep> {
-    let repeated =
-        |action: &Action| matches!(action, Action::PushView { .. } | Action::PublishEndpoint { .. });
+    let repeated = |action: &Action| {
+        matches!(
+            action,
+            Action::PushView { .. } | Action::PublishEndpoint { .. }
+        )
+    };
     let actions = plan.actions.iter().chain(plan.withheld.iter().flatten());
     let now = actions
         .filter(|planned| !repeated(&planned.action))

@@ -1,6 +1,6 @@
 //! Before the first view: who is asked, and who goes (V10).
 
-use standby_core::{Micros, OF_ANOTHER_CLUSTER};
+use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
 use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Container, NodeFacts, Observation, PodFacts, Stream};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
@@ -75,7 +75,7 @@ fn v10_a_volume_that_may_hold_data_is_asked_although_its_node_is_wanted_no_more(
         }),
         ("a view was recorded once", |it| it.cluster.had_view = true),
         ("it is the volume of another cluster", |it| {
-            it.pod_of(3).container.termination_message = OF_ANOTHER_CLUSTER.into();
+            it.pod_of(3).container.termination_message = FOREIGN_VOLUME_MESSAGE.into();
         }),
     ];
     for (what, is_so) in cases {

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, OF_ANOTHER_CLUSTER, Position, View};
+use standby_core::{
+    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, Position, View,
+};
 use standby_operator_core::detect::Loss;
 use standby_operator_core::observe::{
     Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
@@ -114,7 +116,7 @@ impl Sim {
             exited: true,
             exit_reason: "Error, exit code 137".into(),
             termination_message: if self.refuses_to_start(name) {
-                format!("--cluster-id: {OF_ANOTHER_CLUSTER} another, not c0ffee")
+                format!("--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee")
             } else {
                 String::new()
             },

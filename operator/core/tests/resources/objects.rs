@@ -14,7 +14,7 @@ use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::resources::{meta, network_policy, pdb, pod, pvc, view};
 use standby_operator_core::spec::validate::{
-    Invalid, Settings, ValidatedCluster, for_failover, validate,
+    Invalid, Settings, ValidatedCluster, validate, validate_for_failover,
 };
 
 use crate::support::assert_snapshot;
@@ -372,7 +372,7 @@ fn of_a_wrong_specification_as_much_is_taken_as_failover_needs() {
             },
         }),
     );
-    let taken = for_failover(&wrong, &settings(), None, 3).expect("its identity is there");
+    let taken = validate_for_failover(&wrong, &settings(), None, 3).expect("its identity is there");
     assert_eq!(taken.failover_mode, standby_api::FailoverMode::Manual);
     assert!(taken.instances >= 3, "nobody is let go of");
     assert_eq!(taken.detection, minimal().detection);
@@ -380,7 +380,7 @@ fn of_a_wrong_specification_as_much_is_taken_as_failover_needs() {
     let names: Vec<&String> = limits.keys().collect();
     assert_eq!(names, ["memory"], "a pod can be made of it");
     wrong.metadata.uid = None;
-    assert_eq!(for_failover(&wrong, &settings(), None, 3), None);
+    assert_eq!(validate_for_failover(&wrong, &settings(), None, 3), None);
 }
 
 #[test]

@@ -125,7 +125,7 @@ pub(crate) fn applies(state: &State, rules: &Rules) -> bool {
     let without = matches!(
         rules.fault,
         Some(
-            Fault::AppendOfLowerEpoch
+            Fault::AppendFromLowerEpoch
                 | Fault::TailKept
                 | Fault::AdoptLowerEpoch
                 | Fault::AdoptBeforeStored

@@ -95,7 +95,7 @@ fn waits_for(state: &State, id: Id, out: &Out) -> Set {
     let synchronous = state.view(node.epoch).synchronous();
     match out.rules.fault {
         Some(Fault::AcknowledgeOnOwnDisk) => Set::NONE,
-        Some(Fault::PromiseIgnored) => synchronous,
+        Some(Fault::PendingStandbyIgnored) => synchronous,
         _ => synchronous.or(node.awaits),
     }
 }
@@ -108,7 +108,7 @@ fn commit(state: &State, id: Id, out: &mut Out) {
     let may = view.can_acknowledge() || out.has(Fault::CommitInBareView);
     let waits = waits_for(state, id, out);
     let held = waits.iter().all(|other| node.acked_by(other) >= count);
-    let after = !time::holds_back(state, id) || out.has(Fault::ServeBeforeLeaseIsOver);
+    let after = !time::holds_back(state, id) || out.has(Fault::ServeBeforeLeaseExpiry);
     if !may || !held || !after || count > node.log.count(node.epoch) {
         return;
     }
@@ -141,7 +141,7 @@ fn sent_to(state: &State, primary: Node, other: Id) -> Log {
 
 fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     let (primary, follower) = (*state.node(id), *state.node(other));
-    let lower = follower.epoch > primary.epoch && out.has(Fault::AppendOfLowerEpoch);
+    let lower = follower.epoch > primary.epoch && out.has(Fault::AppendFromLowerEpoch);
     if follower.epoch != primary.epoch && !lower {
         return;
     }
@@ -156,7 +156,7 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
         }
         return;
     }
-    if out.has(Fault::CutCommitted) && !common.is_empty() {
+    if out.has(Fault::TruncateCommitted) && !common.is_empty() {
         cut(state, id, other, common.first(common.len() - 1), out);
     }
     // What it has already, and may not be known to the primary's present run, it acknowledges too.

@@ -134,8 +134,8 @@ pub(super) fn report(state: &mut State, out: &Out) {
     state.reported = state.reported.or(view.synchronous());
     let bare = !view.can_acknowledge();
     let everything = primary.committed.max(1);
-    let partly = out.has(Fault::CompleteWithPartOfLog);
-    let unawaited = out.has(Fault::PromiseIgnored);
+    let partly = out.has(Fault::CompleteWithPartialLog);
+    let unawaited = out.has(Fault::PendingStandbyIgnored);
     for id in state.here() {
         if id == view.primary() {
             continue;

@@ -19,7 +19,7 @@ pub(super) fn steps(state: &State, out: &mut Out) {
             node.resign();
             node.log = node.log.first(length);
             node.unconfirmed = true;
-            if !out.has(Fault::RunOverlooked) {
+            if !out.has(Fault::RunIgnored) {
                 node.earlier_run_upto = state.recorded;
             }
             out.step(Action::Shorten(id), next);

@@ -181,7 +181,7 @@ fn proof(state: &State, id: Id, out: &mut Out) {
         return;
     }
     let mut next = *state;
-    if out.has(Fault::ProofTakenForAll) {
+    if out.has(Fault::StopProofClearsAllGrants) {
         forget(&mut next, id);
     } else if holds {
         keep(&mut next, |item| item != note_of(id, before));

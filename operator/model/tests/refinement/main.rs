@@ -386,13 +386,13 @@ const MUTANT_SEEDS: u64 = 60;
 #[test]
 fn the_model_refuses_what_broken_replicas_do() {
     for mutant in [
-        Mutant::AppendOfLowerEpoch,
+        Mutant::AppendFromLowerEpoch,
         Mutant::AcknowledgeOnOwnDisk,
         Mutant::ResumeInSameEpoch,
         Mutant::CommitInBareView,
-        Mutant::PromiseIgnored,
-        Mutant::CompleteWithPartOfLog,
-        Mutant::AnswerToEarlierHello,
+        Mutant::PendingStandbyIgnored,
+        Mutant::CompleteWithPartialLog,
+        Mutant::StaleWelcomeAccepted,
     ] {
         let seed = caught(mutant, MUTANT_SEEDS);
         println!("{mutant:?}: noticed by seed {seed:?}");

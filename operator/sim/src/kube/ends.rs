@@ -50,7 +50,7 @@ impl World {
         };
         let (at, position) = (process.volume, process.applied());
         let durable = &self.volumes[at].durable;
-        if process.replica.takes_in_snapshot()
+        if process.replica.is_restoring()
             || self.volumes[at].health == Health::Hung
             || durable.log.epoch_at(position.index) != Some(position.epoch)
         {

@@ -5,7 +5,7 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use standby_core::replica::{
-    Doubt, Input, LinkState as Link, PeerStatus, RoleKind, SessionId, Status,
+    Input, LinkState as Link, PeerStatus, RefusalReason, RoleKind, SessionId, Status,
 };
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
@@ -128,7 +128,7 @@ impl World {
             .replica
             .view()
             .is_none_or(|view| !view.can_acknowledge());
-        if process.digest_owed || !(news || bare || process.replica.expects_news()) {
+        if process.digest_owed || !(news || bare || process.replica.has_pending_progress()) {
             return;
         }
         if now < process.digest_due && !bare {
@@ -217,7 +217,10 @@ impl World {
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
-            refuses_view: status.doubt.as_ref().is_some_and(Doubt::is_about_view),
+            refuses_view: status
+                .doubt
+                .as_ref()
+                .is_some_and(RefusalReason::is_about_view),
             log_unconfirmed: status.log_unconfirmed,
             disk_total_bytes: 1 << 30,
             disk_free_bytes: if full { 0 } else { 1 << 29 },

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_core::replica::{Doubt, Mutant, ReadTicket, Replica, Start, Timing};
+use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, Start, Timing};
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
 use standby_etcd::lessor::Lessor;
 use standby_etcd::state::{EtcdState, ReadView};
@@ -156,7 +156,10 @@ impl Process {
             view: durable.view.clone(),
             log: durable.log.outline(),
             applied: durable.applied.index,
-            doubt: volume.damage.clone().map(|what| Doubt::DamagedLog { what }),
+            doubt: volume
+                .damage
+                .clone()
+                .map(|what| RefusalReason::DamagedLog { what }),
             timing: Timing::default(),
         };
         let mut replica = Replica::new(start, place.clock.at(now));

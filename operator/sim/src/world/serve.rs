@@ -171,7 +171,7 @@ impl World {
         match process.lessor.renew(id, &process.view, local) {
             Renewal::Renewed(ttl) => Reply::Renewed(ttl),
             Renewal::Unknown => Reply::Renewed(0),
-            Renewal::RanOut => Reply::Failed(Failure::Refused),
+            Renewal::Expired => Reply::Failed(Failure::Refused),
             Renewal::NotPrimary => Reply::Failed(Failure::NotPrimary),
         }
     }

@@ -159,7 +159,7 @@ impl World {
         let nothing = position.index <= process.log.base.index;
         if process.checkpointing
             || nothing
-            || process.replica.takes_in_snapshot()
+            || process.replica.is_restoring()
             || position.index > process.replica.log().durable()
         {
             return;

@@ -105,7 +105,11 @@ fn writes_that_wait_are_reported_with_those_they_wait_for() {
     let mut node = serving_primary();
     node.proposes("w");
     node.after(300);
-    let stall = node.replica.status(node.now).write_stall.expect("a write is waiting");
+    let stall = node
+        .replica
+        .status(node.now)
+        .write_stall
+        .expect("a write is waiting");
     assert!(stall.local_disk);
     assert_eq!(stall.nodes, [id("b")]);
     assert_eq!(stall.waiting, Micros::from_millis(300));
@@ -118,7 +122,11 @@ fn a_disk_that_hangs_before_the_entry_that_opens_the_epoch_is_named() {
     node.comes_to_lead(&view);
     node.meets(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 2, 1);
-    let stall = node.replica.status(node.now).write_stall.expect("a write is waiting");
+    let stall = node
+        .replica
+        .status(node.now)
+        .write_stall
+        .expect("a write is waiting");
     assert!(stall.local_disk);
     assert_eq!(stall.nodes, [id("b")]);
 }

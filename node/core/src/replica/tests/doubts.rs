@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn damaged() -> Doubt {
-    Doubt::DamagedLog {
+fn damaged() -> RefusalReason {
+    RefusalReason::DamagedLog {
         what: "bit flip".into(),
     }
 }
@@ -92,7 +92,7 @@ fn v11_a_rolled_back_volume_is_a_graver_doubt_than_a_foreign_view() {
     let mut node = matched_follower();
     node.told(&foreign, &[], false);
     node.hears(9, Message::Reject(RejectReason::RolledBack));
-    assert_eq!(node.doubt(), Some(Doubt::RolledBack));
+    assert_eq!(node.doubt(), Some(RefusalReason::RolledBack));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_follower_of_another_cluster_is_rejected() {
 fn a_doubt_about_the_primary_ends_when_the_primary_welcomes() {
     let mut node = matched_follower();
     node.hears(9, Message::Reject(RejectReason::ForeignCluster));
-    assert_eq!(node.doubt(), Some(Doubt::RejectedAsForeign));
+    assert_eq!(node.doubt(), Some(RefusalReason::RejectedAsForeign));
     node.welcomed(10, 2, at(2, 2));
     assert_eq!(node.doubt(), None);
 }
@@ -257,7 +257,10 @@ fn committed_writes_that_were_given_up_by_consent_are_discarded() {
     let mut node = found("b").log(&[(1, 1), (2, 2)]).applied(2).settled();
     node.adopts(&lossy());
     assert_eq!(node.welcomed(9, 4, at(1, 1)), [Output::Discard]);
-    assert_eq!(node.doubt(), Some(Doubt::GivenUp { epoch: Epoch(3) }));
+    assert_eq!(
+        node.doubt(),
+        Some(RefusalReason::GivenUp { epoch: Epoch(3) })
+    );
     node.adopts(&bare(5, "b", &["b"]));
     assert!(!node.replica.accepts_proposals());
 }
@@ -269,7 +272,7 @@ fn committed_writes_of_the_new_history_are_never_discarded() {
     node.welcomed(9, 4, at(1, 1));
     assert!(matches!(
         node.doubt(),
-        Some(Doubt::PrimaryLacksCommitted { .. })
+        Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
 
@@ -280,7 +283,7 @@ fn a_complete_node_never_discards_what_the_primary_lacks() {
     node.welcomed(9, 4, at(1, 1));
     assert!(matches!(
         node.doubt(),
-        Some(Doubt::PrimaryLacksCommitted { .. })
+        Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
 
@@ -290,7 +293,7 @@ fn v10_another_view_of_the_same_epoch_ends_acknowledging_on_a_follower() {
     assert_eq!(node.told(&paired(2, "a", &["c"]), &[], false), []);
     assert_eq!(
         node.doubt(),
-        Some(Doubt::ConflictingView { epoch: Epoch(2) })
+        Some(RefusalReason::ConflictingView { epoch: Epoch(2) })
     );
     node.appended(9, 2, at(2, 2), 3, 3);
     assert_eq!(node.durable(2, 3), [], "neither acknowledged nor applied");
@@ -336,7 +339,7 @@ fn v10_a_conflict_with_a_view_that_is_being_stored_is_noticed() {
     node.step(Input::ViewStored(Epoch(3)));
     assert_eq!(
         node.doubt(),
-        Some(Doubt::ConflictingView { epoch: Epoch(3) })
+        Some(RefusalReason::ConflictingView { epoch: Epoch(3) })
     );
 }
 
@@ -431,6 +434,6 @@ fn v11_a_primary_that_was_put_back_with_its_memory_begins_anew_when_a_follower_k
             does.ends_with(&[Output::Truncate(Index(2)), Output::Discard]),
             "{does:?}"
         );
-        assert_eq!(node.doubt(), Some(Doubt::RolledBack));
+        assert_eq!(node.doubt(), Some(RefusalReason::RolledBack));
     }
 }

@@ -27,7 +27,7 @@ fn v6_what_is_committed_is_never_cut() {
     assert_eq!(node.replica.log().last(), at(1, 3));
     assert!(matches!(
         node.doubt(),
-        Some(Doubt::PrimaryLacksCommitted { .. })
+        Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
 

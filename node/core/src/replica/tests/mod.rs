@@ -114,7 +114,7 @@ impl Found {
         self
     }
 
-    pub fn doubt(mut self, doubt: Doubt) -> Self {
+    pub fn doubt(mut self, doubt: RefusalReason) -> Self {
         self.start.doubt = Some(doubt);
         self
     }
@@ -201,7 +201,7 @@ impl Node {
             .expect("the node accepts proposals")
     }
 
-    pub fn doubt(&self) -> Option<Doubt> {
+    pub fn doubt(&self) -> Option<RefusalReason> {
         self.replica.status(self.now).doubt
     }
 

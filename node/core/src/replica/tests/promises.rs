@@ -44,7 +44,11 @@ fn v4_a_promise_ends_only_with_the_epoch() {
     node.proposes("w");
     node.durable(2, 3);
     node.acked(1, 2, 3);
-    assert_eq!(node.replica.commit(), Index(2), "the primary still waits for c");
+    assert_eq!(
+        node.replica.commit(),
+        Index(2),
+        "the primary still waits for c"
+    );
     let next = paired(3, "a", &["b"]);
     node.adopts(&next);
     node.durable(3, 4);

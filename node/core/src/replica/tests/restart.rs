@@ -51,7 +51,10 @@ fn v3_a_node_does_not_begin_to_lead_in_a_view_that_can_acknowledge() {
             "nothing is written"
         );
         assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
-        assert_eq!(node.doubt(), Some(Doubt::NotLedBefore { epoch: Epoch(3) }));
+        assert_eq!(
+            node.doubt(),
+            Some(RefusalReason::NotLedBefore { epoch: Epoch(3) })
+        );
         assert!(
             node.replica
                 .propose(node.now, vec![Bytes::from_static(b"w")])

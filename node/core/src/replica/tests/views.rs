@@ -56,7 +56,10 @@ fn the_view_of_another_cluster_is_refused_and_doubted() {
     foreign.cluster_id = ClusterId("other".into());
     assert_eq!(node.told(&foreign, &[], false), []);
     assert_eq!(node.replica.epoch(), Epoch(2));
-    assert!(matches!(node.doubt(), Some(Doubt::ForeignView { .. })));
+    assert!(matches!(
+        node.doubt(),
+        Some(RefusalReason::ForeignView { .. })
+    ));
 }
 
 #[test]

@@ -190,7 +190,7 @@ async fn beyond_the_quota_only_what_frees_space_goes_on() {
         .await
         .unwrap();
     assert!(bed.node.is_out_of_space());
-    bed.refuse(Refusal::DiskFull {
+    bed.refuse(ReplicationError::DiskFull {
         free_bytes: 1,
         needed_bytes: 2,
     });

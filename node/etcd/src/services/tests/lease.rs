@@ -46,7 +46,7 @@ async fn a_keep_alive_of_a_lease_that_ran_out_waits_until_it_is_gone() {
 async fn a_keep_alive_without_proof_of_primacy_is_not_answered() {
     let bed = Bed::new();
     bed.grant(7, 10).await.unwrap();
-    bed.refuse(Refusal::RoleLost);
+    bed.refuse(ReplicationError::RoleLost);
     let answer = bed.node.keep_alive(&LeaseKeepAliveRequest { id: 7 }).await;
     assert_eq!(
         answer.unwrap_err().to_string(),
@@ -70,7 +70,7 @@ async fn a_keep_alive_that_is_proven_before_the_role_is_told_waits_for_it() {
 async fn keep_alives_on_a_stream_that_stood_before_a_planned_move_go_on_elsewhere() {
     let bed = Bed::new();
     bed.grant(7, 10).await.unwrap();
-    bed.refuse(Refusal::NotPrimary);
+    bed.refuse(ReplicationError::NotPrimary);
     for role in [Role::SteppedDown, Role::Follower] {
         bed.become_role(role);
         let answer = bed.node.keep_alive(&LeaseKeepAliveRequest { id: 7 }).await;
@@ -107,7 +107,7 @@ async fn no_lease_runs_out_while_nobody_could_renew_it() {
     bed.grant(7, 10).await.unwrap();
     bed.node.tick_leases().await;
     bed.pass(4);
-    bed.refuse(Refusal::Timeout { after_ms: 1 });
+    bed.refuse(ReplicationError::Timeout { after_ms: 1 });
     for _ in 0..60 {
         bed.node.tick_leases().await;
         bed.pass(1);

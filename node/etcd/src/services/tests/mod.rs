@@ -13,7 +13,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use standby_core::{ClusterId, Entry, Epoch, Index, Micros, NewHistory, NodeId, Position};
 use standby_interface::{
-    MemberInfo, Refusal, Replication, ReplicationFuture, Role, RoleInfo, StateMachine, StatusInfo,
+    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StateMachine,
+    StatusInfo,
 };
 use tokio::sync::{Semaphore, watch};
 use tokio_stream::StreamExt;
@@ -51,7 +52,7 @@ impl Clock for ManualClock {
 struct Local {
     machine: Mutex<Machine>,
     role: watch::Sender<RoleInfo>,
-    refusal: Mutex<Option<Refusal>>,
+    refusal: Mutex<Option<ReplicationError>>,
     barriers: AtomicU64,
     /// Every command needs one of these on its way.
     ways: Semaphore,
@@ -67,7 +68,7 @@ fn node_id() -> NodeId {
 }
 
 impl Local {
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), ReplicationError> {
         self.refusal.lock().clone().map_or(Ok(()), Err)
     }
 }
@@ -80,7 +81,7 @@ impl Replication<Outcome> for Local {
     ) -> ReplicationFuture<'_, (Position, Outcome)> {
         Box::pin(async move {
             match self.check() {
-                Err(Refusal::DiskFull { .. }) if frees_space => {}
+                Err(ReplicationError::DiskFull { .. }) if frees_space => {}
                 other => other?,
             }
             let _way = self.ways.acquire().await.expect("never closed");
@@ -171,7 +172,7 @@ impl Bed {
         self.local.role.send_modify(|info| info.role = role);
     }
 
-    fn refuse(&self, refusal: Refusal) {
+    fn refuse(&self, refusal: ReplicationError) {
         *self.local.refusal.lock() = Some(refusal);
     }
 

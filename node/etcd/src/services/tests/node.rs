@@ -45,15 +45,15 @@ async fn a_follower_answers_what_an_etcd_learner_answers() {
 
 #[tokio::test]
 async fn refusals_of_replication_get_etcds_words() {
-    let timeout = Refusal::Timeout { after_ms: 1 };
-    let full = Refusal::DiskFull {
+    let timeout = ReplicationError::Timeout { after_ms: 1 };
+    let full = ReplicationError::DiskFull {
         free_bytes: 1,
         needed_bytes: 2,
     };
     let expected = [
         (
             Role::Primary,
-            Refusal::RoleLost,
+            ReplicationError::RoleLost,
             Code::Unavailable,
             "leader changed",
         ),
@@ -72,13 +72,13 @@ async fn refusals_of_replication_get_etcds_words() {
         ),
         (
             Role::SteppedDown,
-            Refusal::NotPrimary,
+            ReplicationError::NotPrimary,
             Code::Unavailable,
             "no leader",
         ),
         (
             Role::Primary,
-            Refusal::Overloaded,
+            ReplicationError::Overloaded,
             Code::ResourceExhausted,
             "too many requests",
         ),
@@ -90,7 +90,7 @@ async fn refusals_of_replication_get_etcds_words() {
         ),
         (
             Role::Primary,
-            Refusal::ShuttingDown,
+            ReplicationError::ShuttingDown,
             Code::Unavailable,
             "server stopped",
         ),
@@ -223,11 +223,11 @@ async fn a_leader_is_moved_to_a_member_by_its_id() {
     let other = member_id("db-2");
     assert!(ask(other).await.is_ok());
     assert_eq!(*bed.local.moves.lock(), ["db-2"]);
-    bed.refuse(Refusal::NotSynchronous {
+    bed.refuse(ReplicationError::NotSynchronous {
         name: "db-2".into(),
     });
     assert_eq!(ask(other).await, Err((Code::FailedPrecondition, bad)));
-    bed.refuse(Refusal::Timeout { after_ms: 1 });
+    bed.refuse(ReplicationError::Timeout { after_ms: 1 });
     let late = "etcdserver: request timed out, leader transfer took too long";
     assert_eq!(ask(other).await, Err((Code::Unknown, late.to_owned())));
     bed.become_role(Role::Follower);

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmRequest, DefragmentRequest};
-use crate::state::REWRITTEN_FROM;
+use crate::state::HOT_KEYS_FROM;
 
 /// The smallest quota that a cluster may have.
 const QUOTA_BYTES: u64 = 16 << 20;
@@ -21,7 +21,7 @@ async fn full() -> (TempDir, Bed) {
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: 1 << 20,
-        ..FjallOptions::with_apart(REWRITTEN_FROM)
+        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     };
     let engine = FjallEngine::open(&dir.path().join("engine"), &options).unwrap();
     let bed = Bed::on(Machine::on(Arc::new(engine)), Some(QUOTA_BYTES));

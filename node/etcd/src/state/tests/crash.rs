@@ -56,15 +56,15 @@ impl Engine for Losing {
         self.inner.snapshot()
     }
 
-    fn begin_refill(&self) -> Result<(), EngineError> {
+    fn begin_resync(&self) -> Result<(), EngineError> {
         unreachable!("no snapshot comes in here")
     }
 
-    fn refill(&self, _: Batch) -> Result<(), EngineError> {
+    fn write_resync(&self, _: Batch) -> Result<(), EngineError> {
         unreachable!("no snapshot comes in here")
     }
 
-    fn finish_refill(&self) -> Result<(), EngineError> {
+    fn finish_resync(&self) -> Result<(), EngineError> {
         unreachable!("no snapshot comes in here")
     }
 

@@ -60,16 +60,16 @@ impl Engine for Interrupted {
         self.engine.snapshot()
     }
 
-    fn begin_refill(&self) -> Result<(), EngineError> {
-        self.engine.begin_refill()
+    fn begin_resync(&self) -> Result<(), EngineError> {
+        self.engine.begin_resync()
     }
 
-    fn refill(&self, batch: Batch) -> Result<(), EngineError> {
-        self.engine.refill(batch)
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
+        self.engine.write_resync(batch)
     }
 
-    fn finish_refill(&self) -> Result<(), EngineError> {
-        self.engine.finish_refill()?;
+    fn finish_resync(&self) -> Result<(), EngineError> {
+        self.engine.finish_resync()?;
         happen(&self.once_replaced);
         Ok(())
     }

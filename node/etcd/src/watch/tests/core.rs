@@ -7,7 +7,7 @@ use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse}
 use crate::pb::mvccpb::Event;
 use crate::watch::history::HistoryError;
 use crate::watch::history::Wants as _;
-use crate::watch::queue::{Item, Said, Shape, fragments};
+use crate::watch::queue::{Item, ItemKind, Shape, fragments};
 use std::sync::Arc;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
@@ -231,7 +231,7 @@ fn a_cancel_while_history_is_read_brings_none_of_it_not_even_to_a_new_watch_of_t
         .history
         .read(plan.from, plan.to, &|key| plan.of(key), 10)
         .unwrap();
-    world.core.caught_up(&plan, Ok(chunk));
+    world.core.complete_read(&plan, Ok(chunk));
     assert_eq!(
         world.said(),
         ["5 created @2", "5 canceled @2", "5 created @2"]
@@ -315,7 +315,7 @@ fn a_stream_whose_history_is_being_replaced_reads_again_once_it_was() {
     world.create("a", "", 2);
     let replaced = || Err(HistoryError::Replaced);
     let plan = world.core.plan(world.stream).unwrap();
-    world.core.caught_up(&plan, replaced());
+    world.core.complete_read(&plan, replaced());
     assert!(world.core.plan(world.stream).is_none(), "it would not end");
     let mut woken = Vec::new();
     world.core.restored(3, &mut woken);
@@ -323,7 +323,7 @@ fn a_stream_whose_history_is_being_replaced_reads_again_once_it_was() {
     // The next snapshot is taken in whole before the answer comes.
     let plan = world.core.plan(world.stream).unwrap();
     world.core.restored(4, &mut woken);
-    world.core.caught_up(&plan, replaced());
+    world.core.complete_read(&plan, replaced());
     assert_eq!(world.said(), ["0 created @2", "0 a:2 @4"]);
 }
 
@@ -387,7 +387,7 @@ fn response(events: Vec<Event>) -> WatchResponse {
         fragment: true,
     };
     let events = events.into_iter().map(Arc::new).collect();
-    Item::plain(3, 9, Said::Events(shape, events)).into_response(ResponseHeader::default())
+    Item::plain(3, 9, ItemKind::Events(shape, events)).into_response(ResponseHeader::default())
 }
 
 #[test]
@@ -427,7 +427,7 @@ fn previous_versions_go_only_to_those_who_asked_and_never_with_a_creation() {
             prev_kv: asked,
             fragment: false,
         };
-        let item = Item::plain(0, 4, Said::Events(shape, vec![Arc::new(event)]));
+        let item = Item::plain(0, 4, ItemKind::Events(shape, vec![Arc::new(event)]));
         let response = item.into_response(ResponseHeader::default());
         assert_eq!(response.events[0].prev_kv.is_some(), expected);
     }

@@ -11,7 +11,7 @@ use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::core::WatchCore;
 use crate::watch::history::{HistoryChunk, HistoryError, RevisionEvents, Want};
-use crate::watch::queue::{Item, Said};
+use crate::watch::queue::{Item, ItemKind};
 use crate::watch::stream::StreamId;
 
 /// A put of `key` at `revision` over an older version.
@@ -159,7 +159,7 @@ impl World {
         };
         let want = |key: &Bytes| plan.of(key);
         let read = self.history.read(plan.from, plan.to, &want, limit_events);
-        self.core.caught_up(&plan, read);
+        self.core.complete_read(&plan, read);
         true
     }
 
@@ -179,13 +179,13 @@ impl World {
 
 fn line(item: &Item) -> String {
     let (id, at) = (item.watch_id, item.revision);
-    match &item.said {
-        Said::Created => format!("{id} created @{at}"),
-        Said::Refused(reason) => format!("{id} refused @{at}: {reason}"),
-        Said::Canceled => format!("{id} canceled @{at}"),
-        Said::Compacted(compacted) => format!("{id} compacted {compacted} @{at}"),
-        Said::Progress => format!("{id} progress @{at}"),
-        Said::Events(_, events) => {
+    match &item.kind {
+        ItemKind::Created => format!("{id} created @{at}"),
+        ItemKind::Refused(reason) => format!("{id} refused @{at}: {reason}"),
+        ItemKind::Canceled => format!("{id} canceled @{at}"),
+        ItemKind::Compacted(compacted) => format!("{id} compacted {compacted} @{at}"),
+        ItemKind::Progress => format!("{id} progress @{at}"),
+        ItemKind::Events(_, events) => {
             let events: Vec<String> = events.iter().map(short).collect();
             format!("{id} {} @{at}", events.join(" "))
         }

@@ -10,7 +10,7 @@ use super::harness::World;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::event::EventType;
-use crate::watch::queue::Said;
+use crate::watch::queue::ItemKind;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -100,8 +100,8 @@ impl Trial {
         let Some(item) = self.world.core.take(self.world.stream) else {
             return Ok(false);
         };
-        match &item.said {
-            Said::Created => {
+        match &item.kind {
+            ItemKind::Created => {
                 let request = self.asked.remove(0);
                 let start = request.start_revision;
                 let from = if start == 0 { item.revision + 1 } else { start };
@@ -116,12 +116,12 @@ impl Trial {
                     compacted: false,
                 });
             }
-            Said::Refused(_) => drop(self.asked.remove(0)),
-            Said::Canceled => self.watches[self.names[&item.watch_id]].over = true,
-            Said::Compacted(_) => {
+            ItemKind::Refused(_) => drop(self.asked.remove(0)),
+            ItemKind::Canceled => self.watches[self.names[&item.watch_id]].over = true,
+            ItemKind::Compacted(_) => {
                 self.watches[self.names[&item.watch_id]].compacted = true;
             }
-            Said::Progress if item.watch_id == -1 => {
+            ItemKind::Progress if item.watch_id == -1 => {
                 for at in self.names.values() {
                     let watch = &mut self.watches[*at];
                     if watch.over || watch.compacted {
@@ -130,8 +130,8 @@ impl Trial {
                     watch.told = watch.told.max(item.revision);
                 }
             }
-            Said::Progress => self.watches[self.names[&item.watch_id]].told = item.revision,
-            Said::Events(_, events) => {
+            ItemKind::Progress => self.watches[self.names[&item.watch_id]].told = item.revision,
+            ItemKind::Events(_, events) => {
                 let watch = &mut self.watches[self.names[&item.watch_id]];
                 prop_assert!(!watch.over && !watch.compacted, "events after the end");
                 for event in events {

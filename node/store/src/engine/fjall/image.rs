@@ -205,7 +205,7 @@ mod tests {
     fn opened(dir: &Path, memtable_bytes: u64) -> FjallEngine {
         let options = FjallOptions {
             memtable_bytes,
-            ..FjallOptions::with_apart(b"s")
+            ..FjallOptions::with_hot_keys_from(b"s")
         };
         FjallEngine::open(dir, &options).expect("it opens")
     }

@@ -66,10 +66,12 @@ impl Store {
         }
         // Much of it may be dead: only reading tells.
         let needed_bytes = self.live_bytes()?;
-        Ok((needed_bytes > free_bytes).then_some(Reclaimed::NoRoom {
-            needed_bytes,
-            free_bytes,
-        }))
+        Ok(
+            (needed_bytes > free_bytes).then_some(Reclaimed::InsufficientSpace {
+                needed_bytes,
+                free_bytes,
+            }),
+        )
     }
 
     /// What all pairs take that are not removed, about.

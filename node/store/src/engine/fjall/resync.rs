@@ -14,7 +14,7 @@ use super::store::Store;
 use super::{DOOMED_SUFFIX, FjallEngine, FjallOptions, failed_io};
 use crate::disk::{make_directory, sync_directory};
 use crate::engine::{Batch, EngineError};
-use crate::limits::ENGINE_REFILL_LEAVES_BYTES;
+use crate::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
 const MARK: &str = ".filling";
 
@@ -136,7 +136,7 @@ impl FjallEngine {
     /// Gives up what the engine held if the disk has no room for both. Until the end a restart finds it empty.
     fn make_room(&self, filling: &Filling) {
         let current = self.store();
-        let enough = |free: u64| free >= ENGINE_REFILL_LEAVES_BYTES;
+        let enough = |free: u64| free >= ENGINE_RESYNC_RESERVE_BYTES;
         if Arc::ptr_eq(&current, &filling.store)
             || current.disk().is_ok_and(|disk| enough(disk.free_bytes))
         {

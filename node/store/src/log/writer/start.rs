@@ -42,7 +42,7 @@ impl LogWriter {
             Arc::clone(&disk),
             options.segment_bytes,
             found.next_id,
-            options.prepare_ahead,
+            options.preallocate,
         )?;
         let mut writer = Self {
             disk,
@@ -65,7 +65,7 @@ impl LogWriter {
         } else {
             writer.repair(found.proven, found.leftovers, found.dead)?;
         }
-        writer.spares.prepare_ahead();
+        writer.spares.preallocate();
         Ok((writer, LogReader { state }, recovered))
     }
 
@@ -106,7 +106,7 @@ impl LogWriter {
             .map_err(LogError::io("write a segment"))?;
         file.sync().map_err(LogError::io("sync a segment"))?;
         self.disk
-            .sync_names()
+            .sync_dir()
             .map_err(LogError::io("sync the log's directory"))?;
         self.durable = newest.end;
         self.marked = proven;

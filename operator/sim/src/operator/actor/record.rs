@@ -2,7 +2,7 @@
 
 use standby_api::StandbyViewSpec;
 use standby_core::View;
-use standby_operator_core::build::view::join_losses;
+use standby_operator_core::build::view::merge_losses;
 use standby_operator_core::observe::Observation;
 use standby_operator_core::plan::{Phase, Plan, Precondition, check_record};
 
@@ -39,7 +39,7 @@ impl World {
             spec = spec.with_consent(consent);
         }
         let known = &planned.0.losses;
-        let losses = join_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
+        let losses = merge_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
         let planned_move = planned.1.phase == Phase::SwitchingOver
             && matches!(precondition, Precondition::View(_));
         let recording = Recording {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use standby_core::View;
-use standby_operator_core::build::view::told_losses;
+use standby_operator_core::build::view::loss_summary;
 use standby_operator_core::observe::{Observation, Recorded};
 use standby_operator_core::plan::{Action, Plan};
 
@@ -15,7 +15,7 @@ use crate::world::{Push, World};
 /// The view as nodes are told it: with what was ever given up.
 fn told(view: &View, observation: &Observation) -> View {
     View {
-        loss: told_losses(&observation.losses),
+        loss: loss_summary(&observation.losses),
         ..view.clone()
     }
 }
