@@ -1,5 +1,5 @@
-//! What a node is told at its start: flags, environment, and a file, in this order of precedence, all
-//! by the same names. A wrong value is refused with the name of its flag.
+//! Node configuration from flags, environment variables and a file, in that order of precedence.
+//! All three use the same names, and an error names the flag.
 
 use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
@@ -21,12 +21,12 @@ use crate::tls::ClientTls;
 
 /// A node of a Standby cluster: a primary, its synchronous standby, or a read replica.
 ///
-/// In Kubernetes the operator starts nodes and tells each what it is. By itself, with --standalone, it
-/// serves etcd v3 with one copy, for trying it and for test suites.
+/// In Kubernetes, the operator starts nodes and assigns their roles. With --standalone, a single
+/// node serves etcd v3 without replication, for evaluation and test suites.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "standby-node", version, max_term_width = 100)]
 pub struct Config {
-    /// Serve one copy to clients on this machine, without peers and without an operator.
+    /// Run a single unreplicated node for local clients, without peers or an operator.
     #[arg(long, env = "STANDBY_STANDALONE", conflicts_with_all = ["cluster_id", "tls_dir"])]
     pub standalone: bool,
 
@@ -34,7 +34,7 @@ pub struct Config {
     #[arg(long, env = "STANDBY_NAME", default_value = "standalone", value_parser = node_name)]
     pub name: String,
 
-    /// Identity of the cluster. Required without --standalone.
+    /// ID of the cluster. Required without --standalone.
     #[arg(
         long,
         env = "STANDBY_CLUSTER_ID",
@@ -42,19 +42,19 @@ pub struct Config {
     )]
     pub cluster_id: Option<String>,
 
-    /// The protocol that clients speak.
+    /// The client protocol to serve.
     #[arg(long, env = "STANDBY_INTERFACE", value_enum, default_value_t = Interface::Etcd)]
     pub interface: Interface,
 
-    /// Directory of the log and the state; used by one process at a time.
+    /// Directory for the log and the state. Only one process may use it at a time.
     #[arg(long, env = "STANDBY_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
 
-    /// Address for clients. Default: 0.0.0.0:2379, with --standalone 127.0.0.1:2379.
+    /// Listen address for clients. Default: 0.0.0.0:2379, or 127.0.0.1:2379 with --standalone.
     #[arg(long, env = "STANDBY_CLIENT_LISTEN", value_name = "ADDRESS:PORT")]
     pub client_listen: Option<SocketAddr>,
 
-    /// Address for the other nodes.
+    /// Listen address for the other nodes.
     #[arg(
         long,
         env = "STANDBY_PEER_LISTEN",
@@ -63,7 +63,7 @@ pub struct Config {
     )]
     pub peer_listen: SocketAddr,
 
-    /// Address for the operator.
+    /// Listen address for the operator.
     #[arg(
         long,
         env = "STANDBY_CONTROL_LISTEN",
@@ -72,89 +72,92 @@ pub struct Config {
     )]
     pub control_listen: SocketAddr,
 
-    /// Address for probes and metrics, plain HTTP. Default: 0.0.0.0:2382, with --insecure-loopback
-    /// 127.0.0.1:2382. With --standalone there is none unless given.
+    /// Listen address for probes and metrics (plain HTTP). Default: 0.0.0.0:2382, or 127.0.0.1:2382
+    /// with --insecure-loopback. With --standalone, disabled unless given.
     #[arg(long, env = "STANDBY_PROBE_LISTEN", value_name = "ADDRESS:PORT")]
     pub probe_listen: Option<SocketAddr>,
 
-    /// Directory with tls.crt, tls.key and ca.crt. Required without --standalone and
-    /// --insecure-loopback.
+    /// Directory with tls.crt, tls.key and ca.crt. Required unless --standalone or
+    /// --insecure-loopback is set.
     #[arg(long, env = "STANDBY_TLS_DIR", value_name = "DIR",
           required_unless_present_any = ["standalone", "insecure_loopback"])]
     pub tls_dir: Option<PathBuf>,
 
-    /// TLS on the client port.
+    /// TLS mode of the client port.
     #[arg(long, env = "STANDBY_CLIENT_TLS", value_enum, default_value_t = ClientTls::Mutual)]
     pub client_tls: ClientTls,
 
-    /// No TLS on any port; every address must then be a loopback address. For benchmarks and tests.
+    /// Disable TLS on all ports; every listen address must then be a loopback address. For
+    /// benchmarks and tests.
     #[arg(long, env = "STANDBY_INSECURE_LOOPBACK", conflicts_with = "tls_dir")]
     pub insecure_loopback: bool,
 
-    /// Size of the state beyond which writes are refused, in bytes. 0 means 2 GiB, as in etcd; half-disk half of
-    /// what log and journals leave of the disk, and at most 2 GiB. Without it the disk is the limit.
+    /// State size in bytes above which writes are refused. 0 means 2 GiB, as in etcd. half-disk
+    /// means half of the disk space left after the log and journals, up to 2 GiB. Default: limited
+    /// only by the disk.
     #[arg(long, env = "STANDBY_QUOTA_BACKEND_BYTES", value_name = "BYTES|half-disk", value_parser = quota)]
     pub quota_backend_bytes: Option<Quota>,
 
-    /// History older than so many milliseconds is compacted, at least 60000; with 0 only clients compact. Default: only once
-    /// the quota is nearly reached, with --standalone 0.
+    /// Compact history older than this many milliseconds (at least 60000). 0 leaves compaction to
+    /// clients. Default: compact only when the quota is nearly reached, or 0 with --standalone.
     #[arg(long, env = "STANDBY_AUTO_COMPACTION_RETENTION_MS", value_name = "MS", value_parser = retention_ms)]
     pub auto_compaction_retention_ms: Option<u64>,
 
-    /// How a primary proves to a linearizable read that it still leads.
+    /// How the primary confirms that it is still primary for a linearizable read.
     #[arg(long, env = "STANDBY_READS", value_enum, default_value_t = Reads::Leased)]
     pub reads: Reads,
 
-    /// Bytes of commit log to keep for nodes that come back, beside what is not applied yet. A node that
-    /// was away for longer is filled by a snapshot. Default: 256 MiB, or a quarter of the disk if that
-    /// is less. At least 1 MiB; the log is given up by whole files.
+    /// Bytes of commit log to retain for returning nodes, in addition to unapplied entries. A node
+    /// that is further behind resyncs from a snapshot. At least 1 MiB; the log is released in whole
+    /// segments. Default: 256 MiB, or a quarter of the disk if that is less.
     #[arg(long, env = "STANDBY_LOG_RETAIN_BYTES", value_name = "BYTES",
           value_parser = clap::value_parser!(u64).range(1 << 20..))]
     pub log_retain_bytes: Option<u64>,
 
-    /// Size of the commit log's files, in bytes: a multiple of 4096 from 4 MiB to 1 GiB. May differ from
-    /// start to start. Default: 64 MiB.
+    /// Size of a commit log segment in bytes: a multiple of 4096 from 4 MiB to 1 GiB. May change
+    /// between restarts. Default: 64 MiB.
     #[arg(long, env = "STANDBY_LOG_SEGMENT_BYTES", value_name = "BYTES", value_parser = segment_bytes)]
     pub log_segment_bytes: Option<u64>,
 
-    /// How often watchers that want it are told of progress, in milliseconds. Default: 5 seconds.
+    /// Interval in milliseconds between progress notifications, for watchers that request them.
+    /// Default: 5 seconds.
     #[arg(long, env = "STANDBY_WATCH_PROGRESS_INTERVAL_MS", value_name = "MS",
           value_parser = clap::value_parser!(u64).range(100..))]
     pub watch_progress_interval_ms: Option<u64>,
 
-    /// Form of the log lines.
+    /// Log output format.
     #[arg(long, env = "STANDBY_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
 
-    /// What is logged: error, warn, info, debug, trace, or directives such as `standby_node=debug`.
+    /// Log level: error, warn, info, debug, trace, or directives such as `standby_node=debug`.
     #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info", value_parser = log_filter)]
     pub log_level: String,
 
-    /// File with values for these flags, in YAML, by the same names without the dashes in front.
-    /// Flags and environment win over it.
+    /// YAML file with values for these flags, keyed by flag name without the leading dashes. Flags
+    /// and environment variables take precedence.
     #[arg(long, env = "STANDBY_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
 
-/// A protocol for clients.
+/// A client protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Interface {
     /// etcd v3.
     Etcd,
 }
 
-/// How large the state may be.
+/// The limit on the state's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quota {
-    /// So many bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
-    /// Half of what log and journals leave of the disk, so that all of the state can be written anew beside itself;
-    /// at most what etcd has.
+    /// Half of the disk space left after the log and journals, so that the whole state can be
+    /// rewritten next to the old copy. Capped at etcd's default quota.
     HalfDisk,
 }
 
 impl Quota {
-    /// The quota on a disk of this size, in bytes.
+    /// The quota in bytes on a disk of `disk_bytes`.
     #[must_use]
     pub fn bytes(self, disk_bytes: u64) -> u64 {
         match self {
@@ -165,21 +168,22 @@ impl Quota {
     }
 }
 
-/// What linearizable reads stand on.
+/// How the primary confirms its role for linearizable reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Reads {
-    /// For 0.3 s after the synchronous standby has confirmed it, it need not ask again.
+    /// Each reply from the synchronous standby covers all reads for the next 0.3 s.
     Leased,
-    /// It asks for every read. For virtual machines that are paused at times: they do not count that time.
+    /// Every read needs a reply from the synchronous standby. For virtual machines that can be
+    /// paused, because their clocks stop too.
     Confirmed,
 }
 
-/// The form of log lines.
+/// The log output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// For reading at a terminal.
+    /// Human-readable text.
     Text,
 }
 
@@ -191,14 +195,15 @@ fn quota(text: &str) -> Result<Quota, String> {
     bytes.map_err(|_| "must be a number of bytes or half-disk".to_owned())
 }
 
-/// How much history is kept.
+/// How much history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// All, until somebody compacts.
+    /// Keep everything until a client compacts.
     All,
-    /// All, but hardly more than a fifth of so many milliseconds once the state has nearly reached its quota.
+    /// Keep everything until the state nears its quota; then keep at most about a fifth of this
+    /// many milliseconds.
     WhileThereIsRoom(u64),
-    /// So many milliseconds, and less where that has nearly filled the quota.
+    /// Keep this many milliseconds, or less when the state nears its quota.
     Milliseconds(u64),
 }
 
@@ -220,14 +225,15 @@ fn segment_bytes(text: &str) -> Result<u64, String> {
     })
 }
 
-/// A single word must be a level: a typo would otherwise name a part of the program that does not exist, and
-/// silence all others.
+/// Validates a log filter. A bare word must be a level: otherwise a typo would be taken for a
+/// module name and silence all other modules.
 fn log_filter(text: &str) -> Result<String, String> {
     let words = text.split(',').map(str::trim);
     let mut words = words.filter(|word| !word.is_empty() && !word.contains(['=', '[']));
     if let Some(word) = words.find(|word| word.parse::<LevelFilter>().is_err()) {
         return Err(format!(
-            "{word:?} is no level: error, warn, info, debug, trace or off; for a part of the program: NAME=LEVEL"
+            "{word:?} is not a log level; use error, warn, info, debug, trace or off, or \
+             MODULE=LEVEL for one module"
         ));
     }
     let parsed = EnvFilter::try_new(text).map_err(|error| error.to_string());
@@ -243,19 +249,19 @@ fn node_name(text: &str) -> Result<String, String> {
     if fits {
         Ok(text.to_owned())
     } else {
-        Err("must have 1 to 63 characters a-z, 0-9 or -".to_owned())
+        Err("must be 1 to 63 characters from a-z, 0-9 and -".to_owned())
     }
 }
 
 impl Config {
-    /// Reads the command line, the environment, and the file that either names. Ends the process with
-    /// a message on wrong input, or after --help.
+    /// Reads the command line, the environment, and the config file that either names. Prints a
+    /// message and exits on invalid input or --help.
     #[must_use]
     pub fn from_process() -> Self {
         Self::from_args(std::env::args_os().collect()).unwrap_or_else(|error| error.exit())
     }
 
-    /// As [`Config::from_process`], from these arguments.
+    /// Like [`Config::from_process`], with explicit arguments.
     pub fn from_args(mut args: Vec<OsString>) -> Result<Self, clap::Error> {
         let mut command = Self::command();
         let Some(file) = config_file(&args) else {
@@ -267,16 +273,16 @@ impl Config {
             let text = format!("--config {}: {what}", file.display());
             command.error(ErrorKind::ValueValidation, text)
         })?;
-        // The first argument is the program's name.
+        // Insert after the program name.
         let begin = args.len().min(1);
         let given = (!from_file.is_empty())
-            .then(|| format!("{} gives {}", file.display(), shown(&from_file)));
+            .then(|| format!("{} sets {}", file.display(), shown(&from_file)));
         args.splice(begin..begin, from_file);
         Self::from_all(&mut command, args, given)
     }
 
-    /// From all arguments there are; `from_file` says which of them come from where, for whoever has to put
-    /// a wrong one right.
+    /// Parses the merged arguments. `from_file` lists those that came from the config file, and is
+    /// appended to error messages.
     fn from_all(
         command: &mut clap::Command,
         args: Vec<OsString>,
@@ -303,7 +309,7 @@ impl Config {
         }
     }
 
-    /// The address for clients.
+    /// The client listen address.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {
         let default: ([u8; 4], u16) = if self.standalone {
@@ -314,7 +320,7 @@ impl Config {
         self.client_listen.unwrap_or_else(|| default.into())
     }
 
-    /// How much history is kept.
+    /// How much history to keep.
     #[must_use]
     pub fn retention(&self) -> Retention {
         match self.auto_compaction_retention_ms {
@@ -325,7 +331,7 @@ impl Config {
         }
     }
 
-    /// The URL that clients use by default.
+    /// The default client URL.
     #[must_use]
     pub fn client_url(&self) -> String {
         let scheme = if self.tls_dir.is_some() && self.client_tls != ClientTls::Disabled {
@@ -336,7 +342,7 @@ impl Config {
         format!("{scheme}://{}", self.client_address())
     }
 
-    /// The address for probes and metrics, if there is to be one.
+    /// The listen address for probes and metrics, if enabled.
     #[must_use]
     pub fn probe_address(&self) -> Option<SocketAddr> {
         let ip = if self.insecure_loopback {
@@ -348,7 +354,7 @@ impl Config {
         self.probe_listen.or(default)
     }
 
-    /// What the parser cannot know to be wrong.
+    /// Validates what clap cannot check.
     fn check(&self) -> Result<(), String> {
         if !self.insecure_loopback {
             return Ok(());
@@ -372,8 +378,8 @@ impl Config {
     }
 }
 
-/// The file that the arguments or the environment name. Found before parsing, since its values are
-/// parsed too.
+/// The config file named by the arguments or the environment. Found before parsing, because its
+/// values are parsed along with the arguments.
 fn config_file(args: &[OsString]) -> Option<PathBuf> {
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -387,8 +393,8 @@ fn config_file(args: &[OsString]) -> Option<PathBuf> {
     std::env::var_os("STANDBY_CONFIG").map(PathBuf::from)
 }
 
-/// The file's values as arguments, so that every rule of the parser counts them. Those that flag or
-/// environment give another value are left out.
+/// Converts the file's values to arguments, so that all of clap's rules apply to them. Skips values
+/// that a flag or an environment variable overrides.
 fn file_arguments(
     command: &clap::Command,
     file: &Path,
@@ -412,7 +418,7 @@ fn file_arguments(
         };
         let (Some(flag), Some(text)) = (flag, text) else {
             return Err(format!(
-                "{name:?} is not the name of a flag with a plain value"
+                "{name:?} is not a known flag with a scalar value"
             ));
         };
         if is_given(given, name) || flag.get_env().is_some_and(&in_environment) {
@@ -425,13 +431,13 @@ fn file_arguments(
         match text.as_str() {
             "true" => arguments.push(format!("--{name}").into()),
             "false" => {}
-            _ => return Err(format!("{name} is {text:?}, it must be true or false")),
+            _ => return Err(format!("{name} must be true or false, not {text:?}")),
         }
     }
     Ok(arguments)
 }
 
-/// Whether a flag is among the arguments.
+/// Whether the flag `name` is among the arguments.
 fn is_given(args: &[OsString], name: &str) -> bool {
     args.iter().filter_map(|arg| arg.to_str()).any(|arg| {
         let rest = arg
@@ -441,7 +447,7 @@ fn is_given(args: &[OsString], name: &str) -> bool {
     })
 }
 
-/// Arguments as somebody would type them.
+/// Formats arguments as a command line.
 fn shown(arguments: &[OsString]) -> String {
     let texts = arguments.iter().map(|argument| argument.to_string_lossy());
     texts.collect::<Vec<_>>().join(" ")

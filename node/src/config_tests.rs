@@ -12,7 +12,7 @@ fn the_parser_is_sound() {
 
 #[test]
 fn standalone_serves_loopback_only() {
-    let config = parse(&["--standalone", "--data-dir", "d"]).expect("it is enough");
+    let config = parse(&["--standalone", "--data-dir", "d"]).expect("valid arguments");
     assert_eq!(config.client_address().to_string(), "127.0.0.1:2379");
     assert_eq!(config.probe_address(), None);
 }
@@ -20,9 +20,9 @@ fn standalone_serves_loopback_only() {
 #[test]
 fn a_wrong_value_names_its_flag() {
     let error = parse(&["--standalone", "--data-dir", "d", "--client-listen", "here"]);
-    assert!(error.expect_err("no address").contains("--client-listen"));
+    assert!(error.expect_err("invalid address").contains("--client-listen"));
     let error = parse(&["--standalone", "--data-dir", "d", "--name", "No_Name"]);
-    assert!(error.expect_err("no name").contains("--name"));
+    assert!(error.expect_err("invalid name").contains("--name"));
 }
 
 #[test]
@@ -30,35 +30,35 @@ fn the_quota_may_follow_the_disk() {
     let with = |value: &str| {
         let flag = format!("--quota-backend-bytes={value}");
         let config = parse(&["--standalone", "--data-dir", "d", &flag])?;
-        Ok::<_, String>(config.quota_backend_bytes.expect("it is given"))
+        Ok::<_, String>(config.quota_backend_bytes.expect("the quota is set"))
     };
-    let half = with("half-disk").expect("it is known");
+    let half = with("half-disk").expect("valid quota");
     assert_eq!(half.bytes(1 << 30), 248 << 20);
-    assert_eq!(half.bytes(448 << 20), 16 << 20, "a small one, not none");
-    assert_eq!(half.bytes(100 << 30), 2 << 30, "as etcd has it");
-    assert_eq!(with("17").expect("a number").bytes(1 << 30), 17);
-    assert!(with("half").expect_err("a typo").contains("half-disk"));
+    assert_eq!(half.bytes(448 << 20), 16 << 20, "the minimum quota");
+    assert_eq!(half.bytes(100 << 30), 2 << 30, "capped at etcd's default");
+    assert_eq!(with("17").expect("valid quota").bytes(1 << 30), 17);
+    assert!(with("half").expect_err("invalid value").contains("half-disk"));
 }
 
 #[test]
 fn a_level_that_does_not_exist_is_refused() {
     let with = |value: &str| parse(&["--standalone", "--data-dir", "d", "--log-level", value]);
     for wrong in ["inof", "info,standby_node=dbug", "standby_node"] {
-        let error = with(wrong).expect_err("a typo");
+        let error = with(wrong).expect_err("invalid value");
         assert!(error.contains("--log-level"), "{error}");
     }
     for right in ["debug", "info,standby_node=trace", "off"] {
-        assert_eq!(with(right).expect("a filter").log_level, right);
+        assert_eq!(with(right).expect("valid filter").log_level, right);
     }
 }
 
 #[test]
 fn the_log_keeps_what_it_is_told_to() {
     let with = |flag: &str, value: &str| parse(&["--standalone", "--data-dir", "d", flag, value]);
-    let config = with("--log-segment-bytes", "4194304").expect("it is the least");
+    let config = with("--log-segment-bytes", "4194304").expect("the minimum is valid");
     assert_eq!(config.log_segment_bytes, Some(4 << 20));
     for wrong in ["4190208", "4194305", "2147483648", "64M"] {
-        let error = with("--log-segment-bytes", wrong).expect_err("no such size");
+        let error = with("--log-segment-bytes", wrong).expect_err("invalid segment size");
         assert!(error.contains("multiple of 4096"), "{error}");
     }
     assert!(with("--log-retain-bytes", "1048575").is_err());
@@ -67,7 +67,7 @@ fn the_log_keeps_what_it_is_told_to() {
 
 #[test]
 fn a_node_of_a_cluster_needs_its_cluster_and_certificates() {
-    let error = parse(&["--data-dir", "d"]).expect_err("neither is given");
+    let error = parse(&["--data-dir", "d"]).expect_err("required flags are missing");
     assert!(
         error.contains("--cluster-id") && error.contains("--tls-dir"),
         "{error}"
@@ -83,11 +83,11 @@ fn without_tls_only_loopback_is_served() {
         "c",
         "--insecure-loopback",
     ];
-    let error = parse(&common).expect_err("the default is every address");
+    let error = parse(&common).expect_err("the default is not a loopback address");
     assert!(error.contains("--client-listen is 0.0.0.0:2379"), "{error}");
 }
 
-/// The addresses that `--insecure-loopback` asks for.
+/// The loopback addresses that `--insecure-loopback` requires.
 const LOOPBACK: [&str; 7] = [
     "--insecure-loopback",
     "--client-listen",
@@ -102,19 +102,19 @@ const LOOPBACK: [&str; 7] = [
 fn without_tls_probes_are_answered_on_loopback_too() {
     let common = ["--data-dir", "d", "--cluster-id", "c"];
     let with = |more: &[&str]| parse(&[&common, &LOOPBACK[..], more].concat());
-    let config = with(&[]).expect("the default is one");
-    let probe = config.probe_address().expect("there is one");
+    let config = with(&[]).expect("the default is a loopback address");
+    let probe = config.probe_address().expect("probes are enabled");
     assert_eq!(probe.to_string(), "127.0.0.1:2382");
-    let error = with(&["--probe-listen", "0.0.0.0:2382"]).expect_err("it is every address");
+    let error = with(&["--probe-listen", "0.0.0.0:2382"]).expect_err("not a loopback address");
     assert!(error.contains("--probe-listen is 0.0.0.0:2382"), "{error}");
 }
 
-/// A file with this text; it lasts as long as the directory.
+/// Writes a config file, which exists until the returned directory is dropped.
 fn file(text: &str) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("node.yaml");
-    std::fs::write(&file, text).expect("it is writable");
-    let name = file.to_str().expect("a plain path").to_owned();
+    std::fs::write(&file, text).expect("write the file");
+    let name = file.to_str().expect("a UTF-8 path").to_owned();
     (dir, name)
 }
 
@@ -125,7 +125,7 @@ const CLUSTER_NODE: &str = "name: db-1\ncluster-id: c\ndata-dir: d\ntls-dir: cer
 #[test]
 fn a_file_is_enough_for_a_node_of_a_cluster() {
     let (_dir, name) = file(CLUSTER_NODE);
-    let config = parse(&["--config", &name]).expect("it has all that is required");
+    let config = parse(&["--config", &name]).expect("the file sets every required flag");
     assert_eq!(config.name, "db-1");
     assert_eq!(config.cluster_id.as_deref(), Some("c"));
     assert_eq!(config.tls_dir.as_deref(), Some(Path::new("certificates")));
@@ -139,7 +139,7 @@ fn a_file_may_ask_for_one_copy_and_for_no_tls() {
     let (_dir, name) = file("standalone: true\ndata-dir: d\n");
     assert!(parse(&["--config", &name]).expect("enough").standalone);
     let (_dir, name) = file("insecure-loopback: true\ndata-dir: d\ncluster-id: c\n");
-    let error = parse(&["--config", &name]).expect_err("the default is every address");
+    let error = parse(&["--config", &name]).expect_err("the default is not a loopback address");
     assert!(
         error.contains("--client-listen") && error.contains(&name),
         "{error}"
@@ -152,7 +152,7 @@ fn a_file_may_ask_for_one_copy_and_for_no_tls() {
 fn what_excludes_each_other_does_so_in_a_file_too() {
     let (_dir, name) = file(CLUSTER_NODE);
     for flag in ["--standalone", "--insecure-loopback"] {
-        let error = parse(&["--config", &name, flag]).expect_err("there is TLS");
+        let error = parse(&["--config", &name, flag]).expect_err("conflicts with tls-dir");
         for named in [flag, "--tls-dir", &name] {
             assert!(error.contains(named), "{named}: {error}");
         }
@@ -162,13 +162,13 @@ fn what_excludes_each_other_does_so_in_a_file_too() {
 #[test]
 fn a_wrong_value_in_the_file_names_flag_and_file() {
     let (_dir, name) = file("client-listen: here\ndata-dir: d\n");
-    let error = parse(&["--standalone", "--config", &name]).expect_err("no address");
+    let error = parse(&["--standalone", "--config", &name]).expect_err("invalid address");
     assert!(
         error.contains("--client-listen") && error.contains(&name),
         "{error}"
     );
     let (_dir, name) = file("standalone: perhaps\ndata-dir: d\n");
-    let error = parse(&["--config", &name]).expect_err("neither true nor false");
+    let error = parse(&["--config", &name]).expect_err("not a boolean");
     assert!(
         error.contains("standalone") && error.contains(&name),
         "{error}"
@@ -179,7 +179,7 @@ fn a_wrong_value_in_the_file_names_flag_and_file() {
 fn flags_win_over_the_file() {
     let (_dir, name) = file("data-dir: from-file\nname: Not_A_Name\n");
     let config = parse(&["--standalone", "--config", &name, "--name", "flag"]);
-    let config = config.expect("the file gives the rest");
+    let config = config.expect("the file sets the other flags");
     assert_eq!(config.name, "flag");
     assert_eq!(config.data_dir, Path::new("from-file"));
 }
@@ -189,7 +189,7 @@ fn the_environment_wins_over_the_file() {
     let (_dir, name) = file("data-dir: from-file\nstandalone: true\n");
     let with = |variable: &'static str| {
         let set = move |asked: &OsStr| asked == variable;
-        file_arguments(&Config::command(), Path::new(&name), &[], set).expect("it is sound")
+        file_arguments(&Config::command(), Path::new(&name), &[], set).expect("valid file")
     };
     assert_eq!(with("NONE"), ["--data-dir=from-file", "--standalone"]);
     assert_eq!(with("STANDBY_DATA_DIR"), ["--standalone"]);
@@ -200,5 +200,5 @@ fn the_environment_wins_over_the_file() {
 fn an_unknown_name_in_the_file_is_refused() {
     let (_dir, name) = file("data-directory: x\n");
     let error = parse(&["--standalone", "--config", &name]);
-    assert!(error.expect_err("no such flag").contains("data-directory"));
+    assert!(error.expect_err("unknown flag").contains("data-directory"));
 }

@@ -1,5 +1,5 @@
-//! Looks at the free space of the volume, so that writes are refused before the disk is really full
-//! and taken again once space was freed; and whether the volume's files are still there. It never removes anything.
+//! Monitors the volume. Refuses writes before the disk is completely full, accepts them again once
+//! space is freed, and exits if the volume's files are deleted.
 
 use std::error::Error;
 use std::io;
@@ -19,25 +19,25 @@ use crate::limits::{
 };
 use crate::replication::{Command, Fatal, Shared, Told, end_process};
 
-/// A disk on which a node cannot work.
+/// The disk is below the minimum size.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the disk of {path} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a volume \
-     of 512 MiB has"
+    "the disk of {path} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a \
+     512 MiB volume provides"
 )]
 pub struct DiskTooSmall {
     path: String,
     given_bytes: u64,
 }
 
-/// What must stay free on a disk of so many bytes: room for the log's segments, for compaction and for
-/// deletions to be written.
+/// The space to keep free on a disk of `total_bytes`, so that log segments, compactions and
+/// deletions can still be written.
 #[must_use]
 pub fn reserve_bytes(total_bytes: u64) -> u64 {
     (total_bytes / DISK_RESERVE_DIVISOR).clamp(DISK_RESERVE_MIN_BYTES, DISK_RESERVE_BYTES)
 }
 
-/// Whether a node can work on the disk that `data_dir` is on.
+/// Checks that the disk holding `data_dir` has the minimum size.
 pub fn check_size(data_dir: &Path) -> anyhow::Result<()> {
     let space = disk_space(data_dir)?;
     if space.total_bytes < DISK_MIN_BYTES {
@@ -50,7 +50,7 @@ pub fn check_size(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether something failed for want of space.
+/// Whether `error` was caused by a full disk.
 #[must_use]
 pub fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
@@ -66,9 +66,9 @@ pub fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
     false
 }
 
-/// Looks again and again, on a thread of its own: a hung disk must not hang anything else. Tells the
-/// driver when the disk becomes full and when it has room again; and at each look while room is wanted, since what
-/// the log must keep grows less.
+/// Polls the disk on a dedicated thread, so that a hung disk blocks nothing else. Notifies the
+/// driver when the disk becomes full or recovers. While space is needed, notifies it on every poll,
+/// because more of the log may have become releasable.
 pub fn start(
     data_dir: PathBuf,
     shared: Arc<Shared>,
@@ -84,11 +84,11 @@ pub fn start(
                 let before = shared.disk_full.load(Ordering::Relaxed);
                 let seen = look(&data_dir, &shared);
                 if let (true, Err(error)) = (known, &seen) {
-                    tracing::warn!(%error, "the disk's free space is not known");
+                    tracing::warn!(%error, "cannot determine the free disk space");
                 }
                 known = seen.is_ok();
                 if shared.disk_full.load(Ordering::Relaxed) != before || shared.wants_room() {
-                    // The driver is gone only when the process ends.
+                    // The driver stops only when the process exits.
                     let _ = driver.send(Command::Told(Told::News));
                 }
             }
@@ -96,18 +96,18 @@ pub fn start(
     Ok(())
 }
 
-/// Files that were removed while they are open still take writes and syncs: this node would go on counting as a durable
-/// copy (V1).
+/// Exits if the volume's files were deleted. Open files still accept writes and syncs after
+/// deletion, so the node would otherwise keep counting as a durable copy (V1).
 fn end_if_removed(data_dir: &Path) {
     if Volume::is_removed(data_dir) {
         end_process(&Fatal {
-            what: "looking at the volume",
+            what: "checking the volume",
             error: format!("the files in {} were removed", data_dir.display()),
         });
     }
 }
 
-/// Looks once.
+/// Updates the free space and the disk-full flag.
 pub fn look(data_dir: &Path, shared: &Shared) -> io::Result<()> {
     let space = disk_space(data_dir)?;
     shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
@@ -119,28 +119,28 @@ pub fn look(data_dir: &Path, shared: &Shared) -> io::Result<()> {
     if shared.disk_full.swap(full, Ordering::Relaxed) != full {
         let free_bytes = space.free_bytes;
         if full {
-            tracing::warn!(free_bytes, "the disk is nearly full: writes are refused");
+            tracing::warn!(free_bytes, "the disk is nearly full; refusing writes");
         } else {
-            tracing::info!(free_bytes, "the disk has room again: writes are taken");
+            tracing::info!(free_bytes, "disk space is available again; accepting writes");
         }
     }
     Ok(())
 }
 
-/// Looks how much is free, and no more: whether the disk counts as full is said by one thread alone.
+/// Updates the free space, but not the disk-full flag, which the polling thread maintains.
 pub fn look_for_room(shared: &Shared) {
     if let Some(Ok(space)) = shared.disk.as_deref().map(disk_space) {
         shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
     }
 }
 
-/// Whether the state may take in more, as of the last look.
+/// Whether there was enough space to apply entries at the last poll.
 #[must_use]
 pub fn may_apply(shared: &Shared) -> bool {
     shared.disk_free.load(Ordering::Relaxed) >= APPLY_ROOM_BYTES
 }
 
-/// Whether what the state has taken in can be made durable, as of the last look.
+/// Whether there was enough space for a checkpoint at the last poll.
 #[must_use]
 pub fn may_checkpoint(shared: &Shared) -> bool {
     shared.disk_free.load(Ordering::Relaxed) >= CHECKPOINT_ROOM_BYTES

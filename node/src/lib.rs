@@ -1,6 +1,5 @@
-//! The node's process: threads, sockets, TLS and wiring around the core, the store and a protocol.
-//!
-//! Nothing in this crate decides what may be acknowledged or who is primary.
+//! The node process: the threads, sockets and TLS that connect the replication core, the store and
+//! the client protocol. Replication decisions are made in `standby_core`.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Log lines: JSON with cluster, node and epoch on every line, or text for a terminal.
+//! Log output: JSON with the cluster, node and epoch on every line, or plain text.
 
 use std::fmt;
 use std::io::IsTerminal as _;
@@ -16,7 +16,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::config::{Config, LogFormat};
 
-/// Whose lines these are; the same for the whole process.
+/// The cluster ID and node name added to every line.
 static ORIGIN: OnceLock<(String, String)> = OnceLock::new();
 /// The epoch of the adopted view.
 static EPOCH: AtomicU64 = AtomicU64::new(0);
@@ -25,7 +25,7 @@ static EPOCH: AtomicU64 = AtomicU64::new(0);
 pub fn start(config: &Config) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&config.log_level).map_err(|error| {
         anyhow::anyhow!(
-            "--log-level {:?} is not understood: {error}",
+            "invalid --log-level {:?}: {error}",
             config.log_level
         )
     })?;
@@ -41,12 +41,13 @@ pub fn start(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names the epoch on the lines that follow.
+/// Sets the epoch for subsequent log lines.
 pub fn set_epoch(epoch: u64) {
     EPOCH.store(epoch, Ordering::Relaxed);
 }
 
-/// One flat object a line. `tracing-subscriber`'s own JSON has no place for facts about the process.
+/// Formats one flat JSON object per line. `tracing-subscriber`'s JSON format cannot add
+/// process-wide fields.
 struct JsonLines;
 
 impl<S, N> FormatEvent<S, N> for JsonLines
@@ -76,7 +77,7 @@ where
     }
 }
 
-/// Adds an event's own fields; they win over the process's.
+/// Adds an event's own fields, which override the process-wide ones.
 struct Fields<'a>(&'a mut Map<String, Value>);
 
 impl Fields<'_> {
@@ -121,7 +122,7 @@ mod tests {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0
                 .lock()
-                .expect("nobody panics with it")
+                .expect("the lock is not poisoned")
                 .extend_from_slice(bytes);
             Ok(bytes.len())
         }
@@ -141,7 +142,7 @@ mod tests {
             .finish();
         set_epoch(7);
         tracing::subscriber::with_default(lines, || tracing::info!(bytes = 3_u64, "a \"tail\""));
-        let text = buffer.0.lock().expect("nobody panics with it").clone();
+        let text = buffer.0.lock().expect("the lock is not poisoned").clone();
         let line: Value = serde_json::from_slice(&text).expect("one JSON object");
         assert_eq!((&line["epoch"], &line["bytes"]), (&7.into(), &3.into()));
         assert_eq!(line["message"], "a \"tail\"");

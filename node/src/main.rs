@@ -24,27 +24,27 @@ fn start(config: &Config) -> anyhow::Result<()> {
     raise_file_limit();
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider was installed already"))?;
+        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
     run::run(config)
 }
 
-/// A thread that ends by a bug must not leave a process behind that looks alive and does half its work.
+/// Aborts the process when any thread panics, so that a partly working node cannot appear healthy.
 fn end_with_any_thread() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!(%panic, "a bug: the process ends");
+        tracing::error!(%panic, "aborting after a panic");
         tell(panic);
         std::process::abort();
     }));
 }
 
-/// Clients' connections and the engine's files count against one limit, which many systems set low for
-/// the sake of old programs. A process that cannot open a file of its log has to end.
+/// Raises the open file limit to its maximum. Client connections and storage files share this
+/// limit, many systems default to a low one, and failing to open a log segment is fatal.
 fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
 }

@@ -1,6 +1,5 @@
-//! Plain HTTP for the kubelet and Prometheus. Liveness never depends on other machines; readiness says
-//! what the node is. Whoever reaches the port can take no more than a bounded number of connections, each
-//! for a bounded time.
+//! Plain HTTP endpoints for the kubelet and Prometheus. Liveness never depends on other machines,
+//! and readiness reflects the node's role. Connections are limited in number and duration.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +23,8 @@ use tokio_util::sync::CancellationToken;
 use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;
 
-/// The node's own metrics, read when the registry is: on whichever port somebody asks, they are of now.
+/// The node's own metrics. They are sampled at scrape time, so they are current on every port that
+/// serves them.
 #[derive(Clone, Debug)]
 pub struct NodeMetrics {
     shared: Arc<Shared>,
@@ -39,7 +39,7 @@ pub struct NodeMetrics {
 }
 
 impl NodeMetrics {
-    /// The metrics of the node that these numbers and this role are of.
+    /// Creates gauges that read from `shared` and `role`.
     pub fn new(
         shared: Arc<Shared>,
         role: watch::Receiver<RoleInfo>,
@@ -63,12 +63,12 @@ impl NodeMetrics {
             )?,
             waiting: gauge(
                 "standby_node_waiting_requests",
-                "Client requests that wait.",
+                "Client requests waiting for replication.",
             )?,
-            disk_free: gauge("standby_node_disk_free_bytes", "Free bytes of the volume.")?,
+            disk_free: gauge("standby_node_disk_free_bytes", "Free bytes on the volume.")?,
             disk_full: gauge(
                 "standby_node_disk_full",
-                "1 while writes are refused for space.",
+                "1 while writes are refused because the disk is full or the quota is reached.",
             )?,
         })
     }
@@ -165,19 +165,19 @@ async fn accept(
     listener: &TcpListener,
     slots: &Arc<Semaphore>,
 ) -> Option<(TcpStream, OwnedSemaphorePermit)> {
-    // Connections beyond the bound wait in the kernel's queue.
+    // Connections beyond the limit wait in the kernel's accept queue.
     let slot = Arc::clone(slots).acquire_owned().await.ok()?;
     match listener.accept().await {
         Ok((stream, _)) => Some((stream, slot)),
         Err(error) => {
-            tracing::warn!(%error, "accepting a connection for a probe failed");
+            tracing::warn!(%error, "cannot accept a probe connection");
             tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
             None
         }
     }
 }
 
-/// One question and its answer: a connection that is not kept needs one time limit for everything.
+/// Serves one request. Without keep-alive, a single timeout covers the whole connection.
 async fn answer(stream: TcpStream, router: Router) {
     let service = TowerToHyperService::new(router);
     let mut builder = http1::Builder::new();
@@ -186,12 +186,12 @@ async fn answer(stream: TcpStream, router: Router) {
     let limit = Duration::from_millis(PROBE_CONNECTION_MS);
     match tokio::time::timeout(limit, connection).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "a connection for a probe ended"),
-        Err(_) => tracing::debug!(limit_ms = PROBE_CONNECTION_MS, "a probe took too long"),
+        Ok(Err(error)) => tracing::debug!(%error, "probe connection failed"),
+        Err(_) => tracing::debug!(limit_ms = PROBE_CONNECTION_MS, "probe connection timed out"),
     }
 }
 
-/// Ready means that clients can use the node for what it is; the answer says what that is.
+/// The node is ready when clients can use it in its current role, which the response body names.
 async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
     let info = probes.role.borrow().clone();
     let (status, text) = match info.role {
@@ -203,12 +203,12 @@ async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
         ),
         Role::PrimaryWaiting => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "primary that may not serve yet: no synchronous standby is recorded, or its lease has \
+            "primary that cannot serve yet: no synchronous standby is recorded, or its lease has \
              not begun",
         ),
         Role::SteppedDown => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "primary that has stepped down: the next view is awaited",
+            "primary that has stepped down: waiting for the next view",
         ),
         Role::Unassigned => (
             StatusCode::SERVICE_UNAVAILABLE,
@@ -243,10 +243,10 @@ mod tests {
             primary_alive: false,
         };
         let role = watch::Sender::new(nothing_yet).subscribe();
-        let metrics = NodeMetrics::new(shared, role.clone()).expect("they are consistent");
+        let metrics = NodeMetrics::new(shared, role.clone()).expect("valid metric definitions");
         let registry = Registry::new();
         let registered = registry.register(Box::new(metrics));
-        registered.expect("nothing else is there");
+        registered.expect("the registry is empty");
         (registry, role)
     }
 
@@ -265,8 +265,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_says_nothing_takes_no_place_for_long() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+        let address = listener.local_addr().expect("local address");
         let (registry, role) = registry();
         let shutdown = CancellationToken::new();
         let serving = tokio::spawn(serve(listener, role, registry, shutdown.clone()));
@@ -274,7 +274,7 @@ mod tests {
         for _ in 0..=PROBE_CONNECTIONS_MAX {
             silent.push(TcpStream::connect(address).await.expect("accepted"));
         }
-        // Every place is taken, and given back; the probe comes after all of them.
+        // Idle connections occupy every slot until they time out; the probe is queued behind them.
         let mut probe = TcpStream::connect(address).await.expect("accepted");
         let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
         probe.write_all(request).await.expect("taken");
@@ -286,8 +286,8 @@ mod tests {
             let closed = stream.read_to_end(&mut said);
             let limit = Duration::from_millis(3 * PROBE_CONNECTION_MS);
             let closed = tokio::time::timeout(limit, closed).await;
-            // Whether by an end or a reset is nothing to the test.
-            let _ = closed.expect("it is closed");
+            // Either EOF or a reset is fine.
+            let _ = closed.expect("the idle connection is closed");
         }
         shutdown.cancel();
         serving.await.expect("no panic");

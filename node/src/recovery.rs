@@ -1,13 +1,12 @@
-//! What a start makes of the volume: whether log and state fit together, and what to doubt.
-//!
-//! It never repairs by guessing: what cannot be continued is refilled from the primary.
+//! Startup recovery: reconciles the log with the state, and decides whether the node may lead. A
+//! volume that cannot be continued is never repaired by guessing; it is resynced from the primary.
 
 use standby_core::replica::RefusalReason;
 use standby_core::{LogOutline, Position};
 use standby_store::log::{LogError, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
 
-/// The log as the core shall see it.
+/// The result of recovery, for starting the replica.
 #[derive(Debug)]
 pub struct Fitted {
     /// The log's outline.
@@ -16,14 +15,14 @@ pub struct Fitted {
     pub doubt: Option<RefusalReason>,
 }
 
-/// Whether the state could be rebuilt if it were lost: from the log, or from another node that has everything.
+/// Whether a lost state could be rebuilt, from the log or from another complete node.
 pub fn is_rebuildable(log: &LogWriter, stored: Option<&StoredView>, volume: &Volume) -> bool {
     let own = &volume.identity().volume;
     let another = |stored: &StoredView| stored.view.complete.iter().any(|it| it.volume != *own);
     log.is_complete() || stored.is_some_and(another)
 }
 
-/// Fits the log to the state that is applied up to `applied`.
+/// Reconciles the log with a state that is applied up to `applied`.
 pub fn fit(
     log: &mut LogWriter,
     recovered: &Recovered,
@@ -54,7 +53,7 @@ pub fn fit(
             doubt: None,
         });
     }
-    // A snapshot was taken in, and the process ended before the log began anew after it.
+    // A snapshot was installed, but the process exited before it reset the log.
     log.reset(applied)?;
     let outline = LogOutline {
         base: applied,
@@ -86,16 +85,16 @@ mod tests {
 
     fn fitted(applied: Position) -> Fitted {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (mut log, _, _) = Log::open(dir.path(), small()).expect("a new log opens");
-        log.reset(at(1, 4)).expect("it can begin anywhere");
+        let (mut log, _, _) = Log::open(dir.path(), small()).expect("open a new log");
+        log.reset(at(1, 4)).expect("reset the log");
         let entries: Vec<_> = (5..9)
             .map(|i| Entry::data(at(2, i), Bytes::from("x")))
             .collect();
-        log.append(&entries).expect("it takes entries");
-        log.sync().expect("it syncs");
+        log.append(&entries).expect("append");
+        log.sync().expect("sync");
         drop(log);
-        let (mut log, _, recovered) = Log::open(dir.path(), small()).expect("it opens again");
-        fit(&mut log, &recovered, applied).expect("the disk works")
+        let (mut log, _, recovered) = Log::open(dir.path(), small()).expect("reopen");
+        fit(&mut log, &recovered, applied).expect("disk I/O")
     }
 
     #[test]
@@ -122,19 +121,19 @@ mod tests {
         ));
     }
 
-    /// A volume with an identity, a log from 5 to 8, and a state that has all of it.
+    /// Creates a volume with log entries 5 to 8, all applied.
     fn used_volume(dir: &Path) {
-        let volume = Volume::open(dir, "a").expect("a new volume opens");
-        let (mut log, _, _) = Log::open(&volume.log_dir(), small()).expect("a new log opens");
-        log.reset(at(1, 4)).expect("it can begin anywhere");
+        let volume = Volume::open(dir, "a").expect("open a new volume");
+        let (mut log, _, _) = Log::open(&volume.log_dir(), small()).expect("open a new log");
+        log.reset(at(1, 4)).expect("reset the log");
         let entries: Vec<_> = (5..9).map(|i| Entry::open(at(i, i))).collect();
-        log.append(&entries).expect("it takes entries");
-        log.sync().expect("it syncs");
+        log.append(&entries).expect("append");
+        log.sync().expect("sync");
         let mut state = state_in(&volume);
-        state.begin_restore().expect("the disk works");
-        state.finish_restore(at(1, 4)).expect("the disk works");
-        state.apply(&entries).expect("the disk works");
-        state.checkpoint().expect("the disk works");
+        state.begin_restore().expect("disk I/O");
+        state.finish_restore(at(1, 4)).expect("disk I/O");
+        state.apply(&entries).expect("disk I/O");
+        state.checkpoint().expect("disk I/O");
     }
 
     fn small() -> LogOptions {
@@ -147,7 +146,7 @@ mod tests {
     fn state_in(volume: &Volume) -> EtcdState {
         let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
         let engine = FjallEngine::open(&volume.engine_dir(), &options);
-        EtcdState::open(Arc::new(engine.expect("it opens"))).expect("it is whole")
+        EtcdState::open(Arc::new(engine.expect("open"))).expect("the state is intact")
     }
 
     #[test]
@@ -155,31 +154,31 @@ mod tests {
         for done in 0..=3 {
             let dir = tempfile::tempdir().expect("a temporary directory");
             used_volume(dir.path());
-            let mut volume = Volume::open(dir.path(), "a").expect("it opens again");
+            let mut volume = Volume::open(dir.path(), "a").expect("reopen");
             let old = volume.identity().volume.clone();
-            // In the order of the log's thread.
+            // The same steps, in the same order, as the log thread's discard.
             if done >= 1 {
-                volume.renew_identity().expect("the disk works");
+                volume.renew_identity().expect("disk I/O");
             }
             if done >= 2 {
-                FjallEngine::destroy(&volume.engine_dir()).expect("the disk works");
+                FjallEngine::destroy(&volume.engine_dir()).expect("disk I/O");
             }
             if done >= 3 {
-                let (mut log, _, _) = Log::open(&volume.log_dir(), small()).expect("it opens");
-                log.reset(Position::START).expect("the disk works");
+                let (mut log, _, _) = Log::open(&volume.log_dir(), small()).expect("open");
+                log.reset(Position::START).expect("disk I/O");
             }
             drop(volume);
 
-            let volume = Volume::open(dir.path(), "a").expect("it opens again");
+            let volume = Volume::open(dir.path(), "a").expect("reopen");
             assert_eq!(volume.identity().volume == old, done == 0);
-            let (mut log, _, found) = Log::open(&volume.log_dir(), small()).expect("it opens");
+            let (mut log, _, found) = Log::open(&volume.log_dir(), small()).expect("open");
             let applied = state_in(&volume).applied();
-            let fitted = fit(&mut log, &found, applied).expect("the disk works");
+            let fitted = fit(&mut log, &found, applied).expect("disk I/O");
             let has = (applied, fitted.outline.last, fitted.doubt.is_some());
             let expected = match done {
-                // All of it, as another node from the second on.
+                // The data is intact; after step 1 it has a new volume ID.
                 0 | 1 => (at(8, 8), at(8, 8), false),
-                // A log that cannot be continued: the primary fills the node again.
+                // The log cannot be continued, so the node must resync from the primary.
                 2 => (Position::START, at(8, 8), true),
                 _ => (Position::START, Position::START, false),
             };

@@ -1,4 +1,4 @@
-//! Puts a node together, runs it, and ends it in order.
+//! Assembles a node, runs it, and shuts it down gracefully.
 
 mod clients;
 mod compaction;
@@ -43,7 +43,7 @@ use engine::Engine;
 use ports::{PortWatch, Ports, moved};
 use quota::watch_quota;
 
-/// Runs a node until it is told to end.
+/// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(
@@ -110,15 +110,15 @@ async fn serve(
     if config.standalone {
         engine.lead_alone();
         if !address.ip().is_loopback() {
-            tracing::warn!(%address, "whoever reaches this address may read and write: there is no TLS");
+            tracing::warn!(%address, "serving without TLS: anyone who can reach this address can read and write");
         }
     }
     tracing::info!(node = %engine.node, cluster = %engine.cluster_id, %address,
-        epoch = engine.stored_epoch.0, "the node runs");
+        epoch = engine.stored_epoch.0, "node started");
 
     let told = tokio::select! {
         () = asked_to_end.cancelled() => Ok(()),
-        // Nothing comes once every port has ended with the node.
+        // The channel closes without an error once all ports have shut down normally.
         Some(error) = unserved.recv() => Err(error),
     };
     if told.is_ok() {
@@ -128,10 +128,10 @@ async fn serve(
     }
     shutdown.cancel();
     tasks.close();
-    // What is still in flight after that is cut off.
+    // Requests still in flight after the grace period are dropped.
     let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS), tasks.wait()).await;
     engine.close().await;
-    tracing::info!("the node has ended");
+    tracing::info!("node stopped");
     told
 }
 
@@ -230,8 +230,9 @@ impl Engine {
         }
     }
 
-    /// Takes up the next epochs as the only copy there is: one with nobody, and, since only whoever led that
-    /// may lead the next (V3), then one alone. Nobody else can have served: the data directory is locked.
+    /// Makes a standalone node primary. It first leads a view that cannot acknowledge, as V3
+    /// requires, and then an `alone` view. No other process can be serving, because the data
+    /// directory is locked.
     fn lead_alone(&self) {
         let first = View {
             cluster_id: self.cluster_id.clone(),
@@ -255,7 +256,7 @@ impl Engine {
         let (driver, mut role) = (self.handles.driver.clone(), self.handles.role.clone());
         tokio::spawn(async move {
             let led = |info: &RoleInfo| info.role == Role::PrimaryWaiting;
-            // Both are gone only when the process ends.
+            // Both channels close only when the process exits.
             if role.wait_for(led).await.is_ok() {
                 let _ = driver.send(then);
             }
@@ -263,25 +264,25 @@ impl Engine {
     }
 
     fn tell(&self, command: Command) {
-        // The driver is gone only when the process ends.
+        // The driver stops only when the process exits.
         let _ = self.handles.driver.send(command);
     }
 
-    /// A primary asks to be relieved, and waits a while for it; one that just was lets its clients go on to
-    /// the next for a moment longer.
+    /// Before shutdown, a primary requests a switchover and waits for it. A node that is forwarding
+    /// requests keeps doing so briefly.
     async fn hand_over(&self, standalone: bool, forwarder: &Forwarder) {
         let mut role = self.handles.role.clone();
         let leads = role.borrow().role.is_primary();
         if !standalone && leads {
-            tracing::info!("asked to end: waiting for a switchover");
+            tracing::info!("termination requested; waiting for a switchover");
             self.shared.wants_handover.store(true, Ordering::Relaxed);
             self.tell(Command::Told(Told::News));
             let relieved = role.wait_for(|info| !info.role.is_primary());
             let limit = Duration::from_millis(HANDOVER_MS);
-            // The answer is let go at once: it holds the role's lock.
+            // Drop the result immediately, because it holds the role's lock.
             let in_time = tokio::time::timeout(limit, relieved).await.is_ok();
             if !in_time {
-                tracing::warn!(waited_ms = HANDOVER_MS, "nobody took over");
+                tracing::warn!(waited_ms = HANDOVER_MS, "timed out waiting for a switchover");
                 return;
             }
         }
@@ -290,10 +291,10 @@ impl Engine {
         }
     }
 
-    /// Makes log and state tidy on disk. Not needed for safety; it makes the next start shorter.
+    /// Checkpoints the state and marks the log. Not needed for safety, but shortens the next start.
     async fn close(&self) {
         let (done, closed) = bounded(2);
-        // The threads are gone only when the process ends.
+        // The threads stop only when the process exits.
         let _ = self.handles.apply_jobs.send(ApplyJob::Close(done.clone()));
         let _ = self.handles.log_jobs.send(LogJob::Close(done));
         let limit = Duration::from_millis(DRAIN_MS);
@@ -303,7 +304,7 @@ impl Engine {
                 .and_then(|()| closed.recv_timeout(limit))
         });
         if !matches!(waited.await, Ok(Ok(()))) {
-            tracing::warn!("log and state were not closed in time");
+            tracing::warn!("timed out closing the log and the state");
         }
     }
 }

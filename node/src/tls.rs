@@ -1,5 +1,5 @@
-//! Certificates: read from a directory, looked at again now and then, used from the next handshake on.
-//! The names in a peer's certificate say what it may do; nothing here decides what that is.
+//! TLS certificates, loaded from a directory and reloaded periodically. Each handshake uses the
+//! latest ones. Callers authorize peers by the DNS names in their certificates.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::limits::TLS_RELOAD_MS;
 /// The DNS name that marks a node's certificate.
 pub const NODE_IDENTITY: &str = "node.standby.dev";
 
-/// Why TLS does not work.
+/// A TLS setup or handshake error.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
@@ -27,37 +27,37 @@ pub enum TlsError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file does not hold what it must.
-    #[error("--tls-dir: {} holds no usable {needs}: {what}", path.display())]
+    /// A file has invalid content.
+    #[error("--tls-dir: {} contains no usable {needs}: {what}", path.display())]
     Content {
         /// The file.
         path: PathBuf,
-        /// What it must hold.
+        /// The expected content.
         needs: &'static str,
         /// What is wrong.
         what: String,
     },
-    /// Certificate and key were refused.
+    /// The certificate or key was rejected.
     #[error("--tls-dir: certificate and key cannot be used: {0}")]
     Unusable(#[from] rustls::Error),
-    /// No verifier can be made of the CA.
+    /// The CA cannot be used to verify clients.
     #[error("--tls-dir: ca.crt cannot be used: {0}")]
     Verifier(#[from] rustls::server::VerifierBuilderError),
     /// The handshake failed.
     #[error("TLS handshake: {0}")]
     Handshake(io::Error),
-    /// The handshake took too long.
-    #[error("TLS handshake took longer than {0} ms")]
+    /// The handshake timed out.
+    #[error("TLS handshake timed out after {0} ms")]
     Slow(u128),
-    /// A certificate without the name it needs.
-    #[error("the certificate is for {names:?}, it must name {needs:?}")]
+    /// The peer's certificate lacks the required DNS name.
+    #[error("the certificate is for {names:?}, but must include {needs:?}")]
     WrongIdentity {
-        /// The name it needs.
+        /// The required name.
         needs: &'static str,
-        /// The names it has.
+        /// The names in the certificate.
         names: Vec<String>,
     },
     /// The peer's certificate cannot be read.
@@ -65,13 +65,13 @@ pub enum TlsError {
     Peer(String),
 }
 
-/// Whether clients must show a certificate.
+/// The TLS mode of the client port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClientTls {
-    /// Clients show a certificate of the cluster's CA.
+    /// Clients must present a certificate from the cluster's CA.
     Mutual,
-    /// Only the server does.
+    /// Only the server presents a certificate.
     ServerOnly,
     /// No TLS on the client port.
     Disabled,
@@ -103,13 +103,13 @@ impl Tls {
         })
     }
 
-    /// Reads the files again from time to time. What cannot be read changes nothing.
+    /// Reloads the files periodically, keeping the current certificates if that fails.
     pub async fn keep_fresh(self) {
         loop {
             tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
             match read(&self.dir, self.clients) {
                 Ok(configs) => *self.configs.write() = Arc::new(configs),
-                Err(error) => tracing::warn!(%error, "certificates were not renewed"),
+                Err(error) => tracing::warn!(%error, "cannot reload the certificates"),
             }
         }
     }
@@ -118,7 +118,8 @@ impl Tls {
         Arc::clone(&self.configs.read())
     }
 
-    /// The client port's configuration, for each connection anew; none when clients use no TLS.
+    /// Returns a source of the client port's current configuration, to call for each connection;
+    /// `None` if client TLS is disabled.
     #[must_use]
     pub fn client_source(&self) -> Option<Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>> {
         if self.clients == ClientTls::Disabled {
@@ -128,7 +129,7 @@ impl Tls {
         Some(Arc::new(move || Arc::clone(&tls.configs().clients)))
     }
 
-    /// Accepts a connection whose other end must show a certificate of the cluster's CA.
+    /// Accepts a connection whose peer must present a certificate from the cluster's CA.
     pub async fn accept_mutual<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -141,7 +142,7 @@ impl Tls {
         }
     }
 
-    /// Connects to the node `name`, which must show a certificate for that name.
+    /// Connects to the node `name`, which must present a certificate for that name.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -149,7 +150,7 @@ impl Tls {
         limit: Duration,
     ) -> Result<tokio_rustls::client::TlsStream<S>, TlsError> {
         let name = ServerName::try_from(name.to_owned())
-            .map_err(|error| TlsError::Peer(format!("{name:?} is no DNS name: {error}")))?;
+            .map_err(|error| TlsError::Peer(format!("{name:?} is not a DNS name: {error}")))?;
         let connector = TlsConnector::from(Arc::clone(&self.configs().dial));
         match tokio::time::timeout(limit, connector.connect(name, stream)).await {
             Ok(connected) => connected.map_err(TlsError::Handshake),
@@ -174,7 +175,7 @@ fn certificates(dir: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>, 
         Ok(_) => Err(TlsError::Content {
             path,
             needs: "certificate",
-            what: "there is none".into(),
+            what: "no PEM certificate found".into(),
         }),
         Err(error) => Err(TlsError::Content {
             path,
@@ -223,11 +224,11 @@ fn read(dir: &Path, client_tls: ClientTls) -> Result<Configs, TlsError> {
     })
 }
 
-/// The DNS names in the certificate that the other end showed.
+/// The DNS names in the peer's certificate.
 pub fn names_of(chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, TlsError> {
     use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
     let shown = chain.and_then(<[_]>::first);
-    let shown = shown.ok_or_else(|| TlsError::Peer("none was shown".into()))?;
+    let shown = shown.ok_or_else(|| TlsError::Peer("none was presented".into()))?;
     let (_, certificate) =
         X509Certificate::from_der(shown).map_err(|error| TlsError::Peer(error.to_string()))?;
     let names = certificate

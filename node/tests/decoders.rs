@@ -1,6 +1,5 @@
-//! Everything that decodes bytes from the network or the disk: arbitrary bytes, and valid ones that were
-//! changed here and there, are refused or read, but never end the process, and never become more than
-//! what came in.
+//! Property tests of the network and disk decoders. Arbitrary or mutated input is rejected or
+//! decoded, but never causes a panic or an output larger than the input.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +23,7 @@ fn view() -> View {
         .with_synchronous(BTreeSet::from([NodeId::new("b", "11ff")]))
 }
 
-/// One of each kind of message, as bytes.
+/// Encoded sample messages.
 fn samples() -> Vec<Bytes> {
     let log = LogOutline {
         base: at(1, 4),
@@ -65,7 +64,7 @@ fn samples() -> Vec<Bytes> {
     ]
 }
 
-/// Changes some bytes, cuts the end, or repeats a part.
+/// A sample message with some bytes changed, and possibly truncated or partly repeated.
 fn mutated() -> impl Strategy<Value = Bytes> {
     let changes = vec((any::<prop::sample::Index>(), any::<u8>()), 0..8);
     let cut = any::<prop::sample::Index>();
@@ -85,7 +84,7 @@ fn mutated() -> impl Strategy<Value = Bytes> {
     })
 }
 
-/// Decodes, and holds what came out against what went in.
+/// Decodes `bytes` and checks that the result is no larger than the input.
 fn decode(bytes: Bytes) {
     let given = bytes.len();
     match wire::decode(bytes) {
@@ -146,7 +145,7 @@ proptest! {
         let place = place.index(bytes.len());
         bytes[place] ^= 1 << bit;
         if let Ok(frame) = decode_frame(FrameContext::of_segment(1, 7), &bytes.into()) {
-            prop_assert_eq!(frame.entry, entry, "only the padding is not checked");
+            prop_assert_eq!(frame.entry, entry, "only the padding is unchecked");
         }
     }
 
@@ -155,7 +154,7 @@ proptest! {
         if let Ok(wire) = v1::View::decode(bytes.as_slice())
             && let Ok(view) = View::try_from(wire)
         {
-            // What is accepted is what would be sent.
+            // An accepted view survives a round trip.
             prop_assert_eq!(View::try_from(v1::View::from(&view)), Ok(view));
         }
     }

@@ -1,5 +1,5 @@
-//! The primary is killed again and again under concurrent writers, and paused past its lease. Every
-//! acknowledged write is there at the end, once, with its value; nobody reads a stale state.
+//! Kills the primary repeatedly under concurrent writers, and pauses it past its lease. Every
+//! acknowledged write survives exactly once, and no read is stale.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,14 +12,14 @@ use standby_testkit::{LoopbackCluster, connect};
 
 const WRITERS: usize = 4;
 const KILLS: usize = 20;
-/// How long one attempt of a writer may take.
+/// Timeout for one write attempt.
 const ATTEMPT_MS: u64 = 1_000;
 
 fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_standby-node"))
 }
 
-/// Creates `key`, and says whether that was acknowledged.
+/// Creates `key`, and returns whether the write was acknowledged.
 async fn create(client: &mut Client, key: &str, value: &str) -> bool {
     let absent = Compare::version(key, CompareOp::Equal, 0);
     let txn = Txn::new()
@@ -37,7 +37,7 @@ struct Shared {
     acknowledged: AtomicUsize,
 }
 
-/// Writes keys that nobody else writes, each once, wherever the primary is.
+/// Writes unique keys, once each, to the current primary. Returns the acknowledged ones.
 async fn write(shared: Arc<Shared>, writer: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     let mut connected: Option<(usize, Client)> = None;
@@ -60,7 +60,7 @@ async fn write(shared: Arc<Shared>, writer: usize) -> Vec<String> {
     acknowledged
 }
 
-/// Waits until so many more writes were acknowledged.
+/// Waits until `more` further writes have been acknowledged.
 async fn progress(shared: &Shared, more: usize) {
     let goal = shared.acknowledged.load(Ordering::SeqCst) + more;
     let reached = async {
@@ -70,14 +70,14 @@ async fn progress(shared: &Shared, more: usize) {
     };
     tokio::time::timeout(Duration::from_secs(30), reached)
         .await
-        .expect("writers go on");
+        .expect("writers make progress");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts");
+        .expect("start the cluster");
     let shared = Arc::new(Shared {
         urls: (0..3).map(|at| cluster.client_url(at)).collect(),
         primary: AtomicUsize::new(0),
@@ -90,22 +90,22 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
     let (mut primary, mut standby, mut spare) = (0, 1, 2);
     for kill in 0..KILLS {
         progress(&shared, 20).await;
-        cluster.kill(primary).expect("it runs");
+        cluster.kill(primary).expect("the node is running");
         cluster
             .promote(standby, true)
             .await
-            .expect("the standby is complete");
+            .expect("promote the standby");
         cluster
             .pair_with(spare)
             .await
             .expect("the spare catches up");
-        cluster.wait_serving(standby).await.expect("it serves");
+        cluster.wait_serving(standby).await.expect("the primary serves");
         shared.primary.store(standby, Ordering::SeqCst);
-        cluster.start_node(primary).await.expect("it starts again");
-        // Now and then the node that was killed is the next standby, with whatever tail it has.
+        cluster.start_node(primary).await.expect("restart");
+        // Sometimes the killed node becomes the next standby, with whatever log tail it has.
         if kill % 3 == 0 {
-            cluster.pair_with(primary).await.expect("it catches up");
-            cluster.wait_serving(standby).await.expect("it serves");
+            cluster.pair_with(primary).await.expect("the old primary catches up");
+            cluster.wait_serving(standby).await.expect("the primary serves");
             (primary, standby) = (standby, primary);
         } else {
             (primary, standby, spare) = (standby, spare, primary);
@@ -122,7 +122,7 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
         "only {} writes",
         expected.len()
     );
-    let mut reader = connect(&shared.urls[primary]).await.expect("it serves");
+    let mut reader = connect(&shared.urls[primary]).await.expect("the primary serves");
     let options = GetOptions::new().with_prefix();
     let all = reader.get("key-", Some(options)).await.expect("readable");
     let mut found = BTreeMap::new();
@@ -144,11 +144,11 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
 async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_stale() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts");
-    let mut old = connect(&cluster.client_url(0)).await.expect("it serves");
+        .expect("start the cluster");
+    let mut old = connect(&cluster.client_url(0)).await.expect("the primary serves");
     assert!(create(&mut old, "before", "1").await);
-    cluster.pause(0).expect("it runs");
-    // What is asked of a stopped process is answered when it goes on.
+    cluster.pause(0).expect("the node is running");
+    // A paused process answers these requests when it resumes.
     let mut writer = old.clone();
     let late_write = tokio::spawn(async move { writer.put("key", "old", None).await });
     let mut reader = old.clone();
@@ -156,12 +156,12 @@ async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_
     cluster
         .promote(1, false)
         .await
-        .expect("the standby is complete");
+        .expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
-    cluster.wait_serving(1).await.expect("it serves");
-    let mut new = connect(&cluster.client_url(1)).await.expect("it serves");
+    cluster.wait_serving(1).await.expect("the primary serves");
+    let mut new = connect(&cluster.client_url(1)).await.expect("the primary serves");
     new.put("key", "new", None).await.expect("acknowledged");
-    cluster.resume(0).expect("it is stopped");
+    cluster.resume(0).expect("resume");
     assert!(
         late_write.await.expect("no panic").is_err(),
         "the deposed primary acknowledged a write"
@@ -179,7 +179,7 @@ async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_
             report.view.as_ref().is_some_and(|view| view.epoch >= 4)
         })
         .await
-        .expect("it hears of the new view");
+        .expect("the old primary learns the new view");
     let answer = new.get("key", None).await.expect("readable");
     assert_eq!(answer.kvs()[0].value(), b"new");
 }

@@ -1,4 +1,4 @@
-//! Orderly ends and full disks, with real processes.
+//! Graceful shutdown, client-requested switchover and full disks, with real processes.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -14,7 +14,7 @@ use standby_testkit::{LoopbackCluster, NodeProcess};
 
 /// Room for one node's log and state, and for the reserve.
 const SMALL_DISK: &str = "size=640m";
-/// How long a change of the disk may take to be noticed.
+/// Timeout for the node to notice a change in free space.
 const NOTICED_MS: u64 = 20_000;
 
 fn binary() -> &'static Path {
@@ -25,29 +25,29 @@ fn binary() -> &'static Path {
 async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts");
+        .expect("start");
     let mut old = cluster.client(0).await;
     for n in 0..50 {
         let put = old.put(format!("key-{n}"), "value", None).await;
         put.expect("acknowledged");
     }
     let last = Instant::now();
-    cluster.terminate(0).expect("it runs");
+    cluster.terminate(0).expect("the node is running");
     cluster
-        .wait(0, "a wish to be relieved", |report| report.wants_handover)
+        .wait(0, "a switchover request", |report| report.wants_handover)
         .await
-        .expect("it says so");
-    cluster.step_down(0).await.expect("nothing is left");
+        .expect("the node requests a switchover");
+    cluster.step_down(0).await.expect("step down");
     cluster
         .promote(1, true)
         .await
-        .expect("the standby is complete");
+        .expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
-    cluster.wait_serving(1).await.expect("it serves");
+    cluster.wait_serving(1).await.expect("the primary serves");
     let mut new = cluster.client(1).await;
     new.put("after", "value", None).await.expect("acknowledged");
     eprintln!("gap for writers: {} ms", last.elapsed().as_millis());
-    let status = cluster.wait_ended(0).expect("it ends by itself");
+    let status = cluster.wait_ended(0).expect("the node exits");
     assert!(status.success(), "{status}");
     for n in 0..50 {
         let answer = new.get(format!("key-{n}"), None).await.expect("readable");
@@ -59,17 +59,17 @@ async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
 fn a_node_that_is_asked_to_end_while_it_starts_ends_at_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certificate = dir.path().join("tls.crt");
-    // Whoever opens a pipe waits for its other end.
+    // Opening a FIFO blocks until its other end is opened, which stalls the startup.
     let made = Command::new("mkfifo").arg(&certificate).status();
-    assert!(made.expect("a pipe can be made").success());
+    assert!(made.expect("run mkfifo").success());
     let mut node = NodeProcess::new("a", dir.path(), dir.path(), &ClusterId("c".into()))
         .expect("ports are free")
         .with_tls(dir.path().to_owned(), "disabled");
-    node.start(binary()).expect("it starts");
+    node.start(binary()).expect("start");
     let pipe = File::options().write(true).open(&certificate);
-    let _held = pipe.expect("the node has come to its certificate");
-    node.signal("TERM").expect("it runs");
-    let ended = node.wait().expect("it ends");
+    let _held = pipe.expect("the node opens its certificate");
+    node.signal("TERM").expect("the node is running");
+    let ended = node.wait().expect("the node exits");
     assert!(ended.success(), "{ended}: {}", node.log_tail());
 }
 
@@ -77,34 +77,34 @@ fn a_node_that_is_asked_to_end_while_it_starts_ends_at_once() {
 async fn a_client_moves_the_leader_by_way_of_the_operator() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts");
+        .expect("start");
     let mut old = cluster.client(0).await;
-    let members = old.member_list().await.expect("it answers");
+    let members = old.member_list().await.expect("the request succeeds");
     let id_of = |name: &str| {
         let member = members.members().iter().find(|m| m.name() == name);
-        member.expect("it is listed").id()
+        member.expect("the node is a member").id()
     };
     let refused = old.move_leader(id_of("node-2")).await;
-    let refused = refused.expect_err("it is not synchronous").to_string();
+    let refused = refused.expect_err("the target is not synchronous").to_string();
     assert!(refused.contains("bad leader transferee"), "{refused}");
 
     let target = id_of("node-1");
     let asked = tokio::spawn(async move { old.move_leader(target).await });
     cluster
-        .wait(0, "a wish", |report| report.wants_switchover_to == "node-1")
+        .wait(0, "a switchover request", |report| report.wants_switchover_to == "node-1")
         .await
-        .expect("it says so");
-    cluster.step_down(0).await.expect("nothing is left");
-    cluster.promote(1, true).await.expect("it is complete");
-    cluster.pair_with(0).await.expect("the old one follows");
-    cluster.wait_serving(1).await.expect("it serves");
-    asked.await.expect("no panic").expect("it was moved");
+        .expect("the node requests a switchover");
+    cluster.step_down(0).await.expect("step down");
+    cluster.promote(1, true).await.expect("promote");
+    cluster.pair_with(0).await.expect("the old primary catches up");
+    cluster.wait_serving(1).await.expect("the primary serves");
+    asked.await.expect("no panic").expect("MoveLeader succeeds");
     cluster
-        .wait(0, "no wish", |report| report.wants_switchover_to.is_empty())
+        .wait(0, "no switchover request", |report| report.wants_switchover_to.is_empty())
         .await
-        .expect("it was granted");
+        .expect("the request is cleared");
     let mut new = cluster.client(1).await;
-    assert_eq!(new.status().await.expect("it answers").leader(), target);
+    assert_eq!(new.status().await.expect("the request succeeds").leader(), target);
 }
 
 /// A file system of its own; unmounted when dropped.
@@ -161,7 +161,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Puts again and again until the outcome is as wanted.
+/// Repeats a put until its result satisfies `wanted`.
 async fn until(client: &mut Client, what: &str, wanted: impl Fn(Result<(), String>) -> bool) {
     let begun = Instant::now();
     loop {
@@ -171,7 +171,7 @@ async fn until(client: &mut Client, what: &str, wanted: impl Fn(Result<(), Strin
         }
         assert!(
             begun.elapsed().as_millis() < u128::from(NOTICED_MS),
-            "never: {what}"
+            "timed out waiting for {what}"
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -185,7 +185,7 @@ async fn a_nearly_full_disk_refuses_writes_and_heals_when_room_is_made() {
     };
     let cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
         .await
-        .expect("it starts");
+        .expect("start");
     let mut client = cluster.client(0).await;
     client
         .put("key", "value", None)
@@ -196,12 +196,12 @@ async fn a_nearly_full_disk_refuses_writes_and_heals_when_room_is_made() {
         put.is_err_and(|error| error.contains("mvcc: database space exceeded"))
     })
     .await;
-    let answer = client.get("key", None).await.expect("reads go on");
+    let answer = client.get("key", None).await.expect("reads still work");
     assert_eq!(answer.kvs()[0].value(), b"value");
     client
         .delete("key", None)
         .await
-        .expect("what frees space is taken");
+        .expect("deletes still work");
     disk.free();
     until(&mut client, "room", |put| put.is_ok()).await;
 }
@@ -214,9 +214,9 @@ async fn the_smallest_disk_takes_writes_and_a_smaller_one_is_refused() {
     };
     let cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
         .await
-        .expect("it starts");
+        .expect("start");
     let mut client = cluster.client(0).await;
-    // More than a file of the log.
+    // More than one log segment.
     for n in 0..80 {
         let put = client.put(format!("key-{}", n % 8), vec![1; 1 << 20], None);
         put.await.expect("acknowledged");
@@ -229,7 +229,7 @@ async fn the_smallest_disk_takes_writes_and_a_smaller_one_is_refused() {
         .arg("--data-dir")
         .arg(small.dir.path())
         .output()
-        .expect("it starts");
+        .expect("start");
     assert!(!node.status.success());
     let said = String::from_utf8_lossy(&node.stderr);
     assert!(said.contains("at least 469762048 are needed"), "{said}");
@@ -243,29 +243,29 @@ async fn a_disk_without_a_byte_left_ends_no_process_and_heals() {
     };
     let mut cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
         .await
-        .expect("it starts");
+        .expect("start");
     let mut first = cluster.client(0).await;
     let put = first.put("key", "value", None).await;
     put.expect("acknowledged");
     disk.fill_but(0);
     let told = cluster.wait(0, "a full disk", |report| report.disk_full);
-    told.await.expect("it is reported");
+    told.await.expect("the node reports a full disk");
     until(&mut first, "NOSPACE", |put| put.is_err()).await;
-    let answer = first.get("key", None).await.expect("reads go on");
+    let answer = first.get("key", None).await.expect("reads still work");
     assert_eq!(answer.kvs()[0].value(), b"value");
-    assert!(cluster.runs(0).expect("it was started"));
+    assert!(cluster.runs(0).expect("the process was started"));
 
-    // A start on a full disk waits for room, if it needs any, and does not end either.
-    cluster.kill(0).expect("it runs");
-    cluster.launch(0).expect("it starts again");
-    let waits = cluster.wait_said_or_open(0, "the start waits for room");
-    waits.await.expect("it waits, or needs no room");
-    assert!(cluster.runs(0).expect("it was started"));
+    // On a full disk, startup waits for space if it needs any, and does not exit.
+    cluster.kill(0).expect("the node is running");
+    cluster.launch(0).expect("restart");
+    let waits = cluster.wait_said_or_open(0, "startup is waiting for disk space");
+    waits.await.expect("the node waits or starts");
+    assert!(cluster.runs(0).expect("the process was started"));
     disk.free();
-    cluster.meet(0).await.expect("it opens its ports");
-    cluster.promote(0, true).await.expect("it is complete");
-    cluster.go_alone(0).await.expect("it may follow");
-    cluster.wait_serving(0).await.expect("it serves");
+    cluster.meet(0).await.expect("the node opens its ports");
+    cluster.promote(0, true).await.expect("promote");
+    cluster.go_alone(0).await.expect("go alone");
+    cluster.wait_serving(0).await.expect("the primary serves");
     let mut second = cluster.client(0).await;
     until(&mut second, "room", |put| put.is_ok()).await;
     let answer = second.get("key", None).await.expect("readable");

@@ -1,5 +1,5 @@
-//! A promotion that accepts data loss, as clients see it: another cluster, no revision given twice, no
-//! watch that goes on from what was lost. And what becomes of the volumes that hold what was given up.
+//! Forced promotion with data loss. Clients see a new cluster ID, no revision is reused, and no
+//! watch resumes from a lost revision. Volumes that hold the lost writes are discarded.
 
 use std::path::Path;
 
@@ -25,43 +25,43 @@ async fn watch_from(client: &mut Client, revision: i64) -> WatchStream {
         .with_prefix()
         .with_start_revision(revision);
     let mut stream = client.watch("key-", Some(options)).await.expect("watched");
-    let created = stream.message().await.expect("it answers");
-    assert!(created.expect("it is open").created());
+    let created = stream.message().await.expect("the request succeeds");
+    assert!(created.expect("the stream is open").created());
     stream
 }
 
-/// The compacted revision by which the watch was ended.
+/// Waits for the watch to be canceled, and returns its compact revision.
 async fn compacted_by(stream: &mut WatchStream) -> i64 {
-    let ended = stream.message().await.expect("it answers");
-    let ended = ended.expect("it is open");
+    let ended = stream.message().await.expect("the request succeeds");
+    let ended = ended.expect("the stream is open");
     assert!(ended.canceled() && ended.events().is_empty(), "{ended:?}");
     ended.compact_revision()
 }
 
-/// Node 2 lacks the last 20 acknowledged writes, and the only two that have them are down.
+/// Node 2 lacks the last 20 acknowledged writes, and both nodes that have them are down.
 async fn two_gone() -> (LoopbackCluster, i64, u64) {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts");
+        .expect("start the cluster");
     let mut first = cluster.client(0).await;
     put(&mut first, 0, 20).await;
-    let commit = cluster.report(0).expect("it runs").commit_index;
+    let commit = cluster.report(0).expect("the node is running").commit_index;
     cluster
-        .wait(2, "all so far", |report| report.applied_index >= commit)
+        .wait(2, "all entries applied", |report| report.applied_index >= commit)
         .await
-        .expect("the replica follows");
-    cluster.kill(2).expect("it runs");
+        .expect("the replica catches up");
+    cluster.kill(2).expect("the node is running");
     let seen = put(&mut first, 20, 40).await;
     let last = cluster.wait(0, "the last index", |report| {
         report.commit_index >= commit + 20
     });
-    let may_lose = last.await.expect("it reports").log_last_index;
-    cluster.kill(0).expect("it runs");
-    // In order, so that it will know what was committed.
-    cluster.terminate(1).expect("it runs");
-    let ended = cluster.wait_ended(1).expect("it ends");
+    let may_lose = last.await.expect("the primary reports its commit index").log_last_index;
+    cluster.kill(0).expect("the node is running");
+    // Shut down gracefully, so that the node remembers what was committed.
+    cluster.terminate(1).expect("the node is running");
+    let ended = cluster.wait_ended(1).expect("the node exits");
     assert!(ended.success(), "{ended}");
-    cluster.start_node(2).await.expect("it starts again");
+    cluster.start_node(2).await.expect("restart");
     (cluster, seen, may_lose)
 }
 
@@ -69,23 +69,23 @@ async fn two_gone() -> (LoopbackCluster, i64, u64) {
 async fn clients_see_that_acknowledged_writes_were_given_up() {
     let (mut cluster, seen, may_lose) = two_gone().await;
     let mut left = cluster.client(2).await;
-    // From a client that has seen what will be lost, before anybody here knows of it.
+    // A client that saw the lost writes starts a watch before the promotion.
     let mut early = watch_from(&mut left, seen + 1).await;
-    // It has applied nothing since it was started, and answers no read before it knows what is committed.
-    let before = left.status().await.expect("it answers");
+    // Use a status call: the restarted node serves no reads until it learns the commit index.
+    let before = left.status().await.expect("the request succeeds");
 
     let promoted = cluster.promote_with_loss(2, may_lose).await;
-    promoted.expect("it is told");
-    // The old standby comes back with what was given up, and gives up its volume.
-    cluster.start_node(1).await.expect("it starts again");
-    let ended = cluster.wait_ended(1).expect("it ends by itself");
+    promoted.expect("force the promotion");
+    // The old standby returns with the lost writes, and discards its volume.
+    cluster.start_node(1).await.expect("restart");
+    let ended = cluster.wait_ended(1).expect("the node exits");
     assert!(!ended.success());
-    cluster.start_node(1).await.expect("it starts empty");
-    cluster.pair_with(1).await.expect("it is filled");
-    cluster.wait_serving(2).await.expect("it serves");
+    cluster.start_node(1).await.expect("restart with an empty volume");
+    cluster.pair_with(1).await.expect("the node resyncs");
+    cluster.wait_serving(2).await.expect("the primary serves");
 
     let compacted = compacted_by(&mut early).await;
-    assert!(compacted > seen, "{compacted} is above {seen}");
+    assert!(compacted > seen, "{compacted} must be above {seen}");
     let all = GetOptions::new().with_prefix();
     let after = left.get("key-", Some(all)).await.expect("readable");
     assert_eq!(after.kvs().len(), 20);
@@ -94,21 +94,21 @@ async fn clients_see_that_acknowledged_writes_were_given_up() {
     assert_ne!(old.cluster_id(), new.cluster_id());
     assert_ne!(old.member_id(), new.member_id());
     assert_eq!(new.revision(), compacted);
-    let status = left.status().await.expect("it answers");
+    let status = left.status().await.expect("the request succeeds");
     assert_eq!(status.leader(), new.member_id());
 
     let mut late = watch_from(&mut left, seen + 1).await;
     assert_eq!(compacted_by(&mut late).await, compacted);
     let options = GetOptions::new().with_revision(seen);
     let error = left.get("key-000000", Some(options)).await;
-    let error = error.expect_err("it was lost").to_string();
+    let error = error.expect_err("the revision was lost").to_string();
     assert!(error.contains("has been compacted"), "{error}");
 
     let mut next = watch_from(&mut left, compacted + 1).await;
     assert_eq!(put(&mut left, 50, 51).await, compacted + 1);
-    let event = next.message().await.expect("it answers").expect("open");
+    let event = next.message().await.expect("the request succeeds").expect("open");
     assert_eq!(event.events().len(), 1);
-    // The standby says the same.
+    // The standby reports the same cluster ID.
     let mut standby = cluster.client(1).await;
     let options = GetOptions::new().with_prefix().with_serializable();
     let there = standby.get("key-", Some(options)).await;

@@ -1,4 +1,4 @@
-//! The node's metrics as Prometheus reads them.
+//! The node's metrics, as scraped by Prometheus.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ fn binary() -> &'static Path {
 }
 
 async fn metrics_of(address: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
+    let mut stream = TcpStream::connect(address).await.expect("connect");
     let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await.expect("taken");
     let mut answer = String::new();
@@ -22,7 +22,7 @@ async fn metrics_of(address: &str) -> String {
 #[tokio::test]
 async fn the_client_port_shows_what_the_node_is_now() {
     let cluster = LoopbackCluster::start(binary(), 1, None).await;
-    let cluster = cluster.expect("it starts");
+    let cluster = cluster.expect("start the cluster");
     let mut client = cluster.client(0).await;
     client
         .put("key", "value", None)
@@ -35,7 +35,7 @@ async fn the_client_port_shows_what_the_node_is_now() {
         value.unwrap_or_else(|| panic!("{name} is missing in {metrics}"))
     };
     assert_eq!(value("standby_node_primary"), 1);
-    let epoch = cluster.view().expect("it was recorded").epoch.0;
+    let epoch = cluster.view().expect("a view is recorded").epoch.0;
     assert_eq!(value("standby_node_epoch"), epoch);
     assert!(value("standby_node_commit_index") > 0);
     assert!(value("standby_node_disk_free_bytes") > 0);

@@ -1,5 +1,5 @@
-//! A planned move of the role (V8), as clients of the old primary see it: they are held for a moment and
-//! then answered by the next primary, over the connection they have.
+//! Switchover (V8), as seen by the old primary's clients: their requests are held briefly, then
+//! answered by the new primary over the existing connection.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,18 +15,18 @@ fn binary() -> &'static Path {
 async fn three() -> LoopbackCluster {
     LoopbackCluster::start(binary(), 3, None)
         .await
-        .expect("it starts")
+        .expect("start the cluster")
 }
 
-/// Moves the role from node 0 to node 1, with node 2 beside it.
+/// Switches over from node 0 to node 1, with node 2 as the new synchronous standby.
 async fn move_to_the_standby(cluster: &mut LoopbackCluster) {
-    cluster.step_down(0).await.expect("it drains");
-    cluster.promote(1, true).await.expect("it is complete");
+    cluster.step_down(0).await.expect("step down");
+    cluster.promote(1, true).await.expect("promote");
     cluster.pair_with(2).await.expect("the replica catches up");
-    cluster.wait_serving(1).await.expect("it serves");
+    cluster.wait_serving(1).await.expect("the primary serves");
 }
 
-/// Writes one after the other until told to end; the keys that were acknowledged, and the errors.
+/// Writes sequentially until `end` is set. Returns the acknowledged keys and the errors.
 async fn write_on(
     mut client: Client,
     name: usize,
@@ -56,13 +56,13 @@ async fn clients_of_the_old_primary_write_on_over_the_connections_they_have() {
     let mut first = cluster.client(0).await;
     first.put("begun", "", None).await.expect("acknowledged");
     move_to_the_standby(&mut cluster).await;
-    // The old primary follows now, and a connection of before still writes.
+    // The old primary is now a follower, and an existing connection can still write.
     let after = first.put("moved", "", None).await.expect("acknowledged");
-    let primary = cluster.client(1).await.status().await.expect("it runs");
-    let answered_by = after.header().expect("there is one").member_id();
+    let primary = cluster.client(1).await.status().await.expect("the node is running");
+    let answered_by = after.header().expect("a response header").member_id();
     assert_eq!(
         answered_by,
-        primary.header().expect("there is one").member_id()
+        primary.header().expect("a response header").member_id()
     );
     let read = first.get("begun", None).await.expect("readable");
     assert_eq!(read.kvs().len(), 1);
@@ -71,7 +71,7 @@ async fn clients_of_the_old_primary_write_on_over_the_connections_they_have() {
     end.store(true, Ordering::Relaxed);
     for task in tasks {
         let (acknowledged, errors) = task.await.expect("no panic");
-        // One that was on its way to the log in that very moment is refused, and nothing of it written.
+        // A write that races with the step-down may be refused, and is then not written.
         assert!(errors.len() <= 1, "{errors:?}");
         let mut client = cluster.client(1).await;
         for key in acknowledged {
@@ -86,11 +86,11 @@ async fn requests_that_were_held_are_answered_here_when_the_move_comes_to_nothin
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    cluster.step_down(0).await.expect("it drains");
+    cluster.step_down(0).await.expect("step down");
     let held = tokio::spawn(async move { client.put("held", "", None).await });
-    // Nobody took over: the old primary goes on in a new epoch.
-    cluster.promote(0, true).await.expect("it is complete");
-    cluster.pair_with(1).await.expect("the standby is there");
+    // No other node takes over: the old primary continues in a new epoch.
+    cluster.promote(0, true).await.expect("promote");
+    cluster.pair_with(1).await.expect("the standby catches up");
     held.await.expect("no panic").expect("acknowledged");
     let all = GetOptions::new().with_all_keys();
     let found = cluster.client(0).await.get("", Some(all)).await;
@@ -102,12 +102,12 @@ async fn a_node_that_ends_after_a_move_passes_on_what_comes_until_it_has_ended()
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    cluster.terminate(0).expect("it runs");
+    cluster.terminate(0).expect("the node is running");
     let asks = |report: &standby_control::v1::Report| report.wants_handover;
-    cluster.wait(0, "the wish", asks).await.expect("it asks");
+    cluster.wait(0, "a switchover request", asks).await.expect("the node requests a switchover");
     move_to_the_standby(&mut cluster).await;
     client.put("after", "", None).await.expect("acknowledged");
-    let ended = cluster.wait_ended(0).expect("it ends");
+    let ended = cluster.wait_ended(0).expect("the node exits");
     assert!(ended.success(), "{ended}");
 }
 
@@ -117,9 +117,9 @@ async fn a_node_that_is_told_to_end_just_after_a_move_passes_on_before_it_ends()
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
     move_to_the_standby(&mut cluster).await;
-    cluster.terminate(0).expect("it runs");
+    cluster.terminate(0).expect("the node is running");
     client.put("after", "", None).await.expect("acknowledged");
-    let ended = cluster.wait_ended(0).expect("it ends");
+    let ended = cluster.wait_ended(0).expect("the node exits");
     assert!(ended.success(), "{ended}");
 }
 
@@ -130,12 +130,12 @@ async fn when_the_next_primary_dies_requests_are_not_passed_on_to_it_any_more() 
     client.put("before", "", None).await.expect("acknowledged");
     move_to_the_standby(&mut cluster).await;
     client.put("moved", "", None).await.expect("acknowledged");
-    cluster.kill(1).expect("it runs");
-    // Where nobody can be passed on to, this node says what it is.
+    cluster.kill(1).expect("the node is running");
+    // With no primary to forward to, the node answers as a follower.
     let mut said = String::new();
     for _ in 0..200 {
         let refused = client.put("none", "", None).await;
-        said = refused.expect_err("nobody leads").to_string();
+        said = refused.expect_err("there is no primary").to_string();
         if said.contains("not supported for learner") {
             break;
         }
@@ -154,33 +154,33 @@ async fn a_role_that_comes_back_at_once_is_answered_for_here() {
     cluster
         .pair_with(0)
         .await
-        .expect("the old primary is there");
-    cluster.wait_serving(1).await.expect("it serves");
-    cluster.step_down(1).await.expect("it drains");
-    cluster.promote(0, true).await.expect("it is complete");
-    cluster.pair_with(2).await.expect("the replica is there");
-    cluster.wait_serving(0).await.expect("it serves");
-    let here = cluster.client(0).await.status().await.expect("it runs");
-    let here = here.header().expect("there is one").member_id();
-    // Through both: the connections of before and those to the other.
+        .expect("the old primary catches up");
+    cluster.wait_serving(1).await.expect("the primary serves");
+    cluster.step_down(1).await.expect("step down");
+    cluster.promote(0, true).await.expect("promote");
+    cluster.pair_with(2).await.expect("the replica catches up");
+    cluster.wait_serving(0).await.expect("the primary serves");
+    let here = cluster.client(0).await.status().await.expect("the node is running");
+    let here = here.header().expect("a response header").member_id();
+    // Both the original connection and one to the other node reach this primary.
     let mut other = cluster.client(1).await;
     for through in [&mut client, &mut other] {
         let put = through.put("back", "", None).await.expect("acknowledged");
-        assert_eq!(put.header().expect("there is one").member_id(), here);
+        assert_eq!(put.header().expect("a response header").member_id(), here);
     }
 }
 
-/// A put over a connection to the old primary ends here: this node says what it is.
+/// Asserts that a put to the old primary is not forwarded, but refused as on any follower.
 async fn refused_here(client: &mut Client) {
-    // However long it is held, it is answered. Much longer than any limit of the node's.
+    // A held request is always answered eventually. This exceeds every timeout of the node.
     let put = tokio::time::timeout(
         std::time::Duration::from_secs(20),
         client.put("put", "", None),
     );
     let refused = put
         .await
-        .expect("it is answered")
-        .expect_err("nobody is passed on to");
+        .expect("the request is answered")
+        .expect_err("the request is not forwarded");
     let said = refused.to_string();
     assert!(said.contains("not supported for learner"), "{said}");
 }
@@ -190,17 +190,17 @@ async fn requests_are_answered_here_when_the_next_primary_cannot_be_reached() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let address = closed.local_addr().expect("it is bound");
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("bind a port");
+    let address = closed.local_addr().expect("local address");
     drop(closed);
     cluster.say_client_url(1, &format!("http://{address}"));
-    cluster.step_down(0).await.expect("it drains");
+    cluster.step_down(0).await.expect("step down");
     let held = tokio::spawn(async move { refused_here(&mut client).await });
-    cluster.promote(1, true).await.expect("it is complete");
+    cluster.promote(1, true).await.expect("promote");
     cluster.pair_with(2).await.expect("the replica catches up");
-    held.await.expect("it was refused");
+    held.await.expect("the request is refused");
     let log = cluster.node(0).log();
-    assert!(log.contains("requests are not passed on"), "{log}");
+    assert!(log.contains("cannot forward requests"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -208,24 +208,25 @@ async fn what_the_next_primary_speaks_is_said_by_its_address() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    // It is told to speak TLS, has no certificates, and must not fall back to none.
+    // The URL requires TLS and the node has no certificates. It must not fall back to plaintext.
     let address = cluster.node(1).client_address();
     cluster.say_client_url(1, &format!("https://{address}"));
     move_to_the_standby(&mut cluster).await;
     refused_here(&mut client).await;
 }
 
-/// Moves the role between nodes of these values of `--client-tls`: a client of the old primary writes on.
+/// Switches over between nodes with the given `--client-tls` values, and asserts that a client of
+/// the old primary can keep writing.
 async fn clients_write_on(modes: [&'static str; 3]) {
     let started = LoopbackCluster::start_with_tls(binary(), &modes).await;
-    let mut cluster = started.expect("it starts");
+    let mut cluster = started.expect("start the cluster");
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
     move_to_the_standby(&mut cluster).await;
     let after = client.put("after", "", None).await.expect("acknowledged");
-    let primary = cluster.client(1).await.status().await.expect("it runs");
-    let primary = primary.header().expect("there is one").member_id();
-    let answered_by = after.header().expect("there is one").member_id();
+    let primary = cluster.client(1).await.status().await.expect("the node is running");
+    let primary = primary.header().expect("a response header").member_id();
+    let answered_by = after.header().expect("a response header").member_id();
     assert_eq!(answered_by, primary, "{modes:?}");
 }
 

@@ -1,5 +1,5 @@
-//! Whom a node lets in, and whom it takes for the one it dialled: addresses are used again, so only the names in
-//! certificates decide.
+//! Authentication on the peer and control ports. Pod IPs are reused, so only the names in
+//! certificates identify a peer.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,49 +15,49 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Longer than any machine takes to answer.
+/// A generous timeout for any reply.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 async fn pair() -> LoopbackCluster {
     let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
     let started = LoopbackCluster::start_with_tls(binary, &["mutual"; 2]).await;
-    started.expect("it starts")
+    started.expect("start the cluster")
 }
 
 fn ours(cluster: &LoopbackCluster) -> &Certificates {
-    cluster.certificates().expect("it speaks TLS")
+    cluster.certificates().expect("the cluster uses TLS")
 }
 
 fn node_of(certificates: &Certificates, name: &str) -> Tls {
-    let dir = certificates.for_node(name).expect("it is issued");
-    Tls::load(&dir, ClientTls::Mutual).expect("it is read")
+    let dir = certificates.for_node(name).expect("issue a certificate");
+    Tls::load(&dir, ClientTls::Mutual).expect("load the certificate")
 }
 
 async fn dial(tls: &Tls, address: String, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {
-    let stream = TcpStream::connect(address).await.expect("it listens");
+    let stream = TcpStream::connect(address).await.expect("connect");
     tls.connect(stream, name, PATIENCE).await
 }
 
 async fn dial_as_operator(cluster: &LoopbackCluster, address: String) -> TlsStream<TcpStream> {
-    let stream = TcpStream::connect(address).await.expect("it listens");
-    let connector = TlsConnector::from(ours(cluster).operator().expect("it is issued"));
-    let name = "node-0".try_into().expect("a name");
-    connector.connect(name, stream).await.expect("our own CA")
+    let stream = TcpStream::connect(address).await.expect("connect");
+    let connector = TlsConnector::from(ours(cluster).operator().expect("issue a certificate"));
+    let name = "node-0".try_into().expect("a valid DNS name");
+    connector.connect(name, stream).await.expect("the cluster's CA is trusted")
 }
 
-/// Whether the other end says something before it hangs up.
+/// Whether the peer sends anything before closing the connection.
 async fn is_answered(mut stream: impl AsyncRead + Unpin) -> bool {
     let heard = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
-    heard.expect("it answers or hangs up").is_ok()
+    heard.expect("the peer replies or closes").is_ok()
 }
 
-/// Presents itself as the follower `name`; whether the primary answers.
+/// Sends a `Hello` as the follower `name`, and returns whether the primary replies.
 async fn is_followed(
     cluster: &LoopbackCluster,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     name: &str,
 ) -> bool {
-    let view = cluster.view().expect("it has one").clone();
+    let view = cluster.view().expect("a view is recorded").clone();
     let hello = wire::encode(&Message::Hello(Hello {
         cluster_id: view.cluster_id.clone(),
         node: NodeId::new(name, "1"),
@@ -67,7 +67,7 @@ async fn is_followed(
         damaged: false,
         attempt: 1,
     }));
-    let length = u32::try_from(hello.len()).expect("it is short");
+    let length = u32::try_from(hello.len()).expect("fits a u32");
     let frame = [&length.to_be_bytes()[..], &hello].concat();
     stream.write_all(&frame).await.is_ok() && is_answered(stream).await
 }
@@ -79,8 +79,8 @@ async fn a_follower_does_not_take_whoever_has_the_address_for_its_primary() {
     let follower = node_of(ours(&cluster), "node-7");
     assert!(dial(&follower, address(), "node-0").await.is_ok());
     assert!(dial(&follower, address(), "node-1").await.is_err());
-    // Another cluster's primary had this address, and even this name.
-    let foreign = node_of(&Certificates::make().expect("a CA"), "node-7");
+    // The follower belongs to another cluster, whose primary had this address and name.
+    let foreign = node_of(&Certificates::make().expect("generate a CA"), "node-7");
     assert!(dial(&foreign, address(), "node-0").await.is_err());
 }
 
@@ -90,7 +90,7 @@ async fn a_peer_speaks_only_for_the_node_that_its_certificate_names() {
     let follower = node_of(ours(&cluster), "node-7");
     for (claimed, followed) in [("node-7", true), ("node-8", false)] {
         let stream = dial(&follower, cluster.node(0).peer_address(), "node-0").await;
-        let stream = stream.expect("a node is let in");
+        let stream = stream.expect("a node certificate is accepted");
         assert_eq!(is_followed(&cluster, stream, claimed).await, followed);
     }
 }
@@ -109,5 +109,5 @@ async fn only_the_operator_gets_a_control_session() {
     let address = || cluster.node(0).control_address();
     assert!(is_answered(dial_as_operator(&cluster, address()).await).await);
     let node = dial(&node_of(ours(&cluster), "node-7"), address(), "node-0").await;
-    assert!(!is_answered(node.expect("our own CA")).await);
+    assert!(!is_answered(node.expect("the cluster's CA is trusted")).await);
 }

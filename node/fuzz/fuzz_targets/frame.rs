@@ -1,4 +1,4 @@
-//! What a segment of the log may hold.
+//! Fuzzes the log frame decoder.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

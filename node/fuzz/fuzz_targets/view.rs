@@ -1,4 +1,4 @@
-//! What an operator, or a peer, may claim to be the recorded view.
+//! Fuzzes the decoding of views sent by the operator or a peer.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

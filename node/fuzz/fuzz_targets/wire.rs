@@ -1,4 +1,4 @@
-//! What a peer may send.
+//! Fuzzes the peer message decoder.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

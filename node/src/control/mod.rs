@@ -1,5 +1,5 @@
-//! The control port: the operator's orders in, reports out (V9). Only the operator's certificate is let
-//! in, and a connection is a session.
+//! The control port, which receives the operator's commands and sends reports (V9). It admits only
+//! the operator's certificate.
 
 mod report;
 mod session;
@@ -18,10 +18,10 @@ pub use self::session::{Ended, Session};
 use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS};
 use crate::tls::{Tls, TlsError, names_of};
 
-/// Serves the control port until `shutdown`, and every session until it ends or `shutdown` comes.
+/// Serves the control port and its sessions until `shutdown`.
 ///
 /// # Errors
-/// None: an operator that is not let in is logged, and the next one can come.
+/// Never fails. A rejected connection is logged, and the port keeps accepting.
 pub async fn serve(
     session: Arc<Session>,
     listener: TcpListener,
@@ -38,7 +38,7 @@ pub async fn serve(
         let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "accepting a control connection failed");
+                tracing::warn!(%error, "cannot accept a control connection");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
@@ -63,20 +63,20 @@ pub async fn serve(
 }
 
 async fn serve_one(session: &Session, stream: TcpStream, tls: Option<&Tls>) {
-    // A socket that refuses is closed soon anyway.
+    // This fails only on a socket that is about to close.
     let _ = stream.set_nodelay(true);
     let ended = match tls {
         None => session.run(stream).await,
         Some(tls) => match let_in(tls, stream).await {
             Ok(stream) => session.run(stream).await,
             Err(error) => {
-                return tracing::warn!(%error, "a control connection was not let in");
+                return tracing::warn!(%error, "rejected a control connection");
             }
         },
     };
     match ended {
-        Ok(()) => tracing::debug!("an operator has gone"),
-        Err(error) => tracing::info!(%error, "a control session was ended"),
+        Ok(()) => tracing::debug!("the operator disconnected"),
+        Err(error) => tracing::info!(%error, "closed a control session"),
     }
 }
 

@@ -1,6 +1,4 @@
-//! What a node reports to the operator.
-//!
-//! Never decides what a number means.
+//! Builds the node's reports to the operator.
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +10,7 @@ use super::Session;
 use crate::limits::STALL_TOLD_MS;
 
 impl Session {
-    /// The node that clients ask for, if the view they asked in still stands.
+    /// The target of a client's switchover request, if it was made in the current epoch.
     fn wants_switchover_to(&self, status: &CoreStatus) -> String {
         let asked = self.shared.wants_switchover.lock().clone();
         let stands = |(epoch, _): &(Epoch, String)| {
@@ -22,7 +20,7 @@ impl Session {
         asked.map(|(_, name)| name).unwrap_or_default()
     }
 
-    /// A report of what the core and the numbers say; `answers` is the order that it answers, or 0.
+    /// Builds a report. `answers` is the sequence number of the command being answered, or 0.
     pub(super) fn compose(&self, answers: u64, status: &CoreStatus) -> v1::Report {
         let role = match status.role {
             RoleKind::Unassigned => v1::Role::Unspecified,

@@ -1,4 +1,4 @@
-//! One operator's session with this node: orders in, reports out.
+//! A control session with one operator: handles its commands and sends reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,43 +15,43 @@ use tokio::time::{Instant, timeout_at};
 use crate::limits::{CONTROL_SILENT_MS, STATUS_TIMEOUT_MS};
 use crate::replication::{Clock, Command, Shared, Told};
 
-/// What a control session works with.
+/// The node state that control sessions use.
 pub struct Session {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster_id: ClusterId,
     /// This node.
     pub node: NodeId,
     /// This run of the process.
     pub run: String,
-    /// The driver.
+    /// The driver's inbox.
     pub driver: mpsc::UnboundedSender<Command>,
-    /// Numbers.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
     /// The process's clock.
     pub clock: Clock,
-    /// Counts up when the operator should know of something.
+    /// Incremented when a change should be reported to the operator.
     pub changed: watch::Receiver<u64>,
 }
 
-/// Why a session was ended by this node.
+/// Why this node closed a session.
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
-    /// It broke.
+    /// The connection failed.
     #[error("{0}")]
     Session(#[from] SessionError),
-    /// An order lacks something.
+    /// A command lacks a required field.
     #[error("{0}")]
     Order(#[from] ConvertError),
-    /// The driver does not say how the node is.
-    #[error("the node cannot say how it is within {STATUS_TIMEOUT_MS} ms")]
+    /// The driver did not answer a status query.
+    #[error("the replication status was not available within {STATUS_TIMEOUT_MS} ms")]
     NoStatus,
     /// The operator is silent.
-    #[error("no order came for {CONTROL_SILENT_MS} ms")]
+    #[error("no command received for {CONTROL_SILENT_MS} ms")]
     Silent,
 }
 
 impl Session {
-    /// Serves an operator until it goes.
+    /// Serves an operator until it disconnects.
     ///
     /// # Errors
     /// See [`Ended`].
@@ -74,7 +74,7 @@ impl Session {
                 }
                 news = changed.changed() => match news {
                     Ok(()) => 0,
-                    // The node ends.
+                    // The node is shutting down.
                     Err(_) => return Ok(()),
                 },
             };
@@ -99,7 +99,7 @@ impl Session {
             peer: peer.peer,
             client_url: peer.client_url,
         });
-        // Addresses first: the view makes the node dial.
+        // Send the addresses first, because the view makes the node dial.
         self.tell(Command::Told(Told::Addresses {
             epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
             peers: peers.collect(),
@@ -117,7 +117,7 @@ impl Session {
     }
 
     fn tell(&self, command: Command) {
-        // The driver is gone only when the process ends.
+        // The driver stops only when the process exits.
         let _ = self.driver.send(command);
     }
 

@@ -1,5 +1,5 @@
-//! One connection to a peer, from either end: reads messages for the driver, writes what the driver
-//! orders, and streams the log as fast as the socket takes it.
+//! One peer connection, inbound or outbound. Passes received messages to the driver, sends the
+//! driver's messages, and streams the log as fast as the socket allows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,20 +24,20 @@ use crate::limits::{
 };
 use crate::replication::{ApplyJob, Command, Fatal, PeerLink, Told, end_process};
 
-/// Why a connection ended; only ever logged.
+/// Why a connection closed. Only logged.
 type End = Box<dyn std::error::Error + Send + Sync>;
 
-const ENDING: &str = "the process is ending";
+const ENDING: &str = "the process is shutting down";
 
-/// How messages are told apart on the wire.
+/// The framing of peer messages.
 pub(super) fn codec() -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder()
         .max_frame_length(PEER_MESSAGE_BYTES)
         .new_codec()
 }
 
-/// Runs the connection until it ends, and tells the driver when it begins and ends. `certified`: the
-/// names in the peer's certificate, when it showed one.
+/// Runs the connection until it closes, and notifies the driver when it opens and closes.
+/// `certified` holds the names in the peer's certificate, if it presented one.
 pub async fn run<O, S>(
     context: Arc<PeerContext<O>>,
     stream: S,
@@ -58,7 +58,7 @@ pub async fn run<O, S>(
         return;
     }
     let (read, write) = tokio::io::split(stream);
-    // Also when the dialer gives the connection up and this never returns.
+    // A guard, because the dialer may drop this future before it returns.
     let _told = TellsEnd {
         context: &context,
         end: Some(Command::Input(Input::Closed(session))),
@@ -71,11 +71,11 @@ pub async fn run<O, S>(
         end = writer => end,
     };
     if let Err(error) = end {
-        tracing::debug!(session = session.0, %error, "a peer connection ended");
+        tracing::debug!(session = session.0, %error, "peer connection closed");
     }
 }
 
-/// Tells the driver when something ends, however it ends.
+/// Sends a command to the driver when dropped.
 struct TellsEnd<'a, O> {
     context: &'a PeerContext<O>,
     end: Option<Command>,
@@ -84,14 +84,14 @@ struct TellsEnd<'a, O> {
 impl<O> Drop for TellsEnd<'_, O> {
     fn drop(&mut self) {
         if let Some(end) = self.end.take() {
-            // The driver is gone only when the process ends.
+            // The driver stops only when the process exits.
             let _ = self.context.driver.send(end);
         }
     }
 }
 
-/// Asks whether the snapshot that begins on this connection is to be taken in. Until it is whole, its
-/// end is the process's end.
+/// Asks the driver whether to accept the snapshot that starts on this connection. If the returned
+/// guard is dropped before the snapshot is complete, the process exits.
 async fn begin_snapshot<O: Send + 'static>(
     context: &PeerContext<O>,
     session: SessionId,
@@ -107,7 +107,7 @@ async fn begin_snapshot<O: Send + 'static>(
         return Ok(begun);
     }
     begun.end = None;
-    Err("a snapshot came that was not announced".into())
+    Err("received a snapshot that the primary did not announce".into())
 }
 
 async fn read_all<O, R>(
@@ -133,7 +133,7 @@ where
         let before = came.load(Ordering::Relaxed);
         let next = match patience {
             Some(limit) => match tokio::time::timeout(limit, frames.next()).await {
-                // A large message over a slow line is not silence.
+                // A large message is still arriving over a slow link.
                 Err(_) if came.load(Ordering::Relaxed) != before => continue,
                 next => next?,
             },
@@ -156,11 +156,11 @@ where
             Packet::SnapshotChunk { first, chunk } => {
                 if first {
                     if snapshot.is_some() {
-                        return Err("a snapshot begins within another".into());
+                        return Err("a snapshot started during another one".into());
                     }
                     snapshot = Some(begin_snapshot(context, session).await?);
                 } else if snapshot.is_none() {
-                    return Err("a piece of a snapshot came before its beginning".into());
+                    return Err("received a snapshot chunk before the first one".into());
                 }
                 let backlog = &context.shared.restore_backlog;
                 backlog.grow(chunk.len() as u64);
@@ -170,7 +170,7 @@ where
             }
             Packet::SnapshotEnd(position) => {
                 let Some(mut whole) = snapshot.take() else {
-                    return Err("a snapshot ended that never began".into());
+                    return Err("received the end of a snapshot that never started".into());
                 };
                 whole.end = None;
                 let job = ApplyJob::FinishRestore(position);
@@ -180,21 +180,21 @@ where
     }
 }
 
-/// A peer speaks for the node that its certificate names, and for no other.
+/// Rejects a `Hello` for any node other than the one that the peer's certificate names.
 fn check_name(message: &Message, certified: Option<&[String]>) -> Result<(), End> {
     if let (Message::Hello(hello), Some(names)) = (message, certified)
         && !names.contains(&hello.node.name)
     {
         let claimed = &hello.node.name;
         return Err(
-            format!("peer claims to be {claimed:?}, its certificate is for {names:?}").into(),
+            format!("peer identifies as {claimed:?}, but its certificate is for {names:?}").into(),
         );
     }
     Ok(())
 }
 
-/// An entry that was released ends the stream, and the follower is given a snapshot. A log that cannot be
-/// read ends the process: the next start finds out what is left of it.
+/// Exits if the log is unreadable; recovery at the next start determines what is left. A released
+/// entry only ends the stream, and the follower then gets a snapshot.
 fn must_be_readable(error: LogError) -> LogError {
     if error.is_fatal() {
         end_process(&Fatal {
@@ -205,7 +205,7 @@ fn must_be_readable(error: LogError) -> LogError {
     error
 }
 
-/// Where a stream to a follower stands.
+/// The progress of a log stream to a follower.
 struct Stream {
     epoch: Epoch,
     sent: Position,
@@ -214,20 +214,20 @@ struct Stream {
     told_commit: Index,
 }
 
-/// The next piece of a snapshot, and where the one after it comes from.
+/// A snapshot chunk that was read, and the source of the next one.
 type Piece = (
     Result<Option<SnapshotChunk>, MachineError>,
     Box<dyn SnapshotSource>,
 );
 
-/// A snapshot on its way. `first`: none of its pieces was sent yet.
+/// An outgoing snapshot. `first` is true until a chunk has been sent.
 enum Snapshot {
     Awaited(oneshot::Receiver<Box<dyn SnapshotSource>>),
     Open {
         source: Box<dyn SnapshotSource>,
         first: bool,
     },
-    /// The disk may take long, and heartbeats must go on.
+    /// Read in the background, so that a slow disk does not delay heartbeats.
     Reading {
         piece: oneshot::Receiver<Piece>,
         first: bool,
@@ -270,7 +270,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
 
     async fn run(mut self, mut orders: mpsc::UnboundedReceiver<PeerLink>) -> Result<(), End> {
         loop {
-            // Everything that was ordered, then as much of the log as there is, then wait.
+            // Handle all queued commands, then send as much of the log as possible, then wait.
             while let Ok(order) = orders.try_recv() {
                 if !self.obey(order).await? {
                     return Ok(());
@@ -297,7 +297,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         }
     }
 
-    /// The next order. A snapshot that opens, or whose next piece was read, is taken up meanwhile.
+    /// Waits for the next command, or for the snapshot to open or deliver a chunk.
     async fn wait(&mut self, orders: &mut mpsc::UnboundedReceiver<PeerLink>) -> Option<PeerLink> {
         match &mut self.snapshot {
             Some(Snapshot::Awaited(opening)) => {
@@ -314,21 +314,21 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
                     order = orders.recv() => return order,
                     read = piece => match read {
                         Ok(piece) => self.snapshot = Some(Snapshot::Read { piece, first }),
-                        // The reading ended without a word: the follower asks again.
+                        // The read task died. Close the connection so that the follower retries.
                         Err(_) => return Some(PeerLink::Close),
                     }
                 }
             }
             _ => return orders.recv().await,
         }
-        // Nothing was ordered: go round once more.
+        // The snapshot made progress. Return a no-op so that the loop runs again.
         Some(PeerLink::Limit {
             upto: Index(0),
             commit: Index(0),
         })
     }
 
-    /// Carries out one order; `false` to end the connection.
+    /// Executes one command. Returns `false` to close the connection.
     async fn obey(&mut self, order: PeerLink) -> Result<bool, End> {
         match order {
             PeerLink::Send(message) => self.sink.feed(wire::encode(&message)).await?,
@@ -352,7 +352,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             }
             PeerLink::StopStream => {
                 self.stream = None;
-                // What is committed stays so in every epoch: a snapshot that was begun is finished.
+                // Committed state is valid in every epoch, so finish a snapshot that has started.
                 self.snapshot = self.snapshot.take().filter(Snapshot::has_begun);
             }
             PeerLink::Snapshot(opening) => {
@@ -367,7 +367,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         Ok(true)
     }
 
-    /// Sends one batch of entries, if the stream may go on.
+    /// Sends one batch of entries, if the stream's limit allows.
     async fn send_entries(&mut self) -> Result<bool, End> {
         let Some(stream) = &mut self.stream else {
             return Ok(false);
@@ -412,14 +412,14 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         Ok(())
     }
 
-    /// Goes on with the snapshot: has its next piece read, or sends what was read.
+    /// Advances the snapshot: starts reading the next chunk, or sends one that was read.
     async fn send_snapshot_chunk(&mut self) -> Result<bool, End> {
         match self.snapshot.take() {
             Some(Snapshot::Open { mut source, first }) => {
                 let (tell, piece) = oneshot::channel();
                 tokio::task::spawn_blocking(move || {
                     let chunk = source.next_chunk();
-                    // The connection may have ended.
+                    // The connection may have closed.
                     let _ = tell.send((chunk, source));
                 });
                 self.snapshot = Some(Snapshot::Reading { piece, first });

@@ -1,4 +1,4 @@
-//! Keeps one connection to the primary of the view, as long as there is one to follow.
+//! Maintains a follower's connection to the primary of its view.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::limits::{
 };
 use crate::replication::Command;
 
-/// Where everybody is, and the address that follows the primary.
+/// The peers' addresses, and the URL of the read-write Service.
 pub type Addresses = watch::Receiver<(Vec<PeerAddress>, String)>;
 
-/// Dials until the driver has gone.
+/// Dials and redials the primary until the driver stops.
 pub async fn run<O: Send + 'static, D: Dial>(
     context: Arc<PeerContext<O>>,
     network: D,
@@ -55,7 +55,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
                     if changed.is_err() {
                         return;
                     }
-                    // That others moved is no reason to leave the primary.
+                    // Keep the connection if only other peers' addresses changed.
                     if address_of(&mut addresses, &target).as_ref() != Some(&address) {
                         break None;
                     }
@@ -67,7 +67,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
             continue;
         };
         if outcome == Err(Refused(true)) {
-            // The driver is gone only when the process ends.
+            // The driver stops only when the process exits.
             let _ = context.driver.send(Command::Input(Input::ConnectRefused));
         }
         let stood = Duration::from_millis(CONNECTION_STOOD_MS);
@@ -109,11 +109,11 @@ pub(crate) async fn connect<D: Dial>(network: &D, address: &str) -> io::Result<D
     connected.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
-/// Why there was no connection: whether nobody listens there.
+/// A failed connection attempt; `true` if it was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Refused(bool);
 
-/// Why there is no connection, as it was told last: it is told once, and not at every attempt.
+/// The last connection error, so that a repeated error is logged only once.
 #[derive(Default)]
 struct Trouble(String);
 
@@ -121,13 +121,13 @@ impl Trouble {
     fn tell(&mut self, target: &NodeId, address: &str, error: &impl ToString) {
         let error = error.to_string();
         if self.0 != error {
-            tracing::warn!(%target, address, %error, "no connection to the primary");
+            tracing::warn!(%target, address, %error, "cannot connect to the primary");
             self.0 = error;
         }
     }
 }
 
-/// Connects and runs the connection to its end; says for how long it stood.
+/// Connects and runs the connection until it closes. Returns how long it lasted.
 async fn dial_and_run<O: Send + 'static, D: Dial>(
     context: &Arc<PeerContext<O>>,
     network: &D,

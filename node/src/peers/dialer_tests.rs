@@ -1,24 +1,24 @@
-//! Whom the dialer keeps and whom it leaves, over loopback.
+//! Dialer tests, over loopback.
 
 use super::*;
 use crate::peers::network::Tcp;
 use crate::peers::testing::context;
 use tokio::net::TcpListener;
 
-/// Rounds of the runtime in which a task that was woken has surely run.
+/// Enough yields for a woken task to have run.
 const ROUNDS: usize = 32;
 
 fn addresses(peers: &[(&str, &TcpListener)]) -> (Vec<PeerAddress>, String) {
     let peers = peers.iter().map(|(name, listener)| PeerAddress {
         name: (*name).into(),
-        peer: listener.local_addr().expect("it is bound").to_string(),
+        peer: listener.local_addr().expect("local address").to_string(),
         client_url: String::new(),
     });
     (peers.collect(), String::new())
 }
 
 async fn listener() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").await.expect("a free port")
+    TcpListener::bind("127.0.0.1:0").await.expect("bind a port")
 }
 
 #[tokio::test]
@@ -28,7 +28,7 @@ async fn a_connection_is_left_only_when_its_own_end_moves() {
     let (_follow, following) = watch::channel(Some(NodeId::new("p", "1")));
     let (known, knowing) = watch::channel(addresses(&[("p", &first)]));
     let dialing = tokio::spawn(run(Arc::new(context), Tcp, following, knowing));
-    let _kept = first.accept().await.expect("it dials");
+    let _kept = first.accept().await.expect("the dialer connects");
     for _ in 0..ROUNDS {
         tokio::task::yield_now().await;
     }
@@ -37,11 +37,11 @@ async fn a_connection_is_left_only_when_its_own_end_moves() {
         tokio::task::yield_now().await;
     }
     known.send_replace(addresses(&[("o", &other), ("p", &second)]));
-    let _moved = second.accept().await.expect("it dials again");
+    let _moved = second.accept().await.expect("the dialer reconnects");
     dialing.abort();
     let _ended = dialing.await;
     let connections = std::iter::from_fn(|| told.try_recv().ok())
         .filter(|command| matches!(command, Command::Peer { dialled: true, .. }))
         .count();
-    assert!(connections <= 2, "{connections} connections for one move");
+    assert!(connections <= 2, "{connections} connections for one address change");
 }

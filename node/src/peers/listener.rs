@@ -1,5 +1,5 @@
-//! Accepts followers on the peer port. A peer must show a certificate of this cluster that marks it as
-//! a node; a client's certificate is not enough.
+//! Accepts followers on the peer port. A peer must present a node certificate of this cluster; a
+//! client certificate is rejected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::{PeerContext, connection};
 use crate::limits::{ACCEPT_RETRY_MS, HANDSHAKE_MS, PEER_CONNECTIONS_MAX};
 use crate::tls::{NODE_IDENTITY, Tls};
 
-/// Accepts until `shutdown`.
+/// Accepts connections until `shutdown`.
 pub async fn run<O: Send + 'static>(
     context: Arc<PeerContext<O>>,
     listener: impl Accept,
@@ -28,7 +28,7 @@ pub async fn run<O: Send + 'static>(
         let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(%error, "accepting a peer failed");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
@@ -59,7 +59,7 @@ where
     };
     match handshake(tls, stream).await {
         Ok((stream, names)) => connection::run(context, stream, false, Some(names)).await,
-        Err(error) => tracing::warn!(%error, "a peer was not let in"),
+        Err(error) => tracing::warn!(%error, "rejected a peer connection"),
     }
 }
 

@@ -1,9 +1,9 @@
-//! The connections between nodes: mutual TLS, length-prefixed messages, log frames as the log writes
-//! them, backpressure both ways.
+//! Connections between nodes: length-prefixed messages over mutual TLS, with backpressure in both
+//! directions.
 //!
-//! A follower dials the primary ([`dialer`]); a node accepts its followers ([`listener`]); both ends run
-//! the same [`connection`]. A node whose primary does not answer asks the others ([`views`]). What all of
-//! them need of the network stands in [`network`]. Nothing here decides what a message means.
+//! A follower dials the primary ([`dialer`]), which accepts it ([`listener`]); both sides then run
+//! the same [`connection`]. A node whose primary is unreachable asks the others for a later view
+//! ([`views`]). [`network`] abstracts the sockets.
 
 pub mod connection;
 pub mod dialer;
@@ -21,19 +21,19 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::replication::{ApplyJob, Command, LogBacklog, Shared, Tail};
 use crate::tls::Tls;
 
-/// What every connection works with.
+/// The node state that peer connections use.
 pub struct PeerContext<O> {
-    /// The driver.
+    /// The driver's inbox.
     pub driver: UnboundedSender<Command>,
-    /// The state machine, for snapshots that come in.
+    /// The apply thread's queue, for incoming snapshots.
     pub apply_jobs: UnboundedSender<ApplyJob<O>>,
-    /// The log's end, for streams.
+    /// The log's tail, for outgoing streams.
     pub tail: Arc<Tail>,
-    /// Numbers.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
-    /// Certificates; none when peers talk in the clear on loopback.
+    /// The certificates; `None` if peers use plaintext on loopback.
     pub tls: Option<Tls>,
-    /// The last session's number.
+    /// The last session ID assigned.
     pub sessions: AtomicU64,
 }
 
@@ -54,14 +54,14 @@ pub(crate) mod testing {
     use standby_store::log::{Log, LogOptions};
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-    /// What connections work with, without a node, and what they tell it.
+    /// A context without a node behind it, and the receiver of its driver commands.
     pub fn context() -> (PeerContext<()>, UnboundedReceiver<Command>) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let options = LogOptions {
             segment_bytes: 64 << 10,
             ..LogOptions::default()
         };
-        let (_writer, reader, _) = Log::open(dir.path(), options).expect("a new log opens");
+        let (_writer, reader, _) = Log::open(dir.path(), options).expect("open a new log");
         let (driver, told) = unbounded_channel();
         let (apply_jobs, _) = unbounded_channel();
         let context = PeerContext {

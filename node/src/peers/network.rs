@@ -1,5 +1,5 @@
-//! The narrow door to the network: what connections between nodes need of it and nothing more, so that
-//! tests can put a network behind it that delays, holds back and loses.
+//! The socket operations that peer connections need, as traits, so that tests can substitute a
+//! network that delays and drops traffic.
 
 use std::io;
 use std::time::Duration;
@@ -15,14 +15,14 @@ pub trait Dial: Send + Sync + 'static {
     /// A connection.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
 
-    /// Connects to `address` (host and port). How long that may take is the caller's to limit.
+    /// Connects to `address` (host and port). The caller applies the timeout.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ConnectionRefused`] only when the host says that nobody listens there.
+    /// [`io::ErrorKind::ConnectionRefused`] only if the host reports that nothing is listening.
     fn dial(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
 
-/// Takes the connections that peers open.
+/// Accepts connections from peers.
 pub trait Accept: Send + Sync + 'static {
     /// A connection.
     type Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static;
@@ -31,7 +31,7 @@ pub trait Accept: Send + Sync + 'static {
     fn accept(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
 
-/// The network of the machine.
+/// The real TCP network.
 #[derive(Clone, Copy, Debug)]
 pub struct Tcp;
 
@@ -55,8 +55,8 @@ impl Accept for TcpListener {
     }
 }
 
-/// Has the system end a connection whose other end is gone without a word, so that what is queued for it
-/// does not grow until the system's own patience (many minutes) ends.
+/// Sets keepalive and timeout options so that the kernel closes a connection to a vanished peer.
+/// With the defaults, data queued for it would grow for many minutes.
 fn prepare(stream: &TcpStream) {
     let pause = Duration::from_millis(PEER_KEEPALIVE_MS);
     let keepalive = TcpKeepalive::new()
@@ -70,7 +70,7 @@ fn prepare(stream: &TcpStream) {
         .and_then(|()| socket.set_tcp_keepalive(&keepalive))
         .and_then(|()| socket.set_tcp_user_timeout(dead_after));
     if let Err(error) = set {
-        // A socket that refuses is closed soon anyway.
-        tracing::debug!(%error, "a peer's socket takes no options");
+        // This fails only on a socket that is about to close.
+        tracing::debug!(%error, "cannot set peer socket options");
     }
 }

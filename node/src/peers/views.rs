@@ -1,9 +1,9 @@
-//! Asks other nodes for a later view while this node's primary does not answer (V9): nodes pass the
-//! highest view on to each other, also when no operator is there to push it. So does a primary that acknowledges
-//! alone, while no operator speaks to it: nobody else would tell it that it was given up.
+//! Asks other nodes for a later view while the primary is unreachable, so that views spread without
+//! an operator (V9). A primary that runs alone also asks while it has no operator contact, because
+//! nothing else would inform it that it was replaced.
 //!
-//! One question at a time, with a pause, to one node after the other. Never to the primary of the stored
-//! view: that one is dialled anyway, and would take the question for a follower that presents itself.
+//! Nodes are queried one at a time, round-robin. The primary of the stored view is skipped: the
+//! dialer already connects to it, and it would treat the query as a follower's handshake.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,19 +24,20 @@ use super::{PeerContext, connection};
 use crate::limits::{HANDSHAKE_MS, VIEW_ASK_AFTER_MS, VIEW_ASK_EVERY_MS};
 use crate::replication::Command;
 
-/// Why nobody answered; only ever logged.
+/// Why a query failed. Only logged.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Who asks.
+/// The identity that queries are sent with.
 #[derive(Clone, Debug)]
 pub struct Asker {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster_id: ClusterId,
     /// This node.
     pub node: NodeId,
 }
 
-/// Asks, whenever the primary is out of reach for long, until the driver has gone.
+/// Queries peers whenever the primary or the operator has been unreachable for a while. Runs until
+/// the driver stops.
 pub async fn run<O: Send + 'static, D: Dial>(
     context: Arc<PeerContext<O>>,
     network: D,
@@ -64,14 +65,14 @@ pub async fn run<O: Send + 'static, D: Dial>(
         let question = asker.ask_next(&context, &network, (&known, turn), answered);
         match tokio::time::timeout(pause, question).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "no node told its view"),
-            Err(_) => tracing::debug!("a node that was asked for its view did not answer"),
+            Ok(Err(error)) => tracing::debug!(%error, "view query failed"),
+            Err(_) => tracing::debug!("view query timed out"),
         }
         turn += 1;
     }
 }
 
-/// Whom to ask, in turn: everybody but this node and the primary of its view.
+/// Picks the next peer round-robin, skipping this node and the primary of its view.
 fn whom(
     known: &[PeerAddress],
     me: &str,
@@ -98,10 +99,10 @@ impl Asker {
         context
             .driver
             .send(Command::Status(reply))
-            .map_err(|_| "the process is ending")?;
+            .map_err(|_| "the process is shutting down")?;
         let status = status.await?;
         let leads_alone = |view: &View| view.alone && view.primary == self.node;
-        // Whoever answers would know of a later view.
+        // The primary or standby that this node is in contact with would pass on a later view.
         if answered && !status.view.as_ref().is_some_and(leads_alone) {
             return Ok(());
         }
@@ -118,7 +119,7 @@ impl Asker {
             None => exchange(stream, &hello).await?,
         };
         if view.epoch > mine {
-            tracing::info!(from = peer.name, %view, "another node knows a later view");
+            tracing::info!(from = peer.name, %view, "learned a later view from another node");
             let input = Input::View {
                 view,
                 await_nodes: std::collections::BTreeSet::new(),
@@ -127,13 +128,13 @@ impl Asker {
             context
                 .driver
                 .send(Command::Input(input))
-                .map_err(|_| "the process is ending")?;
+                .map_err(|_| "the process is shutting down")?;
         }
         Ok(())
     }
 
-    /// Presents this node with its view, for the other to learn from as well, and with no log: nothing is
-    /// to be matched.
+    /// A `Hello` with this node's view, which the peer may learn from too. The log is empty because
+    /// no matching is wanted.
     fn hello(&self, status: Status) -> Hello {
         Hello {
             cluster_id: self.cluster_id.clone(),
@@ -147,7 +148,7 @@ impl Asker {
     }
 }
 
-/// Presents `hello` and waits for the view that the other has.
+/// Sends `hello` and waits for the peer's view.
 async fn exchange<S>(stream: S, hello: &Hello) -> Result<View, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -161,7 +162,7 @@ where
             return Ok(view);
         }
     }
-    Err("the connection ended without a view".into())
+    Err("the connection closed before a view was received".into())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Asking for a view, over loopback.
+//! View query tests, over loopback.
 
 use super::*;
 use crate::peers::network::Tcp;
@@ -23,7 +23,7 @@ fn view(epoch: u64, primary: &str) -> View {
     }
 }
 
-/// Answers the question for the status as a follower of `view` would.
+/// Answers the status query as a node that stored `view`.
 async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
     let replica = Replica::new(
         Start {
@@ -38,9 +38,9 @@ async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
         },
         Micros(0),
     );
-    match told.recv().await.expect("it asks") {
-        Command::Status(reply) => reply.send(replica.status(Micros(0))).expect("it waits"),
-        _ => panic!("it tells something else"),
+    match told.recv().await.expect("a status query") {
+        Command::Status(reply) => reply.send(replica.status(Micros(0))).expect("the caller is waiting"),
+        _ => panic!("unexpected command"),
     }
 }
 
@@ -59,15 +59,15 @@ fn neither_this_node_nor_the_primary_is_asked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_later_view_that_another_node_knows_is_taken_up() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("it has one").to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+    let address = listener.local_addr().expect("local address").to_string();
     let other = tokio::spawn(async move {
-        let (stream, _) = listener.accept().await.expect("it is asked");
+        let (stream, _) = listener.accept().await.expect("accept");
         let mut frames = Framed::new(stream, connection::codec());
-        let asked = frames.next().await.expect("a question").expect("whole");
+        let asked = frames.next().await.expect("a query").expect("whole");
         let later = Message::ViewIs(view(7, "b"));
-        frames.send(wire::encode(&later)).await.expect("it listens");
-        wire::decode(asked.freeze()).expect("a message")
+        frames.send(wire::encode(&later)).await.expect("send the view");
+        wire::decode(asked.freeze()).expect("decode the query")
     });
     let (context, mut told) = context();
     let status = tokio::spawn(async move {
@@ -80,17 +80,17 @@ async fn a_later_view_that_another_node_knows_is_taken_up() {
     };
     let known = [peer("p", "127.0.0.1:1"), peer("b", &address)];
     let answered = asker.ask_next(&context, &Tcp, (&known, 0), false).await;
-    answered.expect("it is answered");
-    match other.await.expect("it answered") {
+    answered.expect("the query succeeds");
+    match other.await.expect("the peer task finishes") {
         Packet::Core(Message::Hello(hello)) => {
-            assert_eq!(hello.view, Some(view(4, "p")), "the other may learn too");
+            assert_eq!(hello.view, Some(view(4, "p")), "the query carries this node's view");
         }
-        other => panic!("{other:?} is no presentation"),
+        other => panic!("expected a Hello: {other:?}"),
     }
-    let mut told = status.await.expect("it was asked");
+    let mut told = status.await.expect("the status task finishes");
     match told.recv().await.expect("news") {
         Command::Input(Input::View { view: told, .. }) => assert_eq!(told, view(7, "b")),
-        _ => panic!("it tells something else"),
+        _ => panic!("unexpected command"),
     }
 }
 
@@ -103,10 +103,10 @@ async fn a_primary_that_nobody_contradicts_asks_only_if_it_acknowledges_alone() 
             cluster_id: ClusterId("c".into()),
             node: NodeId::new("me", "1"),
         };
-        // Nobody listens there.
+        // Nothing listens on this port.
         let known = [peer("b", "127.0.0.1:1")];
         let outcome = asker.ask_next(&context, &Tcp, (&known, 0), true).await;
         assert_eq!(outcome.is_err(), asks);
-        status.await.expect("it was asked");
+        status.await.expect("the status task finishes");
     }
 }

@@ -1,5 +1,5 @@
-//! Messages between nodes as bytes: protobuf for what is small, log frames as the log writes them for
-//! entries. Every frame's checksum is checked on the way in.
+//! The encoding of peer messages: protobuf, with entries embedded as log frames. Decoding verifies
+//! each frame's checksum.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
@@ -10,33 +10,33 @@ use standby_core::{
 };
 use standby_store::log::{FrameContext, decode_frame, encode_frame, frame_bytes};
 
-/// What comes over a connection.
+/// A decoded peer message.
 #[derive(Debug)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "moved once and taken apart at once"
+    reason = "moved once, then destructured"
 )]
 pub enum Packet {
-    /// For the core.
+    /// A message for the replica.
     Core(Message),
-    /// A piece of a snapshot.
+    /// A snapshot chunk.
     SnapshotChunk {
-        /// Whether it is the first.
+        /// Whether this is the first chunk.
         first: bool,
-        /// The piece.
+        /// The chunk's data.
         chunk: Bytes,
     },
-    /// All pieces came.
+    /// The snapshot is complete.
     SnapshotEnd(Position),
 }
 
-/// Bytes that are no message.
+/// An invalid peer message.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// Not protobuf of the expected form.
+    /// The bytes are not the expected protobuf message.
     #[error("peer message cannot be decoded: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// A part is missing or out of range.
+    /// A field is missing or out of range.
     #[error("peer message: {0}")]
     Content(String),
 }
@@ -168,7 +168,7 @@ const REJECT_FOREIGN: u32 = 1;
 const REJECT_ROLLED_BACK: u32 = 2;
 const REJECT_LACKS_COMMITTED: u32 = 3;
 
-/// The bytes of a message.
+/// Encodes a message.
 #[must_use]
 pub fn encode(message: &Message) -> Bytes {
     finish(match message {
@@ -237,7 +237,7 @@ pub fn encode(message: &Message) -> Bytes {
     })
 }
 
-/// The bytes of an append whose entries are frames already.
+/// Encodes an `Append` whose entries are already framed.
 #[must_use]
 pub fn encode_append(epoch: Epoch, previous: Position, commit: Index, frames: Bytes) -> Bytes {
     finish(WireKind::Append(WireAppend {
@@ -248,13 +248,13 @@ pub fn encode_append(epoch: Epoch, previous: Position, commit: Index, frames: By
     }))
 }
 
-/// The bytes of a piece of a snapshot.
+/// Encodes a snapshot chunk.
 #[must_use]
 pub fn encode_chunk(first: bool, chunk: Bytes) -> Bytes {
     finish(WireKind::SnapshotChunk(WireChunk { first, chunk }))
 }
 
-/// The bytes of a snapshot's end.
+/// Encodes the end of a snapshot.
 #[must_use]
 pub fn encode_snapshot_end(position: Position) -> Bytes {
     finish(WireKind::SnapshotEnd(position.into()))
@@ -273,7 +273,7 @@ fn beat(epoch: Epoch, sequence: u64, index: Index, stuck: Micros) -> WireBeat {
     }
 }
 
-/// The message in `bytes`.
+/// Decodes a message.
 pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
     let kind = WirePacket::decode(bytes)?
         .kind
@@ -298,7 +298,7 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
         WireKind::Reject(REJECT_LACKS_COMMITTED) => Message::Reject(RejectReason::LacksCommitted),
         WireKind::Reject(other) => {
             return Err(WireError::Content(format!(
-                "reject reason {other} is not known"
+                "unknown reject reason {other}"
             )));
         }
         WireKind::Append(append) => decode_append(append)?,
@@ -366,7 +366,7 @@ fn decode_append(append: WireAppend) -> Result<Message, WireError> {
         let frame = decode_frame(FrameContext::WIRE, &rest)
             .map_err(|error| WireError::Content(format!("append.frames: {error}")))?;
         let position = frame.entry.position;
-        // Checked: a peer may claim the last index there is.
+        // Checked, because a peer can send `u64::MAX`.
         let next = before.index.0.checked_add(1);
         if next != Some(position.index.0) || position.epoch < before.epoch {
             let text = format!("append.frames: {position} cannot follow {before}");

@@ -1,4 +1,4 @@
-//! Messages survive the wire; what is no message is refused.
+//! Round trips of peer messages, and rejection of invalid input.
 
 use super::*;
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ fn at(epoch: u64, index: u64) -> Position {
 fn round_trip(message: &Message) {
     match decode(encode(message)) {
         Ok(Packet::Core(back)) => assert_eq!(back, *message),
-        other => panic!("{message:?} came back as {other:?}"),
+        other => panic!("{message:?} decoded as {other:?}"),
     }
 }
 
@@ -94,7 +94,7 @@ fn a_damaged_frame_is_refused() {
     let place = bytes
         .windows(5)
         .position(|w| w == b"value")
-        .expect("the payload is in it");
+        .expect("the encoding contains the payload");
     bytes[place] ^= 1;
     assert!(decode(bytes.into()).is_err());
 }

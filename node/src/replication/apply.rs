@@ -1,7 +1,7 @@
-//! The thread that owns the state machine: applies what is committed, answers those who wait for it,
-//! takes and takes in snapshots.
+//! The thread that owns the state machine. It applies committed entries, answers the waiting
+//! clients, and creates and restores snapshots.
 //!
-//! It applies up to the commit index it is told and never beyond (V6). Any error ends the process.
+//! It never applies beyond the commit index that it was given (V6). Any error is fatal.
 
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -24,63 +24,63 @@ use crate::limits::{
     CHECKPOINT_EVERY_BYTES, CHECKPOINT_EVERY_MS, DISK_CHECK_MS, DISK_ROOM_WAIT_MS,
 };
 
-/// Something for the state machine.
+/// A job for the apply thread.
 pub enum ApplyJob<O> {
-    /// Apply up to this index; these clients wait for their commands' outcomes.
+    /// Apply up to an index, and send the outcomes to the waiting clients.
     Apply {
         /// The commit index.
         through: Index,
-        /// Who waits, by index, ascending.
+        /// The waiting clients, in ascending index order.
         waiters: Vec<(Index, Reply<O>)>,
     },
     /// Answer reads once everything before this job is applied.
     Reads(Vec<oneshot::Sender<Result<(), ReplicationError>>>),
     /// Open a snapshot for a follower.
     Snapshot(SnapshotRequest),
-    /// A piece of a snapshot from the primary; the first empties the state.
+    /// Restore a snapshot chunk from the primary. The first chunk starts a new state.
     Restore {
-        /// Whether it is the first.
+        /// Whether this is the first chunk.
         first: bool,
-        /// The piece.
+        /// The chunk's data.
         chunk: bytes::Bytes,
     },
-    /// All of the snapshot came: the state stands at this position.
+    /// Finish restoring a snapshot that was taken at this position.
     FinishRestore(Position),
-    /// Make the state durable, then tell.
+    /// Checkpoint the state, then signal the sender.
     Close(Sender<()>),
 }
 
-/// Who wants a snapshot.
+/// A request to open a snapshot.
 pub struct SnapshotRequest {
-    /// It must contain this index.
+    /// The snapshot must include this index.
     pub at_least: Index,
-    /// Where the open snapshot goes.
+    /// Receives the opened snapshot.
     pub reply: oneshot::Sender<Box<dyn SnapshotSource>>,
 }
 
-/// Who still waits, by index.
+/// The clients still waiting, in index order.
 type Waiters<O> = Peekable<vec::IntoIter<(Index, Reply<O>)>>;
 
-/// The thread's belongings.
+/// The apply thread's state.
 pub struct ApplyThread<M: StateMachine> {
     /// The state machine.
     pub machine: M,
-    /// Where entries are read.
+    /// Reads the entries to apply.
     pub log: LogReader,
-    /// Jobs.
+    /// The job queue.
     pub jobs: Jobs<ApplyJob<M::Outcome>>,
-    /// Where news go.
+    /// The driver's inbox.
     pub driver: UnboundedSender<Command>,
-    /// Where the log is told to begin anew.
+    /// The log thread's queue, to reset the log after a restore.
     pub log_jobs: UnboundedSender<LogJob>,
-    /// Numbers.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
-    /// Where the servers run that wait for answers.
+    /// The runtime on which request handlers wait for outcomes.
     pub servers: Handle,
 }
 
-/// What is committed and nobody waits for, as on a follower: it is applied a little later, together
-/// with what comes meanwhile.
+/// Committed entries that no client is waiting for, as on a follower. Applying them is delayed
+/// briefly to form larger batches.
 #[derive(Default)]
 struct Gathered {
     through: Index,
@@ -94,7 +94,7 @@ impl Gathered {
         self.due.get_or_insert(due);
     }
 
-    /// Up to where to apply now; zero when nothing was gathered.
+    /// Takes the index to apply up to; zero if nothing is deferred.
     fn take(&mut self) -> Index {
         self.due = None;
         std::mem::take(&mut self.through)
@@ -102,7 +102,7 @@ impl Gathered {
 }
 
 impl<M: StateMachine> ApplyThread<M> {
-    /// Works until the driver has gone.
+    /// Runs until the driver stops.
     pub fn run(mut self) {
         let mut since_checkpoint = 0;
         let every = Duration::from_millis(CHECKPOINT_EVERY_MS);
@@ -117,7 +117,7 @@ impl<M: StateMachine> ApplyThread<M> {
                     gathered.add(through);
                 }
                 Ok(Some(job)) => {
-                    // Jobs are done in their order.
+                    // Apply deferred entries first, to keep the jobs in order.
                     since_checkpoint += self.apply(gathered.take(), Vec::new());
                     match job {
                         ApplyJob::Snapshot(request) => wanted.push(request),
@@ -142,36 +142,37 @@ impl<M: StateMachine> ApplyThread<M> {
         }
     }
 
-    /// Does a job; returns the bytes that were applied.
+    /// Runs a job and returns the number of bytes applied.
     pub(crate) fn take(&mut self, job: ApplyJob<M::Outcome>) -> u64 {
         match job {
             ApplyJob::Apply { through, waiters } => return self.apply(through, waiters),
             ApplyJob::Reads(replies) => {
                 for reply in replies {
-                    // A client that has gone does not need the answer.
+                    // The client may have disconnected.
                     let _ = reply.send(Ok(()));
                 }
             }
-            ApplyJob::Snapshot(_) => unreachable!("kept until it can be opened"),
+            ApplyJob::Snapshot(_) => unreachable!("snapshot requests are queued separately"),
             ApplyJob::Restore { first, chunk } => {
                 if first {
-                    // There is nothing to read here until all of it has come, and the report says so.
+                    // Nothing is readable until the restore finishes, so report an applied index of
+                    // zero.
                     self.shared.set_applied(Index(0));
                     self.machine
                         .begin_restore()
-                        .unwrap_or_else(|e| fatal("beginning another state", &e));
+                        .unwrap_or_else(|e| fatal("starting a snapshot restore", &e));
                 }
                 let bytes = chunk.len() as u64;
                 self.wait_for_room();
                 let taken = self.machine.restore_chunk(chunk);
-                taken.unwrap_or_else(|error| fatal("taking in a snapshot", &error));
+                taken.unwrap_or_else(|error| fatal("restoring a snapshot", &error));
                 self.shared.restore_backlog.shrink(bytes);
             }
             ApplyJob::FinishRestore(position) => {
                 let finished = self.machine.finish_restore(position);
-                finished.unwrap_or_else(|error| fatal("finishing a snapshot", &error));
+                finished.unwrap_or_else(|error| fatal("finishing a snapshot restore", &error));
                 self.shared.set_applied(position.index);
-                // The driver is gone only when the process ends; likewise below.
+                // Sends to other threads fail only when the process exits.
                 let _ = self.log_jobs.send(LogJob::Reset(position));
             }
             ApplyJob::Close(done) => {
@@ -196,12 +197,13 @@ impl<M: StateMachine> ApplyThread<M> {
                 entries
                     .first()
                     .is_some_and(|entry| entry.position.index == from),
-                "the log holds {from}, which is committed and not applied"
+                "the log contains the committed, unapplied index {from}"
             );
-            // Somebody else may have taken all of it since the last look.
+            // Another writer may have filled the disk since the last poll.
             look_for_room(&self.shared);
             if !may_apply(&self.shared) && may_checkpoint(&self.shared) {
-                // The log gives up only what the state has durably, and that may be all the room there is.
+                // The log is released only up to the checkpoint, and that may be the only space to
+                // gain.
                 self.checkpoint();
             }
             self.wait_for_room();
@@ -219,7 +221,7 @@ impl<M: StateMachine> ApplyThread<M> {
             let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
             assert!(
                 (1..=entries.len()).contains(&count),
-                "at least one entry was applied, and none that was not given"
+                "the state machine applied between one and all of the given entries"
             );
             entries.truncate(count);
             bytes += super::log_thread_bytes(&entries);
@@ -229,23 +231,23 @@ impl<M: StateMachine> ApplyThread<M> {
         bytes
     }
 
-    /// An engine that runs out of space can only end the process, and the next one would meet the same
-    /// disk. So nothing is given to it while there is little left; reads of what is applied go on.
+    /// Blocks while disk space is low. Running out inside the engine is fatal, and a restart would
+    /// find the same disk. Reads of applied data continue meanwhile.
     fn wait_for_room(&self) {
         let mut waited_ms = 0;
         while !may_apply(&self.shared) && waited_ms < DISK_ROOM_WAIT_MS {
             if waited_ms == 0 {
-                tracing::error!("the state waits for room on the disk");
+                tracing::error!("the state machine is waiting for disk space");
             }
             std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
             waited_ms += DISK_CHECK_MS;
         }
         if waited_ms > 0 {
-            tracing::info!(waited_ms, "the state goes on");
+            tracing::info!(waited_ms, "the state machine resumed");
         }
     }
 
-    /// Answers those whose commands were applied.
+    /// Sends the outcomes to the clients whose commands were applied.
     fn answer(
         &self,
         waiters: &mut Waiters<M::Outcome>,
@@ -263,14 +265,14 @@ impl<M: StateMachine> ApplyThread<M> {
         let send = |answers: Vec<_>| {
             for (reply, answer) in answers {
                 let reply: Reply<M::Outcome> = reply;
-                // A client that has gone does not need the answer.
+                // The client may have disconnected.
                 let _ = reply.send(answer);
             }
         };
         if answers.len() < ANSWERS_TOGETHER_MIN {
             send(answers);
         } else {
-            // Woken from one of their own threads, servers need not be woken one by one.
+            // Waking the handlers from inside their runtime avoids one cross-thread wakeup each.
             self.servers.spawn(async move { send(answers) });
         }
     }
@@ -284,14 +286,14 @@ impl<M: StateMachine> ApplyThread<M> {
             let request = wanted.swap_remove(at);
             let source = self.machine.snapshot();
             let source = source.unwrap_or_else(|error| fatal("opening a snapshot", &error));
-            // The follower may have gone meanwhile.
+            // The follower may have disconnected.
             let _ = request.reply.send(source);
         }
     }
 
     pub(crate) fn checkpoint(&mut self) {
         let position = self.machine.checkpoint();
-        let position = position.unwrap_or_else(|error| fatal("making the state durable", &error));
+        let position = position.unwrap_or_else(|error| fatal("checkpointing the state", &error));
         self.shared.set_checkpoint(position.index);
         let _ = self
             .driver

@@ -1,13 +1,13 @@
-//! The clock of this process, the only source of time for the core. It never jumps, and it counts what a
-//! host spends suspended: a read lease must be over when the host wakes up (V5), and the monotonic clock
-//! stands still meanwhile (`clock_gettime(2)`).
+//! The process clock, which is the replica's only source of time. It never jumps, and unlike
+//! `CLOCK_MONOTONIC` it advances while the host is suspended (`clock_gettime(2)`), so a read lease
+//! has expired on resume (V5).
 
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use standby_core::Micros;
 
-/// Counts microseconds from a little before the process's start.
+/// Measures microseconds from a fixed point before process start.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: Origin,
@@ -15,18 +15,18 @@ pub struct Clock {
 
 #[derive(Clone, Copy, Debug)]
 enum Origin {
-    /// Since the host's start.
+    /// The time since the host booted.
     SinceBoot(Duration),
     #[cfg(test)]
     Simulated(tokio::time::Instant),
 }
 
-/// Added to every reading, so that spans reaching back before the start stay positive.
+/// Added to every reading, so that subtracting a duration shortly after start does not underflow.
 const HEAD_START: Micros = Micros::from_millis(3_600_000);
 
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
-    // Neither is ever negative.
+    // Neither field is ever negative.
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);
     Duration::new(seconds, nanos)
@@ -41,7 +41,7 @@ impl Clock {
         }
     }
 
-    /// A clock of simulated time.
+    /// A clock that follows tokio's simulated time.
     #[cfg(test)]
     pub(crate) fn simulated() -> Self {
         Self {
@@ -49,7 +49,7 @@ impl Clock {
         }
     }
 
-    /// The present.
+    /// The current time.
     #[must_use]
     pub fn now(&self) -> Micros {
         let elapsed = match self.origin {
@@ -61,8 +61,8 @@ impl Clock {
         Micros(micros.unwrap_or(u64::MAX)).plus(HEAD_START)
     }
 
-    /// How long from now until `at`; zero if it is past. What sleeps so long wakes up later on a host that
-    /// is suspended meanwhile; whoever reads the clock then sees that it is late.
+    /// The time from now until `at`; zero if it has passed. A sleep of this length overruns if the
+    /// host is suspended, which the next reading reveals.
     #[must_use]
     pub fn until(&self, at: Micros) -> Duration {
         Duration::from_micros(at.since(self.now()).0)

@@ -1,5 +1,4 @@
-//! What makes a node report by itself: the facts that the operator acts on, without the numbers that
-//! change with every write.
+//! Decides when a node sends an unsolicited report.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +7,8 @@ use standby_core::{Epoch, Micros, NodeId};
 
 use crate::limits::STALL_IS_NEWS_MS;
 
-/// What makes a node report by itself.
+/// The parts of the status that the operator acts on, without counters that change on every write.
+/// A change triggers a report.
 #[derive(Debug, PartialEq, Eq)]
 #[allow(
     clippy::struct_excessive_bools,

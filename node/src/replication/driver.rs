@@ -1,8 +1,8 @@
-//! The task that drives the core: takes in what happened, hands out what the core commands.
+//! The task that drives the replica: it feeds in inputs and dispatches the outputs.
 //!
-//! It has a thread of its own, which it shares with the connections to peers and nothing else, so that
-//! between a peer's socket and the core nobody has to be woken. It never blocks on disk, network or
-//! state machine, so that heartbeats and reports go on while any of them hangs.
+//! It shares a dedicated thread with the peer connections only, so no wakeup is needed between a
+//! peer's socket and the replica. It never blocks on the disk, the network or the state machine, so
+//! heartbeats and reports continue when any of them hangs.
 
 mod clients;
 mod publish;
@@ -33,82 +33,82 @@ use crate::limits::{
 use standby_core::Micros;
 use standby_interface::SnapshotSource;
 
-/// What the driver is told.
+/// A message to the driver.
 #[allow(
     clippy::large_enum_variant,
-    reason = "moved once and taken apart at once"
+    reason = "moved once, then destructured"
 )]
 pub enum Command {
-    /// For the core.
+    /// An input for the replica.
     Input(Input),
-    /// A peer's connection stands; what is meant for it goes to `link`.
+    /// A peer connection was established.
     Peer {
-        /// The connection.
+        /// The connection's ID.
         session: SessionId,
-        /// Where its commands go.
+        /// The connection's command queue.
         link: mpsc::UnboundedSender<PeerLink>,
-        /// Whether this node dialled.
+        /// Whether this node dialed the peer.
         dialled: bool,
     },
-    /// A snapshot begins to arrive; the answer says whether it is to be taken in.
+    /// A snapshot has started to arrive.
     SnapshotBegins {
-        /// The connection.
+        /// The connection's ID.
         session: SessionId,
-        /// Where the answer goes.
+        /// Receives whether to accept it.
         reply: oneshot::Sender<bool>,
     },
-    /// Commands of clients wait.
+    /// Client commands are queued in [`Proposals`].
     Proposed,
-    /// A linearizable read that found no lease.
+    /// A linearizable read that is not covered by a lease.
     Read(oneshot::Sender<Result<(), ReplicationError>>),
-    /// Everything the core knows, now.
+    /// A query for the replica's current status.
     Status(oneshot::Sender<Status>),
-    /// News from the other threads and the control port.
+    /// A notification from another thread or the control port.
     Told(Told),
 }
 
-/// News that are not for the core.
+/// An event that the driver handles without stepping the replica.
 #[derive(Debug)]
 pub enum Told {
-    /// Something that the operator should know now: the process was asked to end, or for a switchover;
-    /// the disk became full, or has room again.
+    /// The operator should get a report now: termination or a switchover was requested, or the disk
+    /// became full or recovered.
     News,
-    /// A snapshot was begun and its connection ended: nothing can be read, and nobody knows what will come
-    /// instead.
+    /// The connection closed during a snapshot restore, which leaves the state unreadable with no
+    /// known replacement.
     SnapshotBroken,
-    /// The state is durable up to here.
+    /// The state is durable up to this index.
     Checkpoint(Index),
-    /// Where everybody is.
+    /// The peers' addresses and the read-write URL.
     Addresses {
-        /// Of the view that came with them.
+        /// The epoch of the view that they were pushed with.
         epoch: Option<Epoch>,
-        /// The peers.
+        /// The peers' addresses.
         peers: Vec<PeerAddress>,
-        /// The address that follows the primary.
+        /// The URL of the read-write Service.
         client_url: String,
     },
 }
 
-/// What a peer's connection is told.
+/// A command from the driver to a peer connection.
 #[allow(
     clippy::large_enum_variant,
-    reason = "moved once and taken apart at once"
+    reason = "moved once, then destructured"
 )]
 pub enum PeerLink {
     /// Send a message.
     Send(Message),
-    /// Stream the log after this position, in messages of this epoch.
+    /// Stream the log from after `start`.
     Stream {
-        /// The epoch.
+        /// The epoch that the messages carry.
         epoch: Epoch,
-        /// Where the follower's log ends.
+        /// The end of the follower's log.
         start: Position,
     },
-    /// How far the stream may go, and what is committed.
+    /// Raise the stream's limit and commit index.
     Limit {
         /// The last index to send.
         upto: Index,
-        /// The commit index to tell.
+        /// The commit index to send.
         commit: Index,
     },
     /// Stop streaming.
@@ -119,76 +119,77 @@ pub enum PeerLink {
     Close,
 }
 
-/// What a driver works with.
+/// The driver's dependencies.
 pub struct DriverParts<O> {
-    /// The core.
+    /// The replication state machine.
     pub replica: Replica,
-    /// What is told.
+    /// Incoming commands.
     pub inbox: mpsc::UnboundedReceiver<Command>,
-    /// Commands of clients.
+    /// Queued client commands.
     pub proposals: Arc<Proposals<O>>,
-    /// The log's jobs.
+    /// The log thread's queue.
     pub log_jobs: mpsc::UnboundedSender<LogJob>,
-    /// The state machine's jobs.
+    /// The apply thread's queue.
     pub apply_jobs: mpsc::UnboundedSender<ApplyJob<O>>,
-    /// The log's end in memory.
+    /// The log's in-memory tail.
     pub tail: Arc<Tail>,
-    /// Numbers to publish.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
-    /// Time.
+    /// The process clock.
     pub clock: Clock,
-    /// Where the role is published.
+    /// Publishes the role.
     pub role: watch::Sender<RoleInfo>,
-    /// Where the view is published.
+    /// Publishes the view.
     pub view: watch::Sender<Option<View>>,
-    /// Whom to dial.
+    /// Publishes the node to dial.
     pub follow: watch::Sender<Option<NodeId>>,
-    /// Where everybody is.
+    /// The peers' addresses and the read-write URL.
     pub addresses: watch::Sender<(Vec<PeerAddress>, String)>,
-    /// Counts up when something changed that the operator acts on.
+    /// Incremented when a change should be reported to the operator.
     pub changed: watch::Sender<u64>,
-    /// Bytes of log to keep for nodes that come back.
+    /// Bytes of log to retain for returning nodes.
     pub retain_bytes: u64,
-    /// Called before this node steps down (V8): from then on requests of clients wait at the door instead
-    /// of being refused. Must not block.
+    /// Called before this node steps down (V8), so that new client requests are held instead of
+    /// refused. Must not block.
     pub hold_clients: Box<dyn Fn() + Send>,
 }
 
-/// It is time for something.
+/// The driver's timer fired.
 struct Elapsed;
 
-/// The driver.
+/// Runs a [`Replica`] against the log, the state machine and the peer connections.
 pub struct Driver<O> {
     parts: DriverParts<O>,
     links: BTreeMap<SessionId, mpsc::UnboundedSender<PeerLink>>,
     pending: Pending<O>,
     reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), ReplicationError>>>,
     next_ticket: u64,
-    /// When to look next for clients that gave up.
+    /// When to next drop requests whose clients are gone.
     forget_due: Micros,
-    /// Connections that carry a snapshot, or have, and whose node has not followed the log yet. The core forgets them with
-    /// the epoch, and that node says nothing until it has everything.
+    /// Connections whose follower is resyncing from a snapshot and is not streaming the log yet.
+    /// Tracked here because the replica forgets them at each epoch change, and such a follower
+    /// sends nothing until it is done.
     filling: BTreeSet<SessionId>,
-    /// What had come from the primary at the last look.
+    /// The number of bytes received from the primary at the last check.
     from_primary_bytes: u64,
-    /// When everybody who must have each write had last been heard, in a view in which this node leads.
+    /// On a primary, the last time by which every awaited node had replied.
     answered_at: Micros,
-    /// The ends of the groups of commands that are on their way to the disk.
+    /// The last index of each write batch in flight to the disk.
     under_way: VecDeque<Index>,
-    /// How many entries go to the disk at once, in sixteenths, on average of late.
+    /// Moving average of the entries per write batch, times 16.
     usual_group: usize,
     digest: Option<Digest>,
     digest_due: Micros,
-    /// Something may have changed since the last publication, which was only just.
+    /// A publish was skipped by rate limiting and is still due.
     publish_owed: bool,
-    /// For answers of disk and peer.
+    /// Spinning for disk and peer responses.
     answers: Patience,
-    /// For the next command of a client that writes one after the other.
+    /// Spinning for the next command of a client that writes sequentially.
     commands: Patience,
 }
 
 impl<O: Send + 'static> Driver<O> {
-    /// A driver that has not begun.
+    /// Creates a driver; [`Driver::run`] starts it.
     #[must_use]
     pub fn new(parts: DriverParts<O>) -> Self {
         Self {
@@ -211,18 +212,18 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// Never looks but sleeps: where time is simulated, it does not pass while somebody looks.
+    /// Disables spinning, because simulated time does not advance during a spin.
     #[cfg(test)]
     pub(crate) fn sleeping(mut self) -> Self {
         (self.answers, self.commands) = (Patience::new(0), Patience::new(0));
         self
     }
 
-    /// Works until nobody can tell it anything more.
+    /// Runs until all senders to its inbox are dropped.
     pub async fn run(mut self) {
         self.settle();
-        // One timer for all turns. It is the earliest of this thread, so that the others can be set without waking whoever
-        // waits for them.
+        // One timer for all iterations. It is the earliest on this thread, so other timers can be
+        // set without waking the runtime's timer driver.
         let timer = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(timer);
         let mut set_for = None;
@@ -264,13 +265,13 @@ impl<O: Send + 'static> Driver<O> {
             self.propose();
             self.settle();
             if !self.parts.inbox.is_empty() {
-                // What was just ordered goes out before more is taken in.
+                // Let the connections send their output before taking more input.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Tells the core that the primary is heard, while a large message arrives bit by bit.
+    /// Reports partial progress to the replica while a large message from the primary is arriving.
     fn hear_parts(&mut self) {
         let bytes = &self.parts.shared.from_primary_bytes;
         let bytes = bytes.load(Ordering::Relaxed);
@@ -280,7 +281,7 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// What comes so soon that it is looked for.
+    /// Spins on the inbox if a command is expected very soon.
     async fn soon(&mut self) -> Option<Command> {
         let replica = &self.parts.replica;
         let leads = replica.accepts_proposals();
@@ -291,8 +292,8 @@ impl<O: Send + 'static> Driver<O> {
         };
         let under_way = replica.log().last().index.0.saturating_sub(done.0);
         let now = self.parts.clock.now();
-        // In a crowd the log is often empty for a moment too, and whoever looks gives way to everybody else at each
-        // look: then it comes later than if it had slept.
+        // Under load the log is often briefly idle too, but a spinning thread yields to every other
+        // one, and would see the command later than if it had slept.
         let calm = self.usual_group <= 16 * LOOK_WHILE_GROUPS_MAX;
         let few = under_way > 0 && under_way <= LOOK_WHILE_WAITING_MAX;
         self.answers.note(calm && few, now);
@@ -302,14 +303,14 @@ impl<O: Send + 'static> Driver<O> {
             if let Ok(command) = self.parts.inbox.try_recv() {
                 return Some(command);
             }
-            // The peers' connections, which share this thread, then whoever shares the processor.
+            // Yield to the peer connections on this thread, then to other threads on this CPU.
             tokio::task::yield_now().await;
             std::thread::yield_now();
         }
         None
     }
 
-    /// Takes in what waits.
+    /// Handles `first` and the commands queued behind it.
     fn take_batch(&mut self, first: Command) {
         let mut next = Some(first);
         let mut taken = 0;
@@ -325,7 +326,7 @@ impl<O: Send + 'static> Driver<O> {
     fn take(&mut self, command: Command) {
         let now = self.parts.clock.now();
         match command {
-            // Taken together, behind everything else that waits.
+            // Proposals are taken as one batch, after the other queued commands.
             Command::Proposed => {}
             Command::Input(input) => {
                 match &input {
@@ -354,7 +355,7 @@ impl<O: Send + 'static> Driver<O> {
             }
             Command::SnapshotBegins { session, reply } => {
                 let taken = self.parts.replica.begin_snapshot(session);
-                // If the connection has ended, that is told too.
+                // If the connection has closed, it reports that separately.
                 let _ = reply.send(taken);
             }
             Command::Read(reply) => {
@@ -362,10 +363,10 @@ impl<O: Send + 'static> Driver<O> {
                 self.parts.replica.step(now, Input::Read(ticket));
             }
             Command::Status(reply) => {
-                // Before anybody hears that this node has stopped serving, it has.
+                // Withdraw the lease before any report can say that this node stopped serving.
                 let lease = self.parts.replica.read_lease();
                 self.parts.shared.shorten_lease(lease);
-                // The asker may have given up.
+                // The caller may have timed out.
                 let _ = reply.send(self.parts.replica.status(now));
             }
             Command::Told(told) => self.told(told),
@@ -382,16 +383,16 @@ impl<O: Send + 'static> Driver<O> {
     }
 
     fn log_job(&self, job: LogJob) {
-        // The thread is gone only when the process ends.
+        // The thread stops only when the process exits.
         let _ = self.parts.log_jobs.send(job);
     }
 
     fn apply_job(&self, job: ApplyJob<O>) {
-        // The thread is gone only when the process ends.
+        // The thread stops only when the process exits.
         let _ = self.parts.apply_jobs.send(job);
     }
 
-    /// Carries out what the core commands, then publishes what others read.
+    /// Executes the replica's outputs, then publishes the resulting state.
     fn settle(&mut self) {
         let mut ready = Vec::new();
         for output in self.parts.replica.drain() {
@@ -446,7 +447,7 @@ impl<O: Send + 'static> Driver<O> {
             Output::SendSnapshot { session, at_least } => {
                 let (reply, source) = oneshot::channel();
                 self.apply_job(ApplyJob::Snapshot(SnapshotRequest { at_least, reply }));
-                // It may have ended in the same batch.
+                // The connection may have closed in the same batch.
                 if self.links.contains_key(&session) {
                     self.filling.insert(session);
                 }
@@ -468,11 +469,11 @@ impl<O: Send + 'static> Driver<O> {
                     waiters,
                 });
             }
-            // Answered behind what was committed before it, so all of that is applied by then.
+            // Queued behind the earlier commits, so those are applied before the read is answered.
             Output::ReadReady(ticket, _) => ready.extend(self.reads.remove(&ticket)),
             Output::ReadRefused(ticket) => {
                 if let Some(reply) = self.reads.remove(&ticket) {
-                    // A client that has gone does not need the answer.
+                    // The client may have disconnected.
                     let _ = reply.send(Err(ReplicationError::RoleLost));
                 }
             }
@@ -482,14 +483,14 @@ impl<O: Send + 'static> Driver<O> {
 
     fn link(&self, session: SessionId, order: PeerLink) {
         if let Some(link) = self.links.get(&session) {
-            // A connection that has just ended is reported by its task.
+            // A connection that has just closed reports that itself.
             let _ = link.send(order);
         }
     }
 
     fn role_changed(&mut self, kind: RoleKind) {
         tracing::info!(role = ?kind, "role changed");
-        // Clients are told at once.
+        // Publish the new role to clients immediately.
         self.digest_due = Micros(0);
         self.under_way.clear();
         if !matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {

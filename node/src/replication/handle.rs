@@ -1,4 +1,4 @@
-//! Replication as a protocol server sees it.
+//! The node's implementation of [`Replication`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,31 +20,31 @@ use crate::limits::{
     SWITCHOVER_ASKED_MS,
 };
 
-/// The handle that servers call.
+/// The replication handle used by protocol servers.
 pub struct NodeReplication<O> {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster_id: ClusterId,
     /// This node.
     pub node: NodeId,
-    /// The driver.
+    /// The driver's inbox.
     pub driver: mpsc::UnboundedSender<Command>,
-    /// Commands on their way to the driver.
+    /// Client commands queued for the driver.
     pub proposals: Arc<Proposals<O>>,
-    /// Published numbers.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
-    /// Time.
+    /// The process clock.
     pub clock: Clock,
-    /// The role.
+    /// The current role.
     pub role: watch::Receiver<RoleInfo>,
-    /// The view.
+    /// The current view.
     pub view: watch::Receiver<Option<View>>,
-    /// Where everybody is.
+    /// The peers' addresses and the read-write URL.
     pub addresses: watch::Receiver<(Vec<PeerAddress>, String)>,
-    /// For positions.
+    /// Looks up log positions.
     pub log: LogReader,
 }
 
-/// Counts a waiting command for as long as it waits, also when the client gives up.
+/// Counts a request as in flight until dropped, which also covers cancellation.
 struct Waiting<'a> {
     shared: &'a Shared,
     bytes: usize,
@@ -71,7 +71,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// A wish for a switchover, reported for as long as somebody waits for it.
+/// A switchover request, reported to the operator until dropped.
 struct Wish<'a> {
     shared: &'a Shared,
     wish: (Epoch, String),
@@ -88,7 +88,7 @@ impl<'a> Wish<'a> {
 impl Drop for Wish<'_> {
     fn drop(&mut self) {
         let mut standing = self.shared.wants_switchover.lock();
-        // A later one may have taken its place.
+        // A later request may have replaced this one.
         if standing.as_ref() == Some(&self.wish) {
             *standing = None;
         }
@@ -128,7 +128,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         }
     }
 
-    /// A larger command would be refused by the log, after which this node could not go on.
+    /// Rejects an oversized command early, because the log rejecting it would be fatal.
     fn fits_into_log(payload: &Bytes) -> Result<(), ReplicationError> {
         let (given_bytes, most_bytes) = (payload.len(), FRAME_PAYLOAD_MAX_BYTES);
         if given_bytes > most_bytes {
@@ -151,8 +151,8 @@ impl<O: Send + 'static> NodeReplication<O> {
         })
     }
 
-    /// Has the operator told whom clients want for a primary, until it is so or for as long as a
-    /// command may take.
+    /// Reports a client's switchover request to the operator, and waits until the primary changes
+    /// or the request times out.
     async fn ask_for_switchover(&self, name: String) -> Result<(), ReplicationError> {
         let Some(view) = self.view.borrow().clone() else {
             return Err(ReplicationError::NotPrimary);
@@ -166,7 +166,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         if !view.synchronous.iter().any(|node| node.name == name) {
             return Err(ReplicationError::NotSynchronous { name });
         }
-        tracing::info!(to = name, "a client asks for a switchover");
+        tracing::info!(to = name, "a client requested a switchover");
         let wish = Wish::make(&self.shared, view.epoch, name.clone());
         self.send(Command::Told(Told::News))?;
         let mut role = self.role.clone();

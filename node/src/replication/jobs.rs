@@ -1,29 +1,28 @@
-//! A queue of jobs for a thread that blocks: it sleeps until there is one, or until its patience ends.
+//! A job queue for a blocking thread, with a receive timeout.
 //!
-//! It never spins: on a machine whose processors all have work, every turn spent waiting is taken from
-//! the one who is waited for.
+//! It never spins: when all CPUs are busy, spinning takes time from the thread being waited for.
 
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// Nobody can add a job any more.
+/// All senders were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Closed;
 
-/// The receiving end.
+/// The receiving side of a job queue.
 #[derive(Debug)]
 pub struct Jobs<T> {
     inbox: UnboundedReceiver<T>,
-    /// Waits and counts time, and runs nothing else.
+    /// Used only to block with a timeout.
     runtime: Runtime,
 }
 
-/// A queue without a bound: what may be under way is bounded where it enters.
+/// Creates an unbounded queue. Work in flight is bounded where it enters the node.
 ///
 /// # Errors
-/// When the system refuses what waiting needs.
+/// If the runtime used for waiting cannot be created.
 pub fn jobs<T>() -> std::io::Result<(UnboundedSender<T>, Jobs<T>)> {
     let (sender, inbox) = unbounded_channel();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -33,7 +32,7 @@ pub fn jobs<T>() -> std::io::Result<(UnboundedSender<T>, Jobs<T>)> {
 }
 
 impl<T> Jobs<T> {
-    /// The next job; `None` when none came in time.
+    /// The next job; `None` on timeout.
     pub fn next_within(&mut self, limit: Duration) -> Result<Option<T>, Closed> {
         if let Some(job) = self.take() {
             return Ok(Some(job));
@@ -49,7 +48,7 @@ impl<T> Jobs<T> {
         }
     }
 
-    /// A job that waits already.
+    /// The next job, if one is already queued.
     pub fn take(&mut self) -> Option<T> {
         self.inbox.try_recv().ok()
     }
@@ -61,9 +60,9 @@ mod tests {
 
     #[test]
     fn jobs_come_in_order_and_then_the_end_is_told() {
-        let (sender, mut jobs) = jobs().expect("a queue");
-        sender.send(1).expect("somebody listens");
-        sender.send(2).expect("somebody listens");
+        let (sender, mut jobs) = jobs().expect("create a queue");
+        sender.send(1).expect("the receiver exists");
+        sender.send(2).expect("the receiver exists");
         let patience = Duration::from_mins(1);
         assert_eq!(jobs.next_within(patience), Ok(Some(1)));
         assert_eq!(jobs.take(), Some(2));

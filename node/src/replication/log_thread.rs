@@ -1,7 +1,6 @@
-//! The thread that owns the commit log and the stored view: the only one that writes or syncs either.
+//! The thread that owns the commit log and the stored view. No other thread writes or syncs them.
 //!
-//! Jobs are done in the order given; appends that wait together share one sync (group commit). Any
-//! error ends the process.
+//! Jobs run in order, and consecutive appends share one sync (group commit). Any error is fatal.
 
 use std::time::Duration;
 
@@ -22,59 +21,58 @@ use crate::limits::{
     LAG_ROOM_LEAST_DIVISOR, LOG_MARK_AFTER_MS, RELEASE_AT_ONCE_BYTES,
 };
 
-/// Something for the log.
+/// A job for the log thread.
 #[derive(Debug)]
 pub enum LogJob {
-    /// Append, and tell when durable.
+    /// Append, and notify the driver when durable.
     Append(Vec<Entry>),
-    /// Cut after this index, and tell when durable.
+    /// Truncate after this index, and notify the driver when durable.
     Truncate(Index),
-    /// Begin anew after a snapshot at this position, and tell when durable.
+    /// Reset the log to follow a snapshot at this position, and notify the driver when durable.
     Reset(Position),
-    /// Store a view with its addresses, and tell when durable.
+    /// Store a view with its addresses, and notify the driver when durable.
     StoreView(StoredView),
-    /// Store new addresses beside the view that is stored by then.
+    /// Store new addresses with whichever view is stored at that time.
     StoreAddresses {
-        /// The peers.
+        /// The peers' addresses.
         peers: Vec<PeerAddress>,
-        /// The address that follows the primary.
+        /// The URL of the read-write Service.
         client_url: String,
     },
-    /// The state is durable up to this index, and connected followers have the log up to `peers`:
-    /// give up what is not worth keeping.
+    /// Release the log segments that are no longer needed.
     Release {
         /// The state's durable index.
         checkpoint: Index,
-        /// What every connected follower has.
+        /// The lowest durable index among the connected followers.
         peers: Index,
-        /// Bytes of log to keep all the same, for nodes that come back.
+        /// Bytes of log to retain regardless, for returning nodes.
         retain_bytes: u64,
     },
-    /// Give up identity, log and state: the volume lost what it had acknowledged (V11). Ends the
-    /// process.
+    /// Discard the volume ID, the log and the state, because the volume lost acknowledged writes
+    /// (V11). Exits the process.
     Discard,
-    /// Note on disk how far the log is durable, then tell.
+    /// Record the log's durable index on disk, then signal the sender.
     Close(Sender<()>),
 }
 
-/// The thread's belongings.
+/// The log thread's state.
 pub struct LogThread {
     /// The log.
     pub log: LogWriter,
     /// The volume.
     pub volume: Volume,
-    /// What stands on it; nothing before the first view.
+    /// The stored view; `None` before the first.
     pub stored: Option<StoredView>,
-    /// Jobs.
+    /// The job queue.
     pub jobs: Jobs<LogJob>,
-    /// Where completions go.
+    /// The driver's inbox, for completions.
     pub driver: UnboundedSender<Command>,
-    /// Numbers.
+    /// State shared between threads.
     pub shared: Arc<Shared>,
 }
 
 impl LogThread {
-    /// Works until the driver has gone.
+    /// Runs until the driver stops.
     pub fn run(mut self) {
         let quiet = Duration::from_millis(LOG_MARK_AFTER_MS);
         while let Ok(next) = self.jobs.next_within(quiet) {
@@ -87,7 +85,7 @@ impl LogThread {
         }
     }
 
-    /// Does a job, and with an append every append that waits directly behind it.
+    /// Runs a job. An append is batched with the appends queued directly behind it.
     pub(crate) fn take(&mut self, job: LogJob) {
         let mut next = Some(job);
         while let Some(job) = next.take() {
@@ -122,10 +120,9 @@ impl LogThread {
         self.tell(Input::Durable(self.log.last()));
     }
 
-    /// Does what may need another file. A log without room for one is as it was before, so what it was
-    /// given waits, and this node says that its disk is full: a primary's writes stall visibly, a
-    /// standby can be replaced, and both go on once there is room. Ending the process would change
-    /// nothing but hide it.
+    /// Runs a log operation that may need a new segment, retrying while the disk is full. A failed
+    /// attempt leaves the log unchanged. The node reports a full disk meanwhile, so a primary's
+    /// stall is visible and a standby can be replaced. Exiting would only hide the cause.
     fn with_room(
         &mut self,
         doing: &'static str,
@@ -139,7 +136,7 @@ impl LogThread {
                 Err(error @ LogError::NoSpace { .. }) if waited_ms < DISK_ROOM_WAIT_MS => {
                     if waited_ms == 0 {
                         self.begin_waiting(doing, &error);
-                        // What came before it needs no room.
+                        // Syncing the earlier entries needs no space.
                         self.sync();
                     }
                     std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
@@ -151,7 +148,7 @@ impl LogThread {
         self.end_waiting(doing, waited_ms);
     }
 
-    /// Writes the file with view and addresses. What did not fit can be written again.
+    /// Writes the file that holds the view and addresses, retrying while the disk is full.
     fn write_state(&mut self, doing: &'static str, stored: &StoredView) {
         let mut waited_ms = 0;
         while let Err(error) = self.volume.store_view(stored) {
@@ -168,25 +165,25 @@ impl LogThread {
     }
 
     fn begin_waiting(&self, doing: &'static str, error: &dyn std::error::Error) {
-        tracing::error!(doing, %error, "the log's thread waits for room on the disk");
+        tracing::error!(doing, %error, "the log is waiting for disk space");
         let shared = &self.shared;
         shared.log_waits_for_room.store(true, Ordering::Relaxed);
         shared.disk_full.store(true, Ordering::Relaxed);
-        // The driver is gone only when the process ends.
+        // The driver stops only when the process exits.
         let _ = self.driver.send(Command::Told(Told::News));
     }
 
     fn end_waiting(&self, doing: &'static str, waited_ms: u64) {
         if waited_ms > 0 {
-            tracing::info!(doing, waited_ms, "the log has room again");
+            tracing::info!(doing, waited_ms, "the log has disk space again");
             self.shared
                 .log_waits_for_room
                 .store(false, Ordering::Relaxed);
         }
     }
 
-    /// Notes on disk how far the log is durable. A damaged log says so by itself, and its node waits to
-    /// be told what becomes of it.
+    /// Records the log's durable index on disk. Damage is ignored here: recovery has reported it,
+    /// and the node is waiting for the primary's decision.
     fn mark(&mut self) {
         self.mirror_view();
         match self.log.mark() {
@@ -195,17 +192,17 @@ impl LogThread {
         }
     }
 
-    /// Nobody waits for the second copy of the view.
+    /// Writes the second copy of the view, which is off the critical path.
     fn mirror_view(&mut self) {
         let settled = self.volume.mirror_view();
-        settled.unwrap_or_else(|error| fatal("storing the view a second time", &error));
+        settled.unwrap_or_else(|error| fatal("storing the second copy of the view", &error));
     }
 
     fn one(&mut self, job: LogJob) {
         match job {
-            LogJob::Append(_) => unreachable!("appends are taken together"),
+            LogJob::Append(_) => unreachable!("appends are batched separately"),
             LogJob::Truncate(index) => {
-                self.with_room("cutting the log", |log| log.truncate_after(index));
+                self.with_room("truncating the log", |log| log.truncate_after(index));
                 self.tell(Input::Durable(self.log.last()));
             }
             LogJob::Reset(position) => {
@@ -215,8 +212,8 @@ impl LogThread {
             }
             LogJob::StoreView(stored) => self.store_view(stored),
             LogJob::StoreAddresses { peers, client_url } => {
-                // The view is the one on disk, never one that the asker knew: a later one may have been
-                // stored since it asked (V2).
+                // Use the view on disk, not the sender's: a later one may have been stored since
+                // this job was queued (V2).
                 if let Some(mut stored) = self.stored.take() {
                     (stored.peers, stored.client_url) = (peers, client_url);
                     self.write_state("storing addresses", &stored);
@@ -233,7 +230,7 @@ impl LogThread {
             LogJob::Discard => self.discard(),
             LogJob::Close(done) => {
                 self.mark();
-                // Whoever waited may have given up.
+                // The caller may have timed out.
                 let _ = done.send(());
             }
         }
@@ -244,23 +241,23 @@ impl LogThread {
         let before = self.stored.as_ref().map(|stored| stored.view.epoch);
         assert!(
             before < Some(epoch),
-            "a stored view never gives way to an earlier one (V2): {before:?}, then {epoch}"
+            "the stored epoch only increases (V2): {before:?}, then {epoch}"
         );
         self.write_state("storing the view", &stored);
         self.stored = Some(stored);
         self.tell(Input::ViewStored(epoch));
     }
 
-    /// Gives up everything that the state has durably, and says whether that was anything: nodes that lack it
-    /// are filled from a snapshot instead. Tried again and again while the log waits for room, since
-    /// checkpoints go on.
+    /// Releases the log up to the checkpoint, and returns whether that freed anything. Nodes that
+    /// needed those entries resync from a snapshot. Retried while the log waits for space, because
+    /// checkpoints continue.
     fn make_room(&mut self) -> bool {
         self.release_excess(self.shared.checkpoint(), 0)
     }
 
     fn release(&mut self, checkpoint: Index, peers: Index, retain_bytes: u64) {
         self.mirror_view();
-        // Nothing is kept for nodes that come back while the disk is full, or the state needs the room.
+        // Retain nothing for returning nodes while the disk is full or the state needs space.
         let wants_room = self.shared.wants_room();
         let keep_bytes = if wants_room { 0 } else { retain_bytes };
         let log_bytes = self.log.disk_bytes();
@@ -268,14 +265,14 @@ impl LogThread {
         if log_bytes <= keep_bytes {
             return;
         }
-        // Followers that lag are filled by a snapshot instead, but late: the log of what comes meanwhile is needed for
-        // that as well, and whoever finds it gone needs another snapshot.
+        // Make lagging followers resync only as a last resort. A resync also needs the entries
+        // written meanwhile, and needs another snapshot if they are released.
         let free = self.shared.disk_free.load(Ordering::Relaxed);
         let total = self.shared.disk_total.load(Ordering::Relaxed);
         let leaves = (total / 4)
             .min(LAG_ROOM_BYTES)
             .max(total / LAG_ROOM_LEAST_DIVISOR);
-        // Whoever is being filled would have to be filled again.
+        // A follower that is resyncing would have to start over.
         let fills = peers == Index(0);
         let has_room = free > leaves && (fills || log_bytes <= LAG_LOG_MAX_BYTES);
         let little = log_bytes
@@ -288,7 +285,7 @@ impl LogThread {
         } else {
             checkpoint
         };
-        // Writes wait while files are removed.
+        // Limit the step size, because writes wait while segments are removed.
         let at_once = log_bytes.saturating_sub(RELEASE_AT_ONCE_BYTES);
         let keep_bytes = if wants_room {
             0
@@ -298,7 +295,7 @@ impl LogThread {
         self.release_excess(through, keep_bytes);
     }
 
-    /// Says whether there was anything to give up.
+    /// Returns whether anything was released.
     fn release_excess(&mut self, index: Index, keep_bytes: u64) -> bool {
         let before = self.log.base();
         match self.log.release_excess(index, keep_bytes) {
@@ -319,31 +316,31 @@ impl LogThread {
 
     fn discard(&mut self) -> ! {
         let renewed = self.volume.renew_identity();
-        let volume = renewed.unwrap_or_else(|error| fatal("giving up the volume", &error));
-        // The state too: it would come back as the beginning of the new log. The engine is still open,
-        // and may fail because of it; whichever thread ends the process, the next start finds no state
-        // and goes on from there.
+        let volume = renewed.unwrap_or_else(|error| fatal("renewing the volume ID", &error));
+        // Remove the state too, or it would become the base of the new log. The engine is still
+        // open and may fail as a result. Whichever thread exits the process, the next start finds
+        // no state.
         let destroyed = FjallEngine::destroy(&self.volume.engine_dir());
-        destroyed.unwrap_or_else(|error| fatal("giving up the state", &error));
-        // Whoever told this node to give itself up has what was in it.
+        destroyed.unwrap_or_else(|error| fatal("discarding the state", &error));
+        // The primary that rejected this node has everything that the quarantined state held.
         let destroyed = FjallEngine::destroy(&self.volume.damaged_engine_dir());
-        destroyed.unwrap_or_else(|error| fatal("giving up a damaged state", &error));
+        destroyed.unwrap_or_else(|error| fatal("discarding the quarantined state", &error));
         let reset = self.log.reset(Position::START);
-        reset.unwrap_or_else(|error| fatal("giving up the log", &error));
-        tracing::warn!(%volume, "the volume begins anew, empty and under a new identity (V11)");
+        reset.unwrap_or_else(|error| fatal("discarding the log", &error));
+        tracing::warn!(%volume, "discarded the volume's data and assigned a new volume ID (V11)");
         end_process(&Fatal {
-            what: "the volume had lost what it acknowledged",
-            error: "it was given up; the process starts again as a new, empty node".into(),
+            what: "the volume lost acknowledged writes",
+            error: "its data was discarded; the process restarts as a new, empty node".into(),
         })
     }
 
     fn tell(&self, input: Input) {
-        // The driver is gone only when the process ends.
+        // The driver stops only when the process exits.
         let _ = self.driver.send(Command::Input(input));
     }
 }
 
-/// What entries count as in the backlog.
+/// The size of `entries` for backlog accounting.
 pub fn bytes_of(entries: &[Entry]) -> u64 {
     entries
         .iter()

@@ -1,4 +1,4 @@
-//! The log thread by itself, on a volume of its own.
+//! Log thread tests, on a temporary volume.
 
 use super::*;
 use std::io;
@@ -16,7 +16,7 @@ struct Bench {
     full: Arc<AtomicBool>,
 }
 
-/// A directory in which no file can be made while it is full.
+/// A directory in which creating a file fails while `full` is set.
 struct SmallDisk {
     inner: DirectoryDisk,
     full: Arc<AtomicBool>,
@@ -53,7 +53,7 @@ impl Disk for SmallDisk {
 
 fn bench() -> Bench {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let volume = Volume::open(dir.path(), "a").expect("a new volume opens");
+    let volume = Volume::open(dir.path(), "a").expect("open a new volume");
     let options = LogOptions {
         segment_bytes: 16 << 10,
         preallocate: false,
@@ -61,12 +61,12 @@ fn bench() -> Bench {
     };
     let full = Arc::new(AtomicBool::new(false));
     let disk = SmallDisk {
-        inner: DirectoryDisk::open(&volume.log_dir()).expect("a new directory opens"),
+        inner: DirectoryDisk::open(&volume.log_dir()).expect("open the log directory"),
         full: Arc::clone(&full),
     };
-    let (log, _, _) = Log::open_on(Arc::new(disk), options).expect("a new log opens");
-    let (driver, told) = crate::replication::jobs().expect("a queue");
-    let (_, jobs) = crate::replication::jobs().expect("a queue");
+    let (log, _, _) = Log::open_on(Arc::new(disk), options).expect("open a new log");
+    let (driver, told) = crate::replication::jobs().expect("create a queue");
+    let (_, jobs) = crate::replication::jobs().expect("create a queue");
     let thread = LogThread {
         log,
         volume,
@@ -107,20 +107,20 @@ fn new_addresses_never_bring_back_an_earlier_view() {
         ..
     } = bench();
     thread.one(LogJob::StoreView(stored(1)));
-    // The driver still knew epoch 1 when the addresses came; epoch 2 was on its way to the disk.
+    // The addresses arrived while the driver was in epoch 1 and epoch 2 was being stored.
     thread.one(LogJob::StoreView(stored(2)));
     thread.one(LogJob::StoreAddresses {
         peers: Vec::new(),
         client_url: "http://after".into(),
     });
     let news = std::iter::from_fn(|| told.take()).count();
-    assert_eq!(news, 2, "addresses are no news to the core");
+    assert_eq!(news, 2, "storing addresses does not notify the driver");
     drop(thread);
-    let volume = Volume::open(dir.path(), "a").expect("it opens again");
+    let volume = Volume::open(dir.path(), "a").expect("reopen the volume");
     let found = volume
         .load_view()
-        .expect("it is whole")
-        .expect("it is there");
+        .expect("load the view")
+        .expect("present on disk");
     assert_eq!(found.view.epoch, Epoch(2));
     assert_eq!(found.client_url, "http://after");
 }
@@ -140,9 +140,9 @@ fn entry(index: u64, bytes: usize) -> Vec<Entry> {
 
 fn durable(told: &mut Jobs<Command>) -> Index {
     let limit = Duration::from_mins(1);
-    match told.next_within(limit).expect("the thread runs") {
+    match told.next_within(limit).expect("the thread is running") {
         Some(Command::Input(Input::Durable(position))) => position.index,
-        _ => panic!("something else was told"),
+        _ => panic!("expected Input::Durable"),
     }
 }
 
@@ -162,21 +162,21 @@ fn entries_without_room_wait_for_it_and_the_node_says_so() {
         thread
     });
     assert_eq!(durable(&mut told), Index(1));
-    // The operator is to know. What was appended before is told once more when the waiting begins.
+    // The operator is notified, and the earlier append is reported again when the wait starts.
     let news = told.next_within(Duration::from_mins(1));
-    let news = news.expect("the thread runs");
+    let news = news.expect("the thread is running");
     assert!(matches!(news, Some(Command::Told(Told::News))));
     assert_eq!(durable(&mut told), Index(1));
     assert!(shared.log_waits_for_room.load(Ordering::Relaxed));
     assert!(shared.disk_full.load(Ordering::Relaxed));
     full.store(false, Ordering::Relaxed);
     assert_eq!(durable(&mut told), Index(2));
-    drop(working.join().expect("it goes on"));
+    drop(working.join().expect("the thread resumes"));
     assert!(!shared.log_waits_for_room.load(Ordering::Relaxed));
     drop(dir);
 }
 
-/// Three entries, each in a file of its own, of which the state has all.
+/// A log of three entries, one per segment, all checkpointed.
 fn checkpointed() -> Bench {
     let mut bench = bench();
     for index in 1..=3 {
@@ -201,13 +201,13 @@ fn a_log_without_room_gives_up_what_the_state_has_before_it_waits() {
         thread
     });
     let released = told.next_within(Duration::from_mins(1));
-    let released = released.expect("the thread runs");
+    let released = released.expect("the thread is running");
     assert!(
         matches!(released, Some(Command::Input(Input::Released(Index(2))))),
-        "it waits although it could go on"
+        "the log waited although it could release a segment"
     );
     assert_eq!(durable(&mut told), Index(4));
-    drop(working.join().expect("it goes on"));
+    drop(working.join().expect("the thread resumes"));
     drop(dir);
 }
 
@@ -264,15 +264,15 @@ fn a_damaged_log_is_left_as_it_is_found() {
     drop(thread.log);
     let log_dir = thread.volume.log_dir();
     let segment = std::fs::read_dir(&log_dir)
-        .expect("it is there")
-        .map(|file| file.expect("it can be listed").path())
+        .expect("present on disk")
+        .map(|file| file.expect("list the directory").path())
         .find(|path| path.extension().is_some_and(|kind| kind == "segment"))
-        .expect("there is a segment");
-    let mut bytes = std::fs::read(&segment).expect("it can be read");
-    let first = usize::try_from(standby_store::log::FRAMES_START).expect("a small number");
+        .expect("a segment exists");
+    let mut bytes = std::fs::read(&segment).expect("read the segment");
+    let first = usize::try_from(standby_store::log::FRAMES_START).expect("fits a usize");
     bytes[first + 60] ^= 1;
-    std::fs::write(&segment, bytes).expect("it can be written");
-    let (log, _, found) = Log::open(&log_dir, LogOptions::default()).expect("it opens");
+    std::fs::write(&segment, bytes).expect("write the segment");
+    let (log, _, found) = Log::open(&log_dir, LogOptions::default()).expect("reopen the log");
     assert!(found.damaged.is_some());
     thread.log = log;
     thread.mark();

@@ -1,7 +1,5 @@
-//! Runs the core on real threads: one that drives it, one that writes the log, one that applies.
-//!
-//! Nothing here decides what may be acknowledged; that is `standby_core`. These modules carry its
-//! commands to disk, sockets and state machine, and their completions back.
+//! Runs the replica on three threads: the driver, the log writer and the applier. They execute its
+//! outputs against the disk, the sockets and the state machine, and feed the completions back.
 
 mod apply;
 mod clock;
@@ -27,26 +25,26 @@ pub use proposals::{Proposal, Proposals};
 pub use shared::{LogBacklog, LogRoom, Rebuildable, Shared};
 pub use tail::{Tail, TailFrames};
 
-/// An error after which the process must end: what is on the disk is not known any more.
+/// An error after which the process must exit, because the state of the disk is unknown.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {error}")]
 pub struct Fatal {
-    /// What was being done.
+    /// The operation that failed.
     pub what: &'static str,
-    /// What went wrong.
+    /// The cause.
     pub error: String,
 }
 
-/// How a node says in a test that its process would end.
+/// The prefix of the panic message that stands in for a process exit in tests.
 #[cfg(test)]
-pub(crate) const NODE_ENDS: &str = "the process ends";
+pub(crate) const NODE_ENDS: &str = "fatal error, exiting";
 
-/// Ends the process at once. The log is the truth; a restart finds what is durable.
+/// Exits the process immediately. The next start recovers from the log.
 ///
 /// # Panics
-/// Only in tests, in which many nodes share a process.
+/// In tests, where many nodes share one process, it panics instead of exiting.
 pub fn end_process(fatal: &Fatal) -> ! {
-    tracing::error!(what = fatal.what, error = %fatal.error, "the process ends");
+    tracing::error!(what = fatal.what, error = %fatal.error, "fatal error, exiting");
     #[cfg(test)]
     panic!("{NODE_ENDS}: {fatal}");
     #[cfg(not(test))]

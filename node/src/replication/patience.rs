@@ -1,26 +1,25 @@
-//! How the driver waits for what it knows to come soon.
+//! Decides when the driver spins instead of sleeping.
 //!
-//! With one or two commands under way the disk or the peer answers within some hundred microseconds,
-//! and a client that writes one thing after the other sends its next command as soon after the answer.
-//! Half of the time of such a write would be spent on waking a thread on a processor that went idle
-//! meanwhile. Then, and only where what is waited for usually comes that fast, it is cheaper to look
-//! than to sleep. Never looks while many wait: then processors have better things to do.
+//! With one or two commands in flight, the disk or the peer responds within a few hundred
+//! microseconds, and a sequential client sends its next command just as quickly. Waking a thread on
+//! an idle CPU would take half of such a write's latency, so spinning is cheaper. The driver spins
+//! only when responses are usually that fast, and never under load, when the CPUs have other work.
 
 use standby_core::Micros;
 
-/// What is known about how long one kind of thing takes to come.
+/// Tracks how long one kind of event usually takes to arrive.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// For how long to look at most.
+    /// Maximum time to spin.
     limit: Micros,
-    /// The moving average of how long the last ones took.
+    /// Moving average of recent wait times.
     usual: Micros,
-    /// Since when it has been waited for.
+    /// When the current wait began.
     since: Option<Micros>,
 }
 
 impl Patience {
-    /// Looks for at most `limit_us` microseconds.
+    /// Spins for at most `limit_us` microseconds.
     pub const fn new(limit_us: u64) -> Self {
         Self {
             limit: Micros(limit_us),
@@ -29,13 +28,12 @@ impl Patience {
         }
     }
 
-    /// Whether it is waited for now.
+    /// Records whether the event is being waited for at `now`.
     pub fn note(&mut self, waits: bool, now: Micros) {
         match (self.since, waits) {
             (None, true) => self.since = Some(now),
             (Some(since), false) => {
-                // What took long counts as much as twice the limit: a single slow sync is soon
-                // forgotten.
+                // Cap each sample at twice the limit, so that one slow sync is soon forgotten.
                 let took = now.since(since).0.min(2 * self.limit.0);
                 self.usual = Micros((self.usual.0 * 7 + took) / 8);
                 self.since = None;
@@ -44,7 +42,7 @@ impl Patience {
         }
     }
 
-    /// Until when to look instead of sleeping, if at all.
+    /// The time until which to spin; `None` to sleep.
     pub fn look_until(&self) -> Option<Micros> {
         let since = self.since?;
         (self.usual <= self.limit).then(|| since.plus(self.limit))

@@ -1,4 +1,4 @@
-//! Client commands in the log that wait to be committed, in the order of the log.
+//! Client commands that are in the log but not yet committed.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use tokio::sync::oneshot;
 
 use crate::limits::{UNCOMMITTED_BYTES, UNCOMMITTED_MAX, UNCOMMITTED_STALLED_DIVISOR};
 
-/// Where the answer to a command goes.
+/// The channel for a command's outcome.
 pub type Reply<O> = oneshot::Sender<Result<(Position, O), ReplicationError>>;
 
-/// A command that waits.
+/// An uncommitted command.
 #[derive(Debug)]
 struct Waiting<O> {
     index: Index,
@@ -19,7 +19,7 @@ struct Waiting<O> {
     reply: Reply<O>,
 }
 
-/// Commands that wait, by index.
+/// Uncommitted commands, in index order.
 #[derive(Debug)]
 pub struct Pending<O> {
     waiting: VecDeque<Waiting<O>>,
@@ -36,9 +36,9 @@ impl<O> Default for Pending<O> {
 }
 
 impl<O> Pending<O> {
-    /// Whether more may be added to a log on a disk of `disk_bytes`. While nothing can be committed, clients give up
-    /// and come again, and each time the log would grow: a small disk would be full of it, and whatever gives room back
-    /// needs some itself.
+    /// Whether more commands may be appended on a disk of `disk_bytes`. While commits are stalled,
+    /// every client retry grows the log. That could fill a small disk, and freeing space itself
+    /// needs space.
     pub fn has_room(&self, disk_bytes: u64) -> bool {
         let is_stalled = |oldest: &Waiting<O>| oldest.reply.is_closed();
         let max_bytes = if self.waiting.front().is_some_and(is_stalled) {
@@ -50,7 +50,7 @@ impl<O> Pending<O> {
         self.waiting.len() < UNCOMMITTED_MAX && self.bytes < max_bytes
     }
 
-    /// Adds a command of `bytes` that stands at `index`, above every other.
+    /// Adds a command of size `bytes` at `index`, which must be the highest so far.
     pub fn push(&mut self, index: Index, bytes: usize, reply: Reply<O>) {
         debug_assert!(self.waiting.back().is_none_or(|last| last.index < index));
         self.bytes += bytes;
@@ -61,7 +61,7 @@ impl<O> Pending<O> {
         });
     }
 
-    /// Takes out what stands at or below `index`.
+    /// Removes the commands up to and including `index`.
     pub fn through(&mut self, index: Index) -> Vec<(Index, Reply<O>)> {
         let count = self.waiting.partition_point(|it| it.index <= index);
         let taken: Vec<_> = self.waiting.drain(..count).collect();
@@ -69,12 +69,11 @@ impl<O> Pending<O> {
         taken.into_iter().map(|it| (it.index, it.reply)).collect()
     }
 
-    /// Answers everything with a refusal: the node lost its role, and what becomes of the commands is
-    /// not known.
+    /// Fails every command. Used when the node loses its role, so their outcomes are unknown.
     pub fn refuse_all(&mut self, refusal: &ReplicationError) {
         self.bytes = 0;
         for Waiting { reply, .. } in self.waiting.drain(..) {
-            // A client that has gone does not need the answer.
+            // The client may have disconnected.
             let _ = reply.send(Err(refusal.clone()));
         }
     }
@@ -108,7 +107,7 @@ mod tests {
         let mut pending = Pending::<()>::default();
         let (reply, waits) = oneshot::channel();
         pending.push(Index(1), 40 << 20, reply);
-        assert!(pending.has_room(small_disk), "somebody waits for it");
+        assert!(pending.has_room(small_disk), "the client is still waiting");
         drop(waits);
         assert!(!pending.has_room(small_disk));
         assert!(pending.has_room(LARGE_DISK));

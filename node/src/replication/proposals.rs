@@ -1,16 +1,16 @@
-//! Commands of clients on their way to the driver. They gather here while earlier ones are on their
-//! way to the disk: then many travel as one, and the driver is woken once for all of them.
+//! Client commands queued for the driver. They accumulate while earlier batches are being written,
+//! so that many share one write and one driver wakeup.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::pending::Reply;
 
-/// A command, and where its outcome goes.
+/// A command and the channel for its outcome.
 pub type Proposal<O> = (Bytes, Reply<O>);
 
-/// Commands that wait. Bounded where they enter, by the limits on waiting commands; what their clients leave
-/// behind when they give up is forgotten by [`Proposals::forget_who_gave_up`].
+/// The queue of client commands. The in-flight limits bound it on entry, and
+/// [`Proposals::forget_who_gave_up`] removes the commands of clients that are gone.
 #[derive(Debug)]
 pub struct Proposals<O> {
     waiting: Mutex<Vec<Proposal<O>>>,
@@ -25,7 +25,8 @@ impl<O> Default for Proposals<O> {
 }
 
 impl<O> Proposals<O> {
-    /// Adds a command; returns whether the driver must be told, which is when it is the first.
+    /// Adds a command. Returns `true` if the queue was empty, in which case the caller must wake
+    /// the driver.
     #[must_use]
     pub fn add(&self, proposal: Proposal<O>) -> bool {
         let mut waiting = self.waiting.lock();
@@ -33,12 +34,12 @@ impl<O> Proposals<O> {
         waiting.len() == 1
     }
 
-    /// Drops commands for whose outcome nobody waits any more.
+    /// Drops the commands whose clients are no longer waiting.
     pub fn forget_who_gave_up(&self) {
         self.waiting.lock().retain(|(_, reply)| !reply.is_closed());
     }
 
-    /// Takes out all of them, in the order they came.
+    /// Removes all commands, in arrival order.
     pub fn take(&self) -> Vec<Proposal<O>> {
         std::mem::take(&mut *self.waiting.lock())
     }

@@ -1,4 +1,4 @@
-//! Numbers that the driver publishes and others read without asking it.
+//! State that the node's threads publish to each other without messages.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use parking_lot::Mutex;
 use standby_core::{Epoch, Index, Micros};
 use tokio::sync::{Notify, watch};
 
-/// What the log takes for nodes that come back, and may be asked for by the state: they can be filled by a snapshot.
+/// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
+/// from a snapshot instead.
 #[derive(Debug)]
 pub struct LogRoom {
     wanted: AtomicBool,
-    /// What the log takes in all; more than there is before that is known.
+    /// The log's total size; `u64::MAX` until known.
     held_bytes: AtomicU64,
 }
 
@@ -27,30 +28,30 @@ impl Default for LogRoom {
 }
 
 impl LogRoom {
-    /// Whether the log is to give it up.
+    /// Whether the log should release its retained space.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Says whether the state needs it.
+    /// Sets whether the state needs the space.
     pub fn want(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::Relaxed);
     }
 
-    /// Says what the log takes.
+    /// Records the log's size.
     pub fn hold(&self, bytes: u64) {
         self.held_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the log could give up so much.
+    /// Whether the log could release `bytes`.
     #[must_use]
     pub fn has(&self, bytes: u64) -> bool {
         self.held_bytes.load(Ordering::Relaxed) >= bytes
     }
 }
 
-/// From where the state could be had again now, if it were lost.
+/// The sources from which a lost state could currently be rebuilt.
 #[derive(Debug, Default)]
 pub struct Rebuildable {
     from_log: AtomicBool,
@@ -58,72 +59,72 @@ pub struct Rebuildable {
 }
 
 impl Rebuildable {
-    /// Says whether the log has everything there ever was.
+    /// Records whether the log reaches back to the first entry.
     pub fn set_from_log(&self, whole: bool) {
         self.from_log.store(whole, Ordering::Relaxed);
     }
 
-    /// Says whether another node is heard that has everything, as the view has it.
+    /// Records whether another node in the view's complete set is reachable.
     pub fn set_from_peer(&self, heard: bool) {
         self.from_peer.store(heard, Ordering::Relaxed);
     }
 
-    /// Whether it could be had again.
+    /// Whether any source is available.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.from_log.load(Ordering::Relaxed) || self.from_peer.load(Ordering::Relaxed)
     }
 }
 
-/// What the driver and the applying thread publish.
+/// State shared between the node's threads.
 #[derive(Debug)]
 pub struct Shared {
-    /// Until when linearizable reads need no question (V5), by the process's clock.
+    /// When the read lease expires, on the process clock (V5).
     lease_until: AtomicU64,
     commit: AtomicU64,
     applied: watch::Sender<Index>,
-    /// The state is durable up to here.
+    /// The state is durable up to this index.
     checkpoint: AtomicU64,
-    /// Bytes that have come from the primary, if only as a part of a message.
+    /// Bytes received from the primary, including partial messages.
     pub from_primary_bytes: AtomicU64,
-    /// When an operator last said something, in microseconds of the process's clock.
+    /// When the operator's last command arrived, on the process clock.
     operator_heard: AtomicU64,
-    /// Client commands that wait.
+    /// Number of client requests in flight.
     pub waiting: AtomicUsize,
-    /// Their bytes.
+    /// Total size of the client requests in flight.
     pub waiting_bytes: AtomicUsize,
     /// The disk is too full for writes.
     pub disk_full: AtomicBool,
-    /// The log waits for room on the disk with what it was given already.
+    /// The log is waiting for disk space to write entries that it already accepted.
     pub log_waits_for_room: AtomicBool,
     /// See [`LogRoom`].
     pub log_room: Arc<LogRoom>,
     /// See [`Rebuildable`].
     pub rebuildable: Arc<Rebuildable>,
-    /// The state has reached its quota: writes are refused until something is deleted and compacted.
+    /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
     pub quota_reached: AtomicBool,
-    /// Anywhere on the disk of log and state.
+    /// A path on the disk that holds the log and the state.
     pub disk: Option<PathBuf>,
-    /// Free and total bytes of the disk, as last seen.
+    /// Free bytes on the disk at the last poll.
     pub disk_free: AtomicU64,
-    /// See `disk_free`.
+    /// Total bytes on the disk at the last poll.
     pub disk_total: AtomicU64,
-    /// Asked to end; a primary waits to be relieved.
+    /// The primary is terminating and waiting for a switchover.
     pub wants_handover: AtomicBool,
-    /// The node that clients ask to be made primary, and the epoch in which they asked.
+    /// A client's switchover request: the epoch in which it was made, and the target.
     pub wants_switchover: Mutex<Option<(Epoch, String)>>,
-    /// Entries on their way to the disk.
+    /// Entries waiting for the disk.
     pub backlog: LogBacklog,
-    /// Pieces of a snapshot on their way to the state machine.
+    /// Snapshot chunks waiting for the state machine.
     pub restore_backlog: LogBacklog,
-    /// Runs while the state machine works on entries.
+    /// Times the state machine's current batch.
     pub applying: Stopwatch,
-    /// Runs while the log's thread works on one job.
+    /// Times the log thread's current job.
     pub syncing: Stopwatch,
 }
 
 impl Shared {
-    /// Numbers of a node whose state is applied up to `applied`.
+    /// The initial values for a node whose state is applied up to `applied`.
     #[must_use]
     pub fn new(applied: Index) -> Self {
         Self {
@@ -152,20 +153,20 @@ impl Shared {
         }
     }
 
-    /// Whether the log is to keep nothing for nodes that come back: they can be filled by a snapshot.
+    /// Whether disk space is short, so that the log should retain nothing for returning nodes.
     #[must_use]
     pub fn wants_room(&self) -> bool {
         self.disk_full.load(Ordering::Relaxed) || self.log_room.is_wanted()
     }
 
-    /// Publishes the read lease, after the commit index that it rests on. After it is withdrawn no read that begins is
-    /// answered by it.
+    /// Publishes the read lease. Call it after publishing the commit index that the lease relies
+    /// on. Once the lease is withdrawn, no new read uses it.
     pub fn set_lease(&self, until: Micros) {
         self.lease_until.store(until.0, Ordering::SeqCst);
     }
 
-    /// Withdraws the read lease, or what the core has taken back of it. Never grants any: what it rests on may not be
-    /// published yet.
+    /// Shortens the read lease to `until`. Never extends it, because the matching commit index may
+    /// not be published yet.
     pub fn shorten_lease(&self, until: Micros) {
         self.lease_until.fetch_min(until.0, Ordering::SeqCst);
     }
@@ -175,40 +176,40 @@ impl Shared {
         self.commit.store(commit.0, Ordering::SeqCst);
     }
 
-    /// Publishes what is applied.
+    /// Publishes the applied index.
     pub fn set_applied(&self, applied: Index) {
         self.applied.send_replace(applied);
     }
 
-    /// What is applied.
+    /// The applied index.
     #[must_use]
     pub fn applied(&self) -> Index {
         *self.applied.borrow()
     }
 
-    /// What is applied, and as it changes.
+    /// A receiver for the applied index and its changes.
     #[must_use]
     pub fn watch_applied(&self) -> watch::Receiver<Index> {
         self.applied.subscribe()
     }
 
-    /// Publishes up to where the state is durable.
+    /// Publishes the index up to which the state is durable.
     pub fn set_checkpoint(&self, checkpoint: Index) {
         self.checkpoint.store(checkpoint.0, Ordering::SeqCst);
     }
 
-    /// Up to where the state was durable at its last checkpoint in this run; zero before the first.
+    /// The index of this run's last checkpoint; zero before the first.
     #[must_use]
     pub fn checkpoint(&self) -> Index {
         Index(self.checkpoint.load(Ordering::SeqCst))
     }
 
-    /// Notes that an operator said something.
+    /// Records that a command from the operator arrived.
     pub fn hear_operator(&self, now: Micros) {
         self.operator_heard.store(now.0, Ordering::Relaxed);
     }
 
-    /// When an operator last said something; zero before the first.
+    /// When the operator's last command arrived; zero before the first.
     #[must_use]
     pub fn operator_heard(&self) -> Micros {
         Micros(self.operator_heard.load(Ordering::Relaxed))
@@ -230,8 +231,8 @@ impl Shared {
     }
 }
 
-/// Bytes that were taken in and are not dealt with yet. A follower stops reading from its primary while
-/// there are too many.
+/// Bytes received but not yet processed. A follower stops reading from its primary while the
+/// backlog is too large.
 #[derive(Debug, Default)]
 pub struct LogBacklog {
     bytes: AtomicU64,
@@ -239,23 +240,23 @@ pub struct LogBacklog {
 }
 
 impl LogBacklog {
-    /// So many bytes were taken in.
+    /// Adds received bytes.
     pub fn grow(&self, bytes: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// So many bytes are dealt with.
+    /// Removes processed bytes.
     pub fn shrink(&self, bytes: u64) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shrunk.notify_waiters();
     }
 
-    /// Whether more than `limit` bytes wait.
+    /// Whether the backlog is above `limit`.
     pub fn exceeds(&self, limit: u64) -> bool {
         self.bytes.load(Ordering::Relaxed) > limit
     }
 
-    /// Resolves when at most `limit` bytes wait.
+    /// Resolves when the backlog is at most `limit`.
     pub async fn below(&self, limit: u64) {
         loop {
             let shrunk = self.shrunk.notified();
@@ -267,11 +268,11 @@ impl LogBacklog {
     }
 }
 
-/// For how long something has been going on, as others see it.
+/// Lets other threads see how long an operation has been running.
 #[derive(Debug)]
 pub struct Stopwatch {
     origin: Instant,
-    /// Milliseconds from `origin`, plus one; zero while nothing goes on.
+    /// The start time in milliseconds from `origin`, plus one; zero when stopped.
     since_ms: AtomicU64,
 }
 
@@ -290,17 +291,17 @@ impl Stopwatch {
         elapsed.unwrap_or(u64::MAX).saturating_add(1)
     }
 
-    /// It begins.
+    /// Marks the start of an operation.
     pub fn start(&self) {
         self.since_ms.store(self.now_ms(), Ordering::Relaxed);
     }
 
-    /// It is over.
+    /// Marks the end of the operation.
     pub fn stop(&self) {
         self.since_ms.store(0, Ordering::Relaxed);
     }
 
-    /// For how long it has been going on, in milliseconds; zero when nothing does.
+    /// How long the current operation has been running; zero if there is none.
     #[must_use]
     pub fn running_ms(&self) -> u64 {
         match self.since_ms.load(Ordering::Relaxed) {

@@ -1,5 +1,5 @@
-//! The end of the log in memory, from the moment the core wrote it: followers are sent entries while
-//! this node's own disk still works on them. It never holds what the log does not get too.
+//! The newest log entries, kept in memory so that they can be sent to followers while the local
+//! disk is still writing them. Every entry here also goes to the log.
 
 use std::collections::VecDeque;
 
@@ -11,24 +11,24 @@ use standby_store::log::{FrameContext, LogError, LogReader, encode_frame, frame_
 use super::log_thread_bytes;
 use crate::limits::TAIL_BYTES;
 
-/// Entries on their way to the disk and the last ones before them.
+/// Entries in flight to the disk, and the most recent ones before them.
 #[derive(Debug)]
 pub struct Tail {
     log: LogReader,
     entries: RwLock<(VecDeque<Entry>, u64)>,
 }
 
-/// Frames for a follower.
+/// Encoded entries for a follower.
 #[derive(Debug)]
 pub struct TailFrames {
     /// The frames.
     pub bytes: Bytes,
-    /// The last one's position.
+    /// The position of the last entry.
     pub last: Position,
 }
 
 impl Tail {
-    /// The end of `log`, nothing of it in memory yet.
+    /// An empty tail for `log`.
     #[must_use]
     pub fn new(log: LogReader) -> Self {
         Self {
@@ -37,7 +37,8 @@ impl Tail {
         }
     }
 
-    /// Adds entries that the log will get. Old ones leave once the log has them.
+    /// Adds entries that are being appended to the log. Evicts old entries, but only once the log
+    /// has them.
     pub fn push(&self, new: &[Entry]) {
         let in_log = self.log.last().index;
         let mut held = self.entries.write();
@@ -51,7 +52,7 @@ impl Tail {
         }
     }
 
-    /// Cuts everything after `index`.
+    /// Removes all entries after `index`.
     pub fn truncate_after(&self, index: Index) {
         let mut held = self.entries.write();
         let (entries, bytes) = &mut *held;
@@ -60,19 +61,20 @@ impl Tail {
         }
     }
 
-    /// Forgets everything: the log began anew.
+    /// Removes all entries, after the log was reset.
     pub fn clear(&self) {
         *self.entries.write() = (VecDeque::new(), 0);
     }
 
-    /// Frames of the entries after `after` up to `through`, about `max_bytes` of them, none from an epoch
-    /// above `epoch`. Nothing when `after` is not in the log any more: the node that streamed it lost its
-    /// role and its tail was cut, and what stands there now must not be sent as what followed `after`.
+    /// Encodes about `max_bytes` of the entries after `after`, up to `through`, excluding epochs
+    /// above `epoch`. Returns `None` if `after` is no longer in the log: this node lost its role
+    /// and its log was truncated, and the replacement entries must not be sent as successors of
+    /// `after`.
     ///
-    /// What is not in memory any more is read from the disk, on a thread that may wait for it.
+    /// Entries that are no longer in memory are read from disk on a blocking thread.
     ///
     /// # Panics
-    /// When reading the log panics.
+    /// If reading the log panics.
     pub async fn frames(
         &self,
         after: Position,
@@ -88,8 +90,8 @@ impl Tail {
             let reading = tokio::task::spawn_blocking(move || log.read(from, max_bytes));
             reading.await.expect("reading the log does not panic")?
         };
-        // Only now: a cut that comes before the entries were read is seen here, one that comes later
-        // does not matter.
+        // Check after reading: this detects a truncation before the read, and a later one is
+        // harmless.
         match self.position_of(after.index) {
             Some(stands) if stands == after => {}
             None if after.index < self.log.base().index => {
@@ -165,14 +167,14 @@ mod tests {
             segment_bytes: 64 << 10,
             ..LogOptions::default()
         };
-        let (_writer, reader, _) = Log::open(dir, options).expect("a new log opens");
+        let (_writer, reader, _) = Log::open(dir, options).expect("open a new log");
         Tail::new(reader)
     }
 
     async fn sent(tail: &Tail, after: Position, epoch: u64, through: u64) -> Option<Index> {
         tail.frames(after, Epoch(epoch), Index(through), 1 << 20)
             .await
-            .expect("nothing is read")
+            .expect("no disk read is needed")
             .map(|frames| frames.last.index)
     }
 

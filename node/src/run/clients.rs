@@ -1,7 +1,6 @@
-//! What becomes of clients when this node is primary no more: they must find the next one, and after a
-//! planned move nobody has to be refused meanwhile. Those that only read where they are stay.
-//!
-//! Never decides about roles; it follows them.
+//! Redirects clients when this node stops being primary. After a switchover, their requests are
+//! forwarded so that none is refused; then their connections are closed so that they reconnect to
+//! the new primary. Clients that only read from this node are unaffected.
 
 use std::io;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use crate::peers::network::Tcp;
 use crate::replication::NodeReplication;
 use crate::tls::Tls;
 
-/// Looks after the clients of a node whose role comes and goes.
+/// Follows the node's role and redirects its clients.
 pub(super) struct Clients {
     pub(super) server: EtcdServer<Arc<NodeReplication<Outcome>>>,
     pub(super) role: watch::Receiver<RoleInfo>,
@@ -34,22 +33,21 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Works until the driver has gone.
+    /// Runs until the driver stops.
     pub(super) async fn look_after(mut self) {
         let (mut before, mut epoch) = (Role::Unassigned, Epoch(0));
         let mut moved_out = None;
         loop {
             let now = self.role.borrow_and_update().clone();
             let steps_down = now.role == Role::SteppedDown && moved_out != Some(now.epoch);
-            // Requests are held from before the role changes, and a role that is held for a moment only may
-            // not be seen.
+            // Requests are held before the role changes, and the watch can miss a short-lived role.
             let held = self.server.forwarder().is_active() && now.role != Role::SteppedDown;
             if steps_down || (held && (!now.role.is_primary() || now.epoch != epoch)) {
                 if steps_down {
                     moved_out = Some(now.epoch);
                 }
                 self.move_out().await;
-                // Whatever changed meanwhile is looked at at once.
+                // Re-read the role immediately, since it may have changed meanwhile.
                 (before, epoch) = (Role::Follower, now.epoch);
                 continue;
             }
@@ -63,9 +61,9 @@ impl Clients {
         }
     }
 
-    /// The role goes elsewhere by plan: requests wait until it is known where, and go on to there for as
-    /// long as hosts may take to follow the Service. Whatever comes of it, they are answered here in the
-    /// end.
+    /// Handles a switchover. Holds requests until the new primary is known, then forwards them for
+    /// as long as hosts may need to pick up the Service change. However that ends, this node then
+    /// answers requests itself again.
     async fn move_out(&mut self) {
         let forwarder = self.server.forwarder().clone();
         forwarder.hold();
@@ -75,7 +73,7 @@ impl Clients {
             Ok(Ok(None)) => return forwarder.stop(),
             Ok(Err(error)) => return self.gives_up(&forwarder, &error.to_string()),
             Err(_) => {
-                let why = format!("nobody leads after {REQUESTS_HELD_MS} ms");
+                let why = format!("no new primary after {REQUESTS_HELD_MS} ms");
                 return self.gives_up(&forwarder, &why);
             }
         };
@@ -83,24 +81,25 @@ impl Clients {
         let elsewhere = |info: &RoleInfo| info.primary.as_ref() != Some(&next);
         let ended_early = tokio::select! {
             () = sleep(Duration::from_millis(PASSED_ON_MS)) => None,
-            _ = connection => Some("the connection to it ended"),
-            _ = self.role.wait_for(elsewhere) => Some("another is primary by now"),
+            _ = connection => Some("the connection to it closed"),
+            _ = self.role.wait_for(elsewhere) => Some("the primary changed again"),
         };
         forwarder.stop();
         if let Some(why) = ended_early {
-            tracing::info!(why, "requests are passed on to the next primary no more");
+            tracing::info!(why, "stopped forwarding requests to the new primary");
             self.close(&CLIENTS_CLOSED_AFTER_MS);
         }
     }
 
-    /// Clients are refused until they have found the next primary by themselves.
+    /// Abandons forwarding. Clients are refused until they reconnect to the new primary.
     fn gives_up(&self, forwarder: &Forwarder, why: &str) {
         forwarder.stop();
-        tracing::warn!(why, "requests are not passed on to the next primary");
+        tracing::warn!(why, "cannot forward requests to the new primary");
         self.close(&CLIENTS_CLOSED_AFTER_MS);
     }
 
-    /// The next primary may be busy with its promotion: it is tried a few times.
+    /// Starts forwarding, with a few retries because the new primary may be busy with its
+    /// promotion.
     async fn find_way(
         &self,
         forwarder: &Forwarder,
@@ -109,7 +108,7 @@ impl Clients {
         loop {
             match self.forward_to(forwarder).await {
                 Err(error) if tries < PASS_ON_TRIES && error.kind() != io::ErrorKind::TimedOut => {
-                    tracing::debug!(%error, "the next primary is not reached yet");
+                    tracing::debug!(%error, "the new primary is not reachable yet");
                     tries += 1;
                     sleep(Duration::from_millis(PASS_ON_RETRY_MS)).await;
                 }
@@ -118,8 +117,8 @@ impl Clients {
         }
     }
 
-    /// Waits until another node leads, which shows in that this one follows it, and connects to it.
-    /// Nothing when this node leads again.
+    /// Waits until this node follows a new primary, and starts forwarding to it. Returns `None` if
+    /// this node becomes primary again.
     async fn forward_to(
         &self,
         forwarder: &Forwarder,
@@ -137,7 +136,7 @@ impl Clients {
         };
         let (scheme, address) = self.address_of(&next)?;
         let stream = connect(&Tcp, &address).await?;
-        // What this node's own port speaks says nothing: a change of that is rolled out node by node.
+        // Use the target's scheme, not this node's: a TLS change is rolled out node by node.
         let connection = match (scheme.as_str(), &self.tls) {
             ("https", Some(tls)) => {
                 let limit = Duration::from_millis(HANDSHAKE_MS);
@@ -153,14 +152,14 @@ impl Clients {
                     .as_ref()
                     .map_or("no certificates", |_| "certificates");
                 return Err(io::Error::other(format!(
-                    "{next} is reached by {scheme}://{address}, and this node has {tls}"
+                    "{next} listens at {scheme}://{address}, and this node has {tls}"
                 )));
             }
         };
         Ok(Some((next, connection.map_err(io::Error::other)?)))
     }
 
-    /// What a node's client port speaks, and its host and port.
+    /// The scheme and the `host:port` of a node's client URL.
     fn address_of(&self, node: &NodeId) -> io::Result<(String, String)> {
         let addresses = self.addresses.borrow();
         let url = addresses.0.iter().find(|peer| peer.name == node.name);
@@ -169,13 +168,13 @@ impl Clients {
         match address {
             Some((scheme, address)) => Ok((scheme.to_owned(), address.to_owned())),
             None => Err(io::Error::other(format!(
-                "no client address of {node} is known, but {url:?}"
+                "no valid client URL is known for {node}: {url:?}"
             ))),
         }
     }
 
-    /// Closes connections again and again: clients connect anew at once, and the Service takes a moment to
-    /// lead to the next primary, so whoever still arrived here is told again. A promotion closes nothing.
+    /// Closes client connections after each delay, unless this node is primary again. Clients
+    /// reconnect immediately, and may reach this node again until the Service has switched.
     fn close(&self, after_ms: &'static [u64]) {
         for after in after_ms {
             let (server, role) = (self.server.clone(), self.role.clone());

@@ -1,5 +1,6 @@
-//! Compacts history: what is older than asked for, as etcd does by time, and more where the state has nearly reached its
-//! quota. Only the primary does. What is younger than a tenth of the retention goes only where writes are refused for it.
+//! Automatic history compaction on the primary: by age, as in etcd, and more aggressively near the
+//! quota. History younger than a tenth of the retention period is compacted only if writes are
+//! being refused.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::config::Retention;
 use crate::limits::{COMPACTION_HURRY_LOOKS_MAX, COMPACTION_LOOKS, COMPACTION_NEED_MS};
 use crate::replication::NodeReplication;
 
-/// The newest revision as it was at the last looks, oldest first.
+/// Periodic samples of the current revision, oldest first.
 #[derive(Default)]
 struct Past(VecDeque<i64>);
 
@@ -25,20 +26,20 @@ impl Past {
         }
     }
 
-    /// What was the newest [`COMPACTION_LOOKS`] looks before the last.
+    /// The revision [`COMPACTION_LOOKS`] samples before the latest.
     fn oldest(&self) -> Option<i64> {
         let first = self.0.front().copied();
         first.filter(|_| self.0.len() > COMPACTION_LOOKS)
     }
 
-    /// What was the newest a whole pause ago at least.
+    /// The newest sample that is at least one interval old.
     fn recent(&self) -> Option<i64> {
         self.0.iter().rev().nth(1).copied()
     }
 }
 
-/// When to compact once more while large requests no longer fit below the quota: ever more rarely, since each time all of
-/// the state is merged, and what is needed may be all there is.
+/// Backoff for repeated compactions while large requests do not fit under the quota. Each one
+/// merges the whole state, and gains nothing if all data is live.
 #[derive(Default)]
 struct Hurry {
     looks: u32,
@@ -57,7 +58,8 @@ impl Hurry {
     }
 }
 
-/// Compacts by `retention`. Every node takes note, so that a new primary goes on where the one before ended.
+/// Compacts according to `retention`. Every node samples revisions, so that a new primary can
+/// continue where the old one stopped.
 pub(super) async fn compact(node: Node<Arc<NodeReplication<Outcome>>>, retention: Retention) {
     let (retention_ms, by_time) = match retention {
         Retention::All => return,
@@ -80,7 +82,7 @@ pub(super) async fn compact(node: Node<Arc<NodeReplication<Outcome>>>, retention
             }
             _ = needs.tick() => {
                 let view = node.view();
-                // Watches that end are better than writes that are refused.
+                // Canceling watches is better than refusing writes.
                 if !node.is_near_quota() || node.role().role != Role::Primary {
                     hurry = Hurry::default();
                     past.recent().filter(|_| view.needs_compaction())
@@ -99,9 +101,9 @@ pub(super) async fn compact(node: Node<Arc<NodeReplication<Outcome>>>, retention
             continue;
         }
         match node.compact(revision).await {
-            Ok(()) => tracing::info!(revision, "history was compacted"),
-            // The next look tries a later one.
-            Err(error) => tracing::warn!(revision, %error, "history was not compacted"),
+            Ok(()) => tracing::info!(revision, "compacted history"),
+            // The next tick retries with a later revision.
+            Err(error) => tracing::warn!(revision, %error, "cannot compact history"),
         }
     }
 }
@@ -113,7 +115,7 @@ mod tests {
     #[test]
     fn what_was_newest_so_many_looks_ago_is_old_enough() {
         let mut past = Past::default();
-        let newest = |look: usize| i64::try_from(look * 100).expect("a small number");
+        let newest = |look: usize| i64::try_from(look * 100).expect("fits an i64");
         for look in 0..3 * COMPACTION_LOOKS {
             past.look(newest(look));
             let then = look.checked_sub(COMPACTION_LOOKS).map(newest);

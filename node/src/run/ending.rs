@@ -1,5 +1,5 @@
-//! Signals that ask the process to end. In a container it is the first process, for which the system does
-//! nothing by itself: a signal that nobody takes is lost, and the process is killed half a minute later.
+//! Termination signals. As PID 1 in a container, the process has no default handlers: an unhandled
+//! SIGTERM is ignored until the kubelet kills the process 30 seconds later.
 
 use std::io;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Whether somebody asks the process to end.
+/// Watches for SIGTERM and SIGINT.
 pub(super) struct Ending {
     asked: CancellationToken,
-    /// There is something to end in order.
+    /// Whether the node is serving, and so needs a graceful shutdown.
     serves: Arc<AtomicBool>,
 }
 
 impl Ending {
-    /// Takes the signals from now on, on threads of `runtime`: a start may keep its own thread for minutes.
-    /// Until something serves the process just ends, as it may at any moment of a start.
+    /// Installs the handlers on `runtime`, because startup can block the main thread for minutes.
+    /// Until the node serves, a signal exits immediately, which is safe at any point of startup.
     pub(super) fn watch(runtime: &Handle) -> io::Result<Self> {
         let _entered = runtime.enter();
         let mut terminate = signal(SignalKind::terminate())?;
@@ -31,7 +31,7 @@ impl Ending {
                 _ = interrupt.recv() => {}
             }
             if !serving.load(Ordering::SeqCst) {
-                tracing::info!("asked to end before anything was served");
+                tracing::info!("termination requested during startup");
                 std::process::exit(0);
             }
             ask.cancel();
@@ -39,7 +39,7 @@ impl Ending {
         Ok(Self { asked, serves })
     }
 
-    /// From now on the process ends in order: when this is cancelled.
+    /// Switches to graceful shutdown. The returned token is canceled on a signal.
     pub(super) fn in_order(self) -> CancellationToken {
         self.serves.store(true, Ordering::SeqCst);
         self.asked

@@ -1,5 +1,5 @@
-//! Opens the volume, fits log and state together, and starts the threads that own them. Nothing serves
-//! yet.
+//! Node startup: opens the volume, recovers the log and the state, and starts the threads that own
+//! them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,11 +29,11 @@ use crate::replication::{
 
 use super::state::Signs;
 
-/// A node whose threads run and whose ports do not serve yet.
+/// A node whose threads are running, before its ports are served.
 pub(super) struct Engine {
     pub cluster_id: ClusterId,
     pub node: NodeId,
-    /// A random identity of this run of the process (V3).
+    /// A random ID for this run of the process (V3).
     pub run: String,
     pub handles: Handles,
     pub shared: Arc<Shared>,
@@ -42,23 +42,24 @@ pub(super) struct Engine {
     pub tail: Arc<Tail>,
     pub view: ReadView,
     pub hub: WatchHub,
-    /// The way of clients to the next primary.
+    /// Forwards client requests to the next primary.
     pub forwarder: Forwarder,
     pub stored_epoch: Epoch,
 }
 
-/// The identity that a node has by itself.
+/// The cluster ID of a standalone node.
 const STANDALONE_CLUSTER: &str = "standalone";
 
-/// Refuses a volume whose stored view is older than what its log holds: nothing is ever taken in an epoch before
-/// its view is stored (V2).
+/// Refuses a volume whose log has entries newer than its stored view. A node stores a view before
+/// it accepts entries of that epoch (V2), so the latest view must have been lost.
 fn check_stored(stored: Option<&StoredView>, held: Epoch) -> anyhow::Result<()> {
     let known = stored.map_or(Epoch(0), |stored| stored.view.epoch);
     anyhow::ensure!(
         held <= known,
-        "--data-dir: the log holds entries of epoch {held}, the stored view is of epoch {known}: the view that \
-         was stored last is lost, and with it what this node promised; delete the node's claim, not its pod \
-         (kubectl delete pvc NAME --wait=false), and the operator fills it anew once others have everything"
+        "--data-dir: the log has entries of epoch {held}, but the stored view is of epoch \
+         {known}: the latest stored view was lost, so this node could accept writes from a \
+         replaced primary; delete the node's PVC, not its pod (kubectl delete pvc NAME \
+         --wait=false), and the operator resyncs it once the other nodes are in sync"
     );
     Ok(())
 }
@@ -95,10 +96,11 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         timing: timing(config),
     };
     let replica = Replica::new(start, clock.now());
-    // Only now: a start is told of damage, a running node ends.
+    // Set only now: damage found during startup is returned as an error, while later damage is
+    // fatal.
     signs.rebuildable.set_from_log(log.is_complete());
     let shared = Arc::new(shared(&state, &volume, signs));
-    disk_watch::look(&config.data_dir, &shared).context("--data-dir: its free space")?;
+    disk_watch::look(&config.data_dir, &shared).context("--data-dir: cannot determine the free space")?;
     let view = state.view();
     let hub = WatchHub::new(view.current_revision());
     state.set_event_sink(Arc::new(hub.clone()));
@@ -137,8 +139,8 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     })
 }
 
-/// Fits the log to the state. What was put aside of an earlier one goes once nothing is in doubt: until then it may
-/// be the best there is.
+/// Reconciles the log with the state. A quarantined state is removed only after a clean recovery;
+/// until then it may be the best copy.
 fn fit(
     volume: &Volume,
     (state, put_aside): (EtcdState, bool),
@@ -146,7 +148,7 @@ fn fit(
 ) -> anyhow::Result<(EtcdState, Fitted)> {
     let fitted = recovery::fit(log, recovered, state.applied())?;
     if let Some(doubt) = &fitted.doubt {
-        tracing::error!(%doubt, "this volume must not lead");
+        tracing::error!(%doubt, "this volume cannot become primary");
     } else if !put_aside {
         super::state::forget_damaged(volume)?;
     }
@@ -176,13 +178,13 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
     };
     let opened = with_room("opening the log", || Log::open(&dir, options))?;
     if let Some(torn) = &opened.2.torn {
-        tracing::info!(after = %torn.after, bytes = torn.bytes, "a torn tail of the log was cut");
+        tracing::info!(after = %torn.after, bytes = torn.bytes, "truncated a torn tail of the log");
     }
     Ok(opened)
 }
 
-/// Does what may find the disk full, again and again while it is: ending the process would only begin
-/// it anew, and again, until somebody makes room.
+/// Retries `act` while the disk is full. Exiting would only cause a crash loop until space is
+/// freed.
 pub(super) fn with_room<T, E>(
     doing: &str,
     mut act: impl FnMut() -> Result<T, E>,
@@ -196,7 +198,7 @@ where
             Ok(done) => return Ok(done),
             Err(error) if is_disk_full(&error) && waited_ms < DISK_ROOM_WAIT_MS => {
                 if waited_ms == 0 {
-                    tracing::error!(doing, %error, "the disk is full: the start waits for room");
+                    tracing::error!(doing, %error, "the disk is full; startup is waiting for disk space");
                 }
                 std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
                 waited_ms += DISK_CHECK_MS;
@@ -206,14 +208,14 @@ where
     }
 }
 
-/// Bytes of log to keep for nodes that come back: as asked for, or what a disk of this size can spare.
+/// Bytes of log to retain for returning nodes: the configured value, or what the disk can spare.
 fn retain_bytes(config: &Config, shared: &Shared) -> u64 {
     let total = shared.disk_total.load(Ordering::Relaxed);
     let affordable = LOG_RETAIN_BYTES.min(total / LOG_RETAIN_DISK_DIVISOR);
     config.log_retain_bytes.unwrap_or(affordable)
 }
 
-/// What the threads are made of.
+/// The recovered components that the threads take over.
 struct Parts {
     log: LogWriter,
     volume: Volume,
@@ -224,10 +226,10 @@ struct Parts {
     retain_bytes: u64,
 }
 
-/// How the threads are spoken to and listened to.
+/// Channels to and from the threads.
 pub(super) struct Handles {
     pub driver: mpsc::UnboundedSender<Command>,
-    /// The driver's thread, for what talks to peers.
+    /// The driver's runtime, on which peer connections also run.
     pub driver_thread: Handle,
     pub proposals: Arc<Proposals<Outcome>>,
     pub log_jobs: mpsc::UnboundedSender<LogJob>,
@@ -246,8 +248,8 @@ fn start_threads(
     (clock, client_url, forwarder): (Clock, &str, &Forwarder),
     servers: &Handle,
 ) -> anyhow::Result<Handles> {
-    // Unbounded, since the driver must never wait for the others: what is under way is bounded where
-    // it enters, by the limits on waiting commands and on the log's backlog.
+    // Unbounded, because the driver must never block. The in-flight limits and the log backlog
+    // bound the work on entry.
     let (driver, inbox) = mpsc::unbounded_channel();
     let (log_jobs, log_inbox) = jobs()?;
     let (apply_jobs, apply_inbox) = jobs()?;
@@ -299,9 +301,9 @@ fn start_threads(
     });
     spawn("log", move || log_thread.run())?;
     spawn("apply", move || apply_thread.run())?;
-    // One thread for the driver and the peers' connections, and that is more than thrift: between what the driver
-    // takes in and what it orders a connection does nothing, so what it passes on (a piece of a snapshot) never
-    // overtakes what the core had ordered before (to apply what came earlier).
+    // The driver and the peer connections must share one thread. No connection can then run between
+    // a driver input and its outputs, so a snapshot chunk never overtakes an apply job that the
+    // replica issued earlier.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -323,7 +325,7 @@ fn start_threads(
     })
 }
 
-/// The role before the driver has looked.
+/// The role before the driver first publishes one.
 fn unassigned(replica: &Replica) -> RoleInfo {
     RoleInfo {
         role: Role::Unassigned,

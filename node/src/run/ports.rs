@@ -1,6 +1,4 @@
-//! The node's ports: opened before anything serves, and watched for as long as the node runs.
-//!
-//! Never knows what is served.
+//! Binds the node's ports, and shuts the node down if one stops being served.
 
 use std::fmt::Display;
 
@@ -12,14 +10,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 
-/// Moves a port to another runtime: what listens there goes on when the others' threads hang in a disk.
+/// Moves a listener to another runtime, so that it stays responsive when this runtime's threads
+/// hang on the disk.
 pub(super) fn moved(listener: TcpListener, to: &Handle) -> std::io::Result<TcpListener> {
     let listener = listener.into_std()?;
     let _entered = to.enter();
     TcpListener::from_std(listener)
 }
 
-/// Ports that are open; opened before anything serves, so that a taken one ends the start.
+/// The bound ports. They are bound before any is served, so that a port in use fails the startup.
 pub(super) struct Ports {
     pub(super) client: TcpListener,
     pub(super) peer: Option<TcpListener>,
@@ -32,7 +31,7 @@ impl Ports {
         let client = bind("--client-listen", config.client_address()).await?;
         let (mut peer, mut control, mut probe) = (None, None, None);
         if !config.standalone {
-            // A socket belongs to the runtime that opens it.
+            // A socket is tied to the runtime that creates it.
             let opened = driver_thread.spawn(bind("--peer-listen", config.peer_listen));
             peer = Some(opened.await??);
             control = Some(bind("--control-listen", config.control_listen).await?);
@@ -51,10 +50,10 @@ impl Ports {
 
 async fn bind(flag: &'static str, address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {
     let bound = TcpListener::bind(address).await;
-    bound.with_context(|| format!("{flag} {address} cannot be listened on"))
+    bound.with_context(|| format!("cannot listen on {flag} {address}"))
 }
 
-/// Notices ports that are served no more. Cheap to clone.
+/// Detects ports whose server has stopped. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct PortWatch {
     shutdown: CancellationToken,
@@ -62,14 +61,14 @@ pub(super) struct PortWatch {
 }
 
 impl PortWatch {
-    /// Until `shutdown` every port is to be served. The first one that is not comes out of the receiver.
+    /// Watches ports until `shutdown`. The receiver yields the first failure.
     pub(super) fn until(shutdown: CancellationToken) -> (Self, mpsc::Receiver<anyhow::Error>) {
         let (ended, first) = mpsc::channel(1);
         (Self { shutdown, ended }, first)
     }
 
-    /// Serves a port. A node without it looks alive and is of no use: it has to end, so that somebody
-    /// notices and it is started anew.
+    /// Runs a port's server and reports if it stops early. A node without one of its ports looks
+    /// alive but is useless, so it must exit and be restarted.
     pub(super) async fn port<E: Display>(
         self,
         flag: &'static str,
@@ -77,11 +76,11 @@ impl PortWatch {
     ) {
         let error = match serves.await {
             Ok(()) if self.shutdown.is_cancelled() => return,
-            Ok(()) => anyhow!("{flag}: the port is served no more"),
-            Err(error) => anyhow!("{flag}: the port cannot be served: {error}"),
+            Ok(()) => anyhow!("{flag}: the server stopped unexpectedly"),
+            Err(error) => anyhow!("{flag}: the server failed: {error}"),
         };
         tracing::error!("{error}");
-        // One is enough to end the process.
+        // One error is enough to stop the process.
         let _ = self.ended.try_send(error);
     }
 }
@@ -97,7 +96,7 @@ mod tests {
         watch.clone().port("--client-listen", taken).await;
         let gone = async { Ok::<_, String>(()) };
         watch.port("--probe-listen", gone).await;
-        let error = first.recv().await.expect("it is told").to_string();
+        let error = first.recv().await.expect("the failure is reported").to_string();
         assert!(error.contains("--client-listen") && error.contains("no such metric"));
     }
 
@@ -108,6 +107,6 @@ mod tests {
         shutdown.cancel();
         let gone = async { Ok::<_, String>(()) };
         watch.port("--client-listen", gone).await;
-        assert!(first.recv().await.is_none(), "nobody is left to tell");
+        assert!(first.recv().await.is_none(), "no failure is reported");
     }
 }

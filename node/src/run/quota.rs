@@ -1,5 +1,5 @@
-//! Looks whether the state has reached its quota, and has it merged again while it has. Refuses nothing: that is done
-//! where requests arrive.
+//! Monitors the state's quota, and repeats merges while the state is near it. The request handlers
+//! enforce the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,13 +12,14 @@ use crate::config::Quota;
 use crate::limits::{MERGE_AGAIN_MAX_MS, MERGE_AGAIN_MS, QUOTA_LOOK_MS};
 use crate::replication::{NodeReplication, Shared};
 
-/// When to merge once more while large requests no longer fit below the quota. What kept the last merge from giving anything back, a log that took
-/// the room or a snapshot that still needed the old records, may be over, and no other compaction may come. Ever more
-/// rarely: a state that is full of what is needed gains nothing.
+/// Backoff for repeated merges while large requests do not fit under the quota. The last merge may
+/// have been blocked by something temporary, such as a large log or an open snapshot, and no
+/// further compaction may come to trigger one. The delay grows because merging a state full of live
+/// data gains nothing.
 struct MergeAgain {
     looks: u64,
     after_looks: u64,
-    /// A compaction since may have left much to give back.
+    /// The compacted revision. A new compaction resets the backoff, since it may have freed a lot.
     compacted: i64,
 }
 
@@ -53,8 +54,7 @@ impl MergeAgain {
     }
 }
 
-/// Looks whether the state has reached its quota. `follows_disk`: a volume may grow under a running node, and the
-/// quota with it.
+/// Polls the quota. With `follows_disk`, the quota grows when the volume is expanded online.
 pub(super) async fn watch_quota(
     node: Node<Arc<NodeReplication<Outcome>>>,
     shared: Arc<Shared>,
@@ -77,13 +77,13 @@ pub(super) async fn watch_quota(
                 tracing::warn!(
                     quota_bytes,
                     state_bytes,
-                    "the quota is reached: writes are refused"
+                    "the quota is reached; refusing writes"
                 );
             } else {
                 tracing::info!(
                     quota_bytes,
                     state_bytes,
-                    "below the quota again: writes are taken"
+                    "below the quota again; accepting writes"
                 );
             }
         }
@@ -109,9 +109,9 @@ mod tests {
                 .filter(|_| merges.is_time(true, compacted))
                 .count()
         };
-        assert_eq!((soon(7), soon(9)), (0, 1), "there was another compaction");
+        assert_eq!((soon(7), soon(9)), (0, 1), "a new compaction resets the backoff");
         merges.is_time(false, 9);
         let soon = (1..=first).filter(|_| merges.is_time(true, 9)).count();
-        assert_eq!(soon, 1, "another time it is reached");
+        assert_eq!(soon, 1, "dropping below the quota resets the backoff");
     }
 }

@@ -1,7 +1,5 @@
-//! Opens the state. What its engine left may be damaged: then it is put aside, and the state begins empty, to be
-//! rebuilt from the log or from a peer.
-//!
-//! Never decides what a node may do without its state: that is `recovery`.
+//! Opens the state. A damaged state is quarantined and replaced by an empty one, to be rebuilt from
+//! the log or from a peer. `recovery` then decides whether the node may lead.
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -24,18 +22,20 @@ use super::engine::with_room;
 use crate::limits::{DISK_CHECK_MS, LOG_GIVES_WAY_LOOKS_MAX};
 use crate::replication::{Fatal, LogRoom, Rebuildable, end_process};
 
-/// What the state and the rest of the node tell each other while they run.
+/// Flags shared between the storage engine and the rest of the node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Signs {
-    /// From where the state could be had again.
+    /// Whether a lost state could be rebuilt.
     pub rebuildable: Arc<Rebuildable>,
-    /// What the log takes for nodes that come back.
+    /// The log space that the state may reclaim.
     pub log_room: Arc<LogRoom>,
 }
 
-/// Opens the state on `volume`, and says whether what was there had to be put aside. `can_rebuild`: the log or
-/// another node has all of it. Otherwise a state that is damaged in one place is better than none, and is left as it is;
-/// so is one in use, as long as `signs` do not say that it could be had again.
+/// Opens the state on `volume`, and returns whether the existing one was quarantined.
+///
+/// `can_rebuild` means that the log or another node has all the data. Otherwise a damaged state is
+/// left in place, because a partly damaged state is better than none. `signs` applies the same rule
+/// to damage found later.
 pub(super) fn open(
     volume: &Volume,
     can_rebuild: bool,
@@ -48,26 +48,26 @@ pub(super) fn open(
         opened => return opened.map(|state| (state, false)),
     };
     let kept_in = aside.display();
-    tracing::error!(error = %format!("{damage:#}"), %kept_in, "the state is damaged: it begins empty, and is rebuilt");
-    // One that lies there already held all there was; this one was begun since, and never became whole.
+    tracing::error!(error = %format!("{damage:#}"), %kept_in, "the state is damaged; starting empty and rebuilding it");
+    // An existing quarantined state has all the data; this one is only an unfinished rebuild.
     let is_second = aside.exists();
     if is_second {
         FjallEngine::destroy(&dir).context("removing a damaged state")?;
     } else {
-        FjallEngine::rename(&dir, &aside).context("putting the damaged state aside")?;
+        FjallEngine::rename(&dir, &aside).context("quarantining the damaged state")?;
     }
     let begun = open_now().or_else(|error| {
         if !is_second {
-            // It was not for what the files hold.
-            FjallEngine::rename(&aside, &dir).context("putting the state back")?;
+            // An empty state fails too, so the files were not the cause.
+            FjallEngine::rename(&aside, &dir).context("restoring the quarantined state")?;
         }
         Err(error)
     });
     begun.map(|state| (state, true))
 }
 
-/// Removes what was put aside. For a node whose log and state are whole again: it needs the room, and until then
-/// this may be the best there is.
+/// Removes the quarantined state to free its space. Call this only once the log and the state are
+/// intact again; until then it may be the best copy.
 pub(super) fn forget_damaged(volume: &Volume) -> anyhow::Result<()> {
     FjallEngine::destroy(&volume.damaged_engine_dir()).context("removing a damaged state")
 }
@@ -84,11 +84,11 @@ fn open_in(volume: &Volume, signs: &Signs) -> anyhow::Result<EtcdState> {
         log_room: Arc::clone(&signs.log_room),
         aside: volume.damaged_engine_dir(),
     };
-    // Reads all there is.
+    // This scans the whole state, and so detects damage.
     Ok(EtcdState::open(Arc::new(engine))?)
 }
 
-/// Whether it is for what the files hold that the state cannot be opened.
+/// Whether the state failed to open because its files are damaged.
 fn is_corruption(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         let machine = cause.downcast_ref::<MachineError>();
@@ -98,18 +98,19 @@ fn is_corruption(error: &anyhow::Error) -> bool {
     })
 }
 
-/// An engine that ends the process when it meets damage in what was whole when it was opened: the next start
-/// puts it aside. Answers would be wrong or missing until then, here and on every node that is filled from it.
+/// An engine that exits the process if it finds damage at run time, so that the next start
+/// quarantines the state. Otherwise this node, and every node resynced from it, would serve wrong
+/// or missing data.
 struct Checked {
     engine: FjallEngine,
     rebuildable: Arc<Rebuildable>,
     log_room: Arc<LogRoom>,
-    /// Where a damaged state is put.
+    /// The quarantine directory.
     aside: PathBuf,
 }
 
 impl Checked {
-    /// What comes instead needs the room more than a state that nobody can read.
+    /// Removes the quarantined state if a snapshot restore needs its space.
     fn make_room(&self) -> Result<(), EngineError> {
         if self.engine.free_bytes() < ENGINE_RESYNC_RESERVE_BYTES {
             return FjallEngine::destroy(&self.aside);
@@ -117,8 +118,9 @@ impl Checked {
         Ok(())
     }
 
-    /// Has the log give up what it keeps for nodes that come back, if it is enough: they can be filled by a snapshot
-    /// instead, and whoever is being filled begins again. Whether that made any room.
+    /// Asks the log to release what it retains for returning nodes, if that would be enough, and
+    /// returns whether space was freed. Those nodes then resync from a snapshot, and a running
+    /// resync starts over.
     fn has_more_room(&self, lacking_bytes: u64) -> bool {
         if !self.log_room.has(lacking_bytes) {
             return false;
@@ -130,14 +132,14 @@ impl Checked {
             sleep(look);
             self.engine.free_bytes() > before_bytes
         });
-        // One file goes after the other.
+        // Segments are removed one at a time; wait for the rest.
         sleep(look);
         self.log_room.want(false);
         more
     }
 }
 
-/// Lets through what was read, and nothing that would have to be damage.
+/// Returns `read`, unless it failed because of damage and the state can be rebuilt; then exits.
 fn checked<T>(rebuildable: &Rebuildable, read: Result<T, EngineError>) -> Result<T, EngineError> {
     match read {
         Err(error) if rebuildable.holds() && error.is_corruption() => end_process(&Fatal {

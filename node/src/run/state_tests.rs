@@ -1,4 +1,4 @@
-//! A state that is damaged, on a volume of its own.
+//! Tests of opening a damaged state and reclaiming space, on a temporary volume.
 
 use super::*;
 use standby_core::{Entry, Epoch, Index, Position};
@@ -6,10 +6,10 @@ use standby_interface::StateMachine as _;
 use std::path::Path;
 use std::process::Command;
 
-/// Entries that open an epoch, and nothing else: enough for a state that has something.
+/// Number of epoch-opening entries to apply, so that the state is not empty.
 const ENTRIES: u64 = 40;
 
-/// Every few entries go to a file.
+/// Options that flush to a file every few entries.
 fn small() -> FjallOptions {
     FjallOptions {
         memtable_bytes: 512,
@@ -17,17 +17,17 @@ fn small() -> FjallOptions {
     }
 }
 
-/// A volume whose state has all the entries.
+/// A volume whose state has all entries applied.
 fn used_volume(dir: &Path) -> Volume {
-    let volume = Volume::open(dir, "a").expect("a new volume opens");
-    let engine = FjallEngine::open(&volume.engine_dir(), &small()).expect("a new engine opens");
-    let mut state = EtcdState::open(Arc::new(engine)).expect("it is empty");
+    let volume = Volume::open(dir, "a").expect("open a new volume");
+    let engine = FjallEngine::open(&volume.engine_dir(), &small()).expect("open a new engine");
+    let mut state = EtcdState::open(Arc::new(engine)).expect("open an empty state");
     for index in 1..=ENTRIES {
         let position = Position::new(Epoch(index), Index(index));
         let applied = state.apply(&[Entry::open(position)]);
-        applied.expect("the disk works");
+        applied.expect("disk I/O");
     }
-    state.checkpoint().expect("the disk works");
+    state.checkpoint().expect("disk I/O");
     volume
 }
 
@@ -35,18 +35,18 @@ fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool
     open(volume, can_rebuild, &Signs::default())
 }
 
-/// Flips a bit at the beginning and one in the middle of every file below `dir` that has `path` in its name.
+/// Flips a bit at the start and in the middle of every file under `dir` whose path contains `path`.
 fn damage(dir: &Path, path: &str) {
-    for entry in std::fs::read_dir(dir).expect("it is there") {
-        let file = entry.expect("it can be listed").path();
+    for entry in std::fs::read_dir(dir).expect("open the directory") {
+        let file = entry.expect("list the directory").path();
         if file.is_dir() {
             damage(&file, path);
         } else if file.to_string_lossy().contains(path) {
-            let mut bytes = std::fs::read(&file).expect("it can be read");
+            let mut bytes = std::fs::read(&file).expect("read the file");
             let middle = bytes.len() / 2;
             bytes[0] ^= 0x80;
             bytes[middle] ^= 0x80;
-            std::fs::write(&file, bytes).expect("it can be written");
+            std::fs::write(&file, bytes).expect("write the file");
         }
     }
 }
@@ -56,20 +56,20 @@ fn a_damaged_state_is_put_aside_and_begins_empty() {
     for path in ["/current", "/tables/"] {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let volume = used_volume(dir.path());
-        let (whole, put_aside) = opened(&volume, true).expect("it opens");
+        let (whole, put_aside) = opened(&volume, true).expect("open the state");
         assert_eq!((whole.applied().index, put_aside), (Index(ENTRIES), false));
         drop(whole);
         let first = volume.damaged_engine_dir().join("first");
         for again in [false, true] {
             damage(&volume.engine_dir(), path);
-            let (state, put_aside) = opened(&volume, true).expect("it begins anew");
+            let (state, put_aside) = opened(&volume, true).expect("start with an empty state");
             assert_eq!(
                 (state.applied(), put_aside),
                 (Position::START, true),
                 "{path}"
             );
-            assert_eq!(first.exists(), again, "it had all there was");
-            std::fs::write(&first, "").expect("it was put aside");
+            assert_eq!(first.exists(), again, "the first quarantined state is kept");
+            std::fs::write(&first, "").expect("the quarantine directory exists");
         }
     }
 }
@@ -88,10 +88,10 @@ fn a_damaged_state_that_was_put_aside_stays_until_it_is_forgotten() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
-    drop(opened(&volume, true).expect("it begins anew"));
-    let (_state, put_aside) = opened(&volume, true).expect("it opens");
+    drop(opened(&volume, true).expect("start with an empty state"));
+    let (_state, put_aside) = opened(&volume, true).expect("open the state");
     assert!(!put_aside && volume.damaged_engine_dir().exists());
-    forget_damaged(&volume).expect("the disk works");
+    forget_damaged(&volume).expect("disk I/O");
     assert!(!volume.damaged_engine_dir().exists());
 }
 
@@ -99,7 +99,7 @@ fn a_damaged_state_that_was_put_aside_stays_until_it_is_forgotten() {
 fn the_state_gives_back_space_through_what_watches_over_it() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let engine = Checked {
-        engine: FjallEngine::open(dir.path(), &small()).expect("a new engine opens"),
+        engine: FjallEngine::open(dir.path(), &small()).expect("open a new engine"),
         rebuildable: Arc::default(),
         log_room: Arc::default(),
         aside: dir.path().join("aside"),
@@ -108,13 +108,13 @@ fn the_state_gives_back_space_through_what_watches_over_it() {
     let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![7; 1 << 20]));
     let write = |value| {
         let changes = vec![(key.clone(), value)];
-        engine.write(Batch { changes }).expect("the disk works");
+        engine.write(Batch { changes }).expect("disk I/O");
     };
     write(Some(value));
-    engine.reclaim().expect("the disk works");
+    engine.reclaim().expect("disk I/O");
     let before = engine.disk_bytes();
     write(None);
-    engine.reclaim().expect("the disk works");
+    engine.reclaim().expect("disk I/O");
     assert!(engine.disk_bytes() < before / 2);
 }
 
@@ -146,7 +146,7 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     };
     let opened = FjallEngine::open(&dir.path().join("engine"), &options);
     let engine = Checked {
-        engine: opened.expect("a new engine opens"),
+        engine: opened.expect("open a new engine"),
         rebuildable: Arc::default(),
         log_room: Arc::default(),
         aside: dir.path().join("aside"),
@@ -154,21 +154,21 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     for key in 0..64_u8 {
         let value = Bytes::from(vec![key; 1 << 20]);
         let changes = vec![(Bytes::from(vec![key]), Some(value))];
-        engine.write(Batch { changes }).expect("the disk works");
+        engine.write(Batch { changes }).expect("disk I/O");
     }
     let kept = dir.path().join("log");
-    std::fs::write(&kept, vec![1; 140 << 20]).expect("it fits");
-    let refused = engine.engine.reclaim().expect("the disk works");
+    std::fs::write(&kept, vec![1; 140 << 20]).expect("write the stand-in log");
+    let refused = engine.engine.reclaim().expect("disk I/O");
     assert!(
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
         "{refused:?}"
     );
     let room = Arc::clone(&engine.log_room);
     room.hold(1 << 20);
-    let refused = engine.reclaim().expect("the disk works");
+    let refused = engine.reclaim().expect("disk I/O");
     assert!(
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
-        "it has too little"
+        "the log holds too little to help"
     );
     room.hold(140 << 20);
     let log = std::thread::spawn(move || {
@@ -177,8 +177,8 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
         }
         std::fs::remove_file(kept)
     });
-    assert_eq!(engine.reclaim().expect("the disk works"), Reclaimed::Done);
-    log.join().expect("it ends").expect("it was there");
+    assert_eq!(engine.reclaim().expect("disk I/O"), Reclaimed::Done);
+    log.join().expect("the thread finishes").expect("remove the stand-in log");
     assert!(!engine.log_room.is_wanted());
 }
 
@@ -187,13 +187,13 @@ fn a_state_of_a_newer_version_is_left_as_it_is() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     let version = volume.engine_dir().join("1/version");
-    std::fs::write(&version, b"FJL\x04").expect("it can be written");
+    std::fs::write(&version, b"FJL\x04").expect("write the file");
     assert!(opened(&volume, true).is_err());
     assert!(!volume.damaged_engine_dir().exists());
 }
 
 #[test]
-#[should_panic(expected = "the process ends: reading the state")]
+#[should_panic(expected = "fatal error, exiting: reading the state")]
 fn damage_that_a_running_node_meets_ends_it() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
@@ -201,7 +201,7 @@ fn damage_that_a_running_node_meets_ends_it() {
     let met = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
     let rebuildable = Rebuildable::default();
     rebuildable.set_from_peer(true);
-    // Whatever is read.
+    // Any damage error will do.
     let _never = checked(&rebuildable, met);
 }
 

@@ -1,4 +1,4 @@
-//! What a node tells its clients when it is primary no more, or may be none without knowing.
+//! What clients see when a primary is replaced, or may have been replaced without knowing.
 
 use standby_interface::Role;
 
@@ -8,11 +8,11 @@ use crate::limits::{
     VIEW_ASK_EVERY_MS,
 };
 
-/// What a few messages take with the delays used here, and what is rounded up.
+/// Allowance for a few messages at the latencies used here, plus rounding.
 const SOME_MESSAGES_MS: u64 = 200;
 
 fn role(cluster: &Cluster, at: usize) -> (Role, bool) {
-    let live = cluster.live(at).expect("it runs");
+    let live = cluster.live(at).expect("the node is running");
     let info = live.role.borrow();
     (info.role, info.primary_alive)
 }
@@ -23,11 +23,11 @@ fn clients_of_a_primary_that_nobody_answers_are_told_that_they_have_none() {
     assert_eq!(role(&cluster, 0), (Role::Primary, true));
     cluster.cut(0, 1);
     cluster.pass(PRIMARY_UNANSWERED_MS - SOME_MESSAGES_MS);
-    assert_eq!(role(&cluster, 0), (Role::Primary, true), "it is early");
+    assert_eq!(role(&cluster, 0), (Role::Primary, true), "before the timeout");
     cluster.pass(2 * SOME_MESSAGES_MS);
     assert_eq!(role(&cluster, 0), (Role::Primary, false));
     cluster.mend(0, 1);
-    cluster.until("a primary again", 3 * PRIMARY_UNANSWERED_MS, |now| {
+    cluster.until("the primary is alive again", 3 * PRIMARY_UNANSWERED_MS, |now| {
         role(now, 0) == (Role::Primary, true)
     });
     cluster.check(0);
@@ -40,7 +40,7 @@ fn a_primary_that_is_cut_off_hears_of_its_successor_from_a_replica() {
     cluster.cut(0, 2);
     cluster.promote(1, &[1, 2]);
     cluster.pass(PRIMARY_UNANSWERED_MS);
-    // The replica follows another by now, and does not come here by itself.
+    // The replica follows the new primary, so it does not connect to the old one.
     cluster.mend(0, 2);
     let asks_after_ms = VIEW_ASK_AFTER_MS + 2 * VIEW_ASK_EVERY_MS;
     let limit_ms = asks_after_ms + PEER_CONNECT_MS + SOME_MESSAGES_MS;
@@ -65,10 +65,10 @@ fn a_primary_whose_disk_hangs_lets_its_clients_go_when_another_is_named() {
     cluster.promote(1, &[0, 1, 2]);
     cluster.pass(2 * REPORT_PACE_MS);
     assert_eq!(role(&cluster, 0), (Role::Follower, false));
-    assert_eq!(cluster.waiting(), 0, "they are refused");
+    assert_eq!(cluster.waiting(), 0, "waiting writes are refused");
     cluster.write(0);
     cluster.pass(2 * REPORT_PACE_MS);
-    assert_eq!(cluster.waiting(), 0, "so is who comes later");
+    assert_eq!(cluster.waiting(), 0, "new writes are refused too");
     cluster.pair(1, 2);
     cluster.write_all(1, 10);
     cluster.set_hanging(0, false);
@@ -85,7 +85,7 @@ fn commands_whose_clients_gave_up_do_not_gather_before_a_disk_that_hangs() {
     }
     cluster.give_up_waiting();
     cluster.pass(3 * FORGET_EVERY_MS);
-    let live = cluster.live(0).expect("it runs");
+    let live = cluster.live(0).expect("the node is running");
     assert_eq!(live.proposals.take().len(), 0);
     cluster.set_hanging(0, false);
     cluster.write_all(0, 10);

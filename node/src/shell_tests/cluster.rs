@@ -1,5 +1,5 @@
-//! A simulated cluster, driven from outside step by step: who is told which view, what is written, what
-//! breaks; and what must be true of all of it at the end.
+//! A simulated cluster that tests drive step by step: they push views, write and inject faults,
+//! then check the invariants.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,20 +23,20 @@ use super::node::{self, Live, Seat, cluster_id};
 use crate::limits::PRIMARY_SILENT_MS;
 use crate::replication::{Command, NODE_ENDS, Told};
 
-/// How much time passes in a step.
+/// Simulated time per step.
 const STEP_MS: u64 = 1;
-/// Longer than anything may take that heals by itself.
+/// Upper bound on the time to recover from any transient fault.
 pub const HEALED_MS: u64 = PRIMARY_SILENT_MS + DEAD_AFTER_MS + 10_000;
-/// How long a node may take to say how it is.
+/// Timeout for a status query.
 const STATUS_MS: u64 = 100;
-/// Connections that a node may have open while links break and heal: with each other node the one that
-/// stands, and those of the last seconds that nobody knows to be dead yet.
+/// Maximum open connections per node during faults: one live connection per peer, plus recent ones
+/// not yet detected as dead.
 const OPEN_MAX: usize = 24;
-/// Bytes of a command.
+/// Size of each written command.
 const COMMAND_BYTES: usize = 700;
 
 thread_local! {
-    /// What was said by panics on this thread, which is all of a simulation's.
+    /// The panic messages of this thread, on which the whole simulation runs.
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -55,7 +55,7 @@ fn note_panics() {
     });
 }
 
-/// A small generator, so that faults are determined by a number.
+/// A small xorshift generator, so that a seed determines the faults.
 pub struct Dice(u64);
 
 impl Dice {
@@ -72,13 +72,13 @@ impl Dice {
 
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         let at = usize::try_from(self.roll(from.len() as u64));
-        from[at.expect("smaller than a length")]
+        from[at.expect("an index fits a usize")]
     }
 }
 
 type Answer = Result<(Position, ()), ReplicationError>;
 
-/// Some nodes, and the recorded view.
+/// The simulated nodes and their recorded view.
 pub struct Cluster {
     pub sim: Sim<'static>,
     pub links: Links,
@@ -92,7 +92,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// `count` nodes without a view. Messages take so long.
+    /// Creates `count` nodes without a view, with message latencies in `delay_ms`.
     pub fn new(seed: u64, count: usize, delay_ms: RangeInclusive<u64>) -> Self {
         eprintln!("seed {seed}");
         note_panics();
@@ -138,12 +138,13 @@ impl Cluster {
         }
     }
 
-    /// Three nodes, the first of them primary and the second waited for. Messages take up to `delay_ms`.
+    /// Three nodes: a primary, its synchronous standby and a replica. Messages take up to
+    /// `delay_ms`.
     pub fn of_three(seed: u64, delay_ms: u64) -> Self {
         Self::of_three_with(seed, 1..=delay_ms)
     }
 
-    /// The same with nodes in far places: every message takes `delay_ms`, never less.
+    /// Like [`Self::of_three`], but every message takes exactly `delay_ms`.
     pub fn of_three_far(seed: u64, delay_ms: u64) -> Self {
         Self::of_three_with(seed, delay_ms..=delay_ms)
     }
@@ -155,7 +156,7 @@ impl Cluster {
         cluster
     }
 
-    /// Lets a little time pass. A process that has ended by itself is started again.
+    /// Advances the simulation by one step, and restarts any process that exited.
     pub fn step(&mut self) {
         let stepped = self.sim.step();
         stepped.unwrap_or_else(|error| panic!("{error}"));
@@ -186,7 +187,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass until something is true; says how much did.
+    /// Steps until `is` holds, and returns the elapsed milliseconds.
     pub fn until(&mut self, what: &str, limit_ms: u64, is: impl Fn(&mut Self) -> bool) -> u64 {
         let begun = self.sim.elapsed();
         loop {
@@ -197,12 +198,12 @@ impl Cluster {
             let passed = self.sim.elapsed().saturating_sub(begun).as_millis();
             assert!(
                 passed < u128::from(limit_ms),
-                "not within {limit_ms} ms: {what}; {}",
+                "timed out after {limit_ms} ms waiting for {what}; {}",
                 self.describe()
             );
         }
         let passed = self.sim.elapsed().saturating_sub(begun).as_millis();
-        u64::try_from(passed).expect("a short time")
+        u64::try_from(passed).expect("fits a u64")
     }
 
     fn describe(&mut self) -> String {
@@ -215,14 +216,14 @@ impl Cluster {
     }
 
     pub fn id(&self, at: usize) -> NodeId {
-        self.live(at).expect("it runs").node
+        self.live(at).expect("the node is running").node
     }
 
     pub fn store(&self, at: usize) -> Arc<Mutex<Store>> {
         Arc::clone(&self.seats[at].store)
     }
 
-    /// What its processes said that ended by themselves.
+    /// How many times the node exited with a fatal error.
     pub fn ended(&self, at: usize) -> usize {
         self.seats[at].ended.lock().len()
     }
@@ -231,7 +232,7 @@ impl Cluster {
         self.acknowledged.len()
     }
 
-    /// What the node says of itself, if it runs and answers.
+    /// The node's status, if it is running and answers.
     pub fn status(&mut self, at: usize) -> Option<Status> {
         let live = self.live(at)?;
         let (reply, mut status) = oneshot::channel();
@@ -245,7 +246,7 @@ impl Cluster {
         None
     }
 
-    /// Tells these nodes the recorded view.
+    /// Pushes the recorded view to the nodes `to`.
     pub fn tell(&self, to: &[usize], await_nodes: &BTreeSet<NodeId>) {
         let peers = self.seats.iter().map(|seat| PeerAddress {
             name: seat.name.clone(),
@@ -265,7 +266,7 @@ impl Cluster {
                 await_nodes: await_nodes.clone(),
                 previous_stopped: false,
             };
-            // A process that ends just now hears of it later.
+            // A process that is just exiting learns the view later.
             let _ = live.driver.send(Command::Told(told));
             let _ = live.driver.send(Command::Input(input));
         }
@@ -284,15 +285,15 @@ impl Cluster {
         });
     }
 
-    /// Records a view and tells these nodes.
+    /// Records a view and pushes it to the nodes `to`.
     fn record(&mut self, next: View, to: &[usize]) {
         let view = self.view.as_ref().expect("a view is recorded");
-        view.check_successor(&next).expect("it may follow");
+        view.check_successor(&next).expect("a valid view change");
         self.view = Some(next);
         self.tell(to, &BTreeSet::new());
     }
 
-    /// Makes the primary wait for another node, as soon as that one has everything.
+    /// Makes `with` the synchronous standby as soon as it is in sync.
     pub fn pair(&mut self, primary: usize, with: usize) {
         let standby = BTreeSet::from([self.id(with)]);
         let everybody = self.everybody();
@@ -314,7 +315,7 @@ impl Cluster {
         });
     }
 
-    /// Makes another node primary; only these are told.
+    /// Promotes a node, and pushes the view only to the nodes `to`.
     pub fn promote(&mut self, at: usize, to: &[usize]) {
         let next = self.view.as_ref().expect("recorded").promote(self.id(at));
         self.record(next, to);
@@ -323,7 +324,7 @@ impl Cluster {
         });
     }
 
-    /// Writes something where the primary is, if it runs.
+    /// Submits a write to a node, if it is running.
     pub fn write(&mut self, at: usize) {
         let Some(live) = self.live(at) else { return };
         let mut command = format!("command {:06} ", self.written).into_bytes();
@@ -332,13 +333,13 @@ impl Cluster {
         self.written += 1;
         let (reply, answer) = oneshot::channel();
         if live.proposals.add((command.clone(), reply)) {
-            // A process that ends just now answers nothing.
+            // A process that is just exiting never answers.
             let _ = live.driver.send(Command::Proposed);
         }
         self.waiting.push((command, answer));
     }
 
-    /// Writes so much, a command a step, and waits until all of it is acknowledged.
+    /// Submits `count` writes, one per step, and waits until all are answered.
     pub fn write_all(&mut self, at: usize, count: usize) {
         for _ in 0..count {
             self.write(at);
@@ -347,22 +348,22 @@ impl Cluster {
         self.until("acknowledgements", HEALED_MS, |now| now.waiting.is_empty());
     }
 
-    /// Writes that are not answered yet.
+    /// The number of unanswered writes.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Has a node's disk hang, or go on.
+    /// Makes a node's disk hang or recover.
     pub fn set_hanging(&self, at: usize, hangs: bool) {
         self.seats[at].hangs.store(hangs, Ordering::Relaxed);
     }
 
-    /// Forgets writes that nobody will answer any more: they are in doubt.
+    /// Abandons the unanswered writes, whose outcomes are then unknown.
     pub fn give_up_waiting(&mut self) {
         self.waiting.clear();
     }
 
-    /// Kills the process; its host goes on and refuses connections.
+    /// Kills the process. Its host stays up and refuses connections.
     pub fn kill(&mut self, at: usize) {
         let name = self.seats[at].name.clone();
         self.down.insert(at);
@@ -382,7 +383,7 @@ impl Cluster {
         (self.seats[one].name.clone(), self.seats[other].name.clone())
     }
 
-    /// Loses everything that `from` sends to `to`.
+    /// Drops everything that `from` sends to `to`.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
         let (from, to) = self.names(from, to);
         self.links.cut(&from, &to);
@@ -402,7 +403,7 @@ impl Cluster {
         self.sim.repair(one, other);
     }
 
-    /// Holds back what two nodes send each other, until it is released.
+    /// Delays all traffic between two nodes until it is released.
     pub fn hold(&mut self, one: usize, other: usize) {
         let (one, other) = self.names(one, other);
         self.sim.hold(one, other);
@@ -413,18 +414,18 @@ impl Cluster {
         self.sim.release(one, other);
     }
 
-    /// Waits until all nodes have applied all that the primary has; then nothing that was ever
-    /// acknowledged is missing or stands elsewhere, all say the same, nothing is there twice, and no
-    /// connection is left over.
+    /// Waits until all nodes are in sync and no connection has leaked. Then checks that their
+    /// states are identical, and that every acknowledged write is present exactly once, at its
+    /// position.
     pub fn check(mut self, primary: usize) {
-        self.until("everybody has everything", HEALED_MS, |now| {
+        self.until("all nodes in sync", HEALED_MS, |now| {
             let image = |at: usize| now.seats[at].store.lock().now.position;
             let same = (0..now.seats.len()).all(|at| image(at) == image(primary));
             let last = now.live(primary).map(|live| live.shared.commit());
             same && now.waiting.is_empty() && last == Some(image(primary).index)
         });
         let count = self.seats.len();
-        self.until("one connection a follower", HEALED_MS, |now| {
+        self.until("one connection per follower", HEALED_MS, |now| {
             (0..count).all(|at| {
                 let wanted = if at == primary { count - 1 } else { 1 };
                 now.seats[at].open.load(Ordering::Relaxed) == wanted
@@ -434,7 +435,7 @@ impl Cluster {
             .map(|at| self.seats[at].store.lock().now.clone())
             .collect();
         for (at, image) in images.iter().enumerate() {
-            assert!(*image == images[primary], "n{at} says something else");
+            assert!(*image == images[primary], "the state of n{at} differs from the primary's");
         }
         let found: BTreeMap<_, _> = images[primary].commands.iter().cloned().collect();
         for (position, command) in &self.acknowledged {

@@ -1,4 +1,4 @@
-//! Nodes that are killed in the middle of something, and started again on what is on their volumes.
+//! Nodes killed in mid-operation and restarted from their volumes, and resyncs over slow links.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use standby_core::replica::{LinkState, RoleKind};
 use super::cluster::{Cluster, HEALED_MS};
 use crate::limits::PRIMARY_SILENT_MS;
 
-/// Commands that the log keeps for a node that is away.
+/// A number of commands that the log retains for an absent node.
 const KEPT: usize = 80;
-/// Commands after which the log has given up its beginning.
+/// A number of commands after which the start of the log has been released.
 const RELEASED_AFTER: usize = 500;
 
 #[test]
@@ -64,13 +64,13 @@ fn nodes_that_were_all_killed_find_each_other_by_what_is_on_their_volumes() {
             cluster.start(at);
             cluster.pass(300);
         }
-        let role = cluster.status(0).expect("it runs").role;
-        assert_eq!(role, RoleKind::Restarted, "of an epoch it led before");
-        // Nobody tells the others anything.
+        let role = cluster.status(0).expect("the node is running").role;
+        assert_eq!(role, RoleKind::Restarted, "it led the stored epoch before the restart");
+        // The view is pushed only to the primary.
         cluster.promote(0, &[0]);
         for at in [1, 2] {
             cluster.until("a follower of the new epoch", HEALED_MS, |now| {
-                let status = now.status(at).expect("it runs");
+                let status = now.status(at).expect("the node is running");
                 let link = status.primary_link.map(|link| link.state);
                 let epoch = status.view.map(|view| view.epoch.0);
                 (epoch, link) == (Some(3), Some(LinkState::Up))
@@ -82,8 +82,8 @@ fn nodes_that_were_all_killed_find_each_other_by_what_is_on_their_volumes() {
     }
 }
 
-/// Three nodes, of which the third lacks what the others' logs have given up, and is far from the primary,
-/// so that a snapshot is under way for a while: messages take `far_ms` each way.
+/// Three nodes, of which the third needs a snapshot. Its link to the primary has a latency of
+/// `far_ms`, so the transfer takes a while.
 fn one_lags(seed: u64, far_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_three(seed, 3);
     cluster.kill(2);
@@ -96,10 +96,10 @@ fn one_lags(seed: u64, far_ms: u64) -> Cluster {
 
 fn until_pieces(cluster: &mut Cluster, pieces: usize) {
     let store = cluster.store(2);
-    cluster.until("pieces of a snapshot", HEALED_MS, |_| {
+    cluster.until("snapshot chunks", HEALED_MS, |_| {
         store.lock().pieces >= pieces
     });
-    assert_eq!(store.lock().restored, 0, "not the whole of it");
+    assert_eq!(store.lock().restored, 0, "the snapshot is still incomplete");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_node_on_another_continent_is_filled_by_a_snapshot() {
     for far_ms in [60, 130, 300] {
         let mut cluster = one_lags(80, far_ms);
         let store = cluster.store(2);
-        cluster.until("a whole snapshot", HEALED_MS, |_| {
+        cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1
         });
         cluster.write_all(0, 5);
@@ -117,18 +117,18 @@ fn a_node_on_another_continent_is_filled_by_a_snapshot() {
 
 #[test]
 fn a_message_that_takes_longer_than_any_silence_may_last_arrives() {
-    // All that the log keeps, in one message.
+    // The whole retained log fits in one message.
     let mut cluster = Cluster::of_three(90, 3);
     cluster.kill(2);
     cluster.write_all(0, KEPT);
     cluster.links.slow("n2", 4);
     cluster.start(2);
-    let commit = cluster.live(0).expect("it runs").shared.commit();
-    let took_ms = cluster.until("all of the log", 60_000, |now| {
+    let commit = cluster.live(0).expect("the node is running").shared.commit();
+    let took_ms = cluster.until("the whole log", 60_000, |now| {
         now.status(2).is_some_and(|status| status.durable >= commit)
     });
     assert!(took_ms > PRIMARY_SILENT_MS, "{took_ms}");
-    assert_eq!(cluster.store(2).lock().restored, 0, "not by a snapshot");
+    assert_eq!(cluster.store(2).lock().restored, 0, "no snapshot was used");
 }
 
 #[test]
@@ -140,8 +140,8 @@ fn over_a_line_that_is_both_slow_and_long_a_node_is_given_the_log_too() {
     let far = Duration::from_millis(300);
     cluster.sim.set_link_latency("n0", "n2", far);
     cluster.start(2);
-    let commit = cluster.live(0).expect("it runs").shared.commit();
-    cluster.until("all of the log", 120_000, |now| {
+    let commit = cluster.live(0).expect("the node is running").shared.commit();
+    cluster.until("the whole log", 120_000, |now| {
         now.status(2).is_some_and(|status| status.durable >= commit)
     });
 }
@@ -151,7 +151,7 @@ fn a_node_at_the_end_of_a_slow_line_is_filled_by_a_snapshot() {
     let mut cluster = one_lags(95, 40);
     cluster.links.slow("n2", 20);
     let store = cluster.store(2);
-    cluster.until("a whole snapshot", 120_000, |_| store.lock().restored == 1);
+    cluster.until("a restored snapshot", 120_000, |_| store.lock().restored == 1);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_node_that_is_killed_while_it_takes_in_a_snapshot_takes_in_a_whole_one_later
         cluster.write_all(0, 5);
         cluster.start(2);
         let store = cluster.store(2);
-        cluster.until("a whole snapshot", HEALED_MS, |_| {
+        cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1
         });
         cluster.check(0);
@@ -176,12 +176,12 @@ fn a_primary_that_is_killed_while_it_sends_a_snapshot_leaves_no_half_one_behind(
         let mut cluster = one_lags(70, 40);
         until_pieces(&mut cluster, pieces);
         cluster.kill(0);
-        cluster.until("the end of who took it in", HEALED_MS, |now| {
+        cluster.until("the receiver to exit", HEALED_MS, |now| {
             now.ended(2) == 1
         });
         cluster.promote(1, &[1, 2]);
         let store = cluster.store(2);
-        cluster.until("a whole snapshot", HEALED_MS, |_| {
+        cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1
         });
         cluster.pair(1, 2);
@@ -201,14 +201,14 @@ fn a_link_that_is_cut_during_a_snapshot_ends_it_within_the_limit_and_it_begins_a
         } else {
             cluster.cut(0, 2);
         }
-        let waited_ms = cluster.until("the end of who took it in", HEALED_MS, |now| {
+        let waited_ms = cluster.until("the receiver to exit", HEALED_MS, |now| {
             now.ended(2) == 1
         });
         let limit_ms = PRIMARY_SILENT_MS;
         assert!(waited_ms <= limit_ms + 100, "{waited_ms} ms");
         cluster.mend(0, 2);
         let store = cluster.store(2);
-        cluster.until("a whole snapshot", HEALED_MS, |_| {
+        cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1
         });
         cluster.check(0);

@@ -1,4 +1,4 @@
-//! Connections by themselves, between ends that follow a script instead of a core.
+//! Peer connection tests, with scripted endpoints in place of replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,23 +24,23 @@ use crate::peers::testing::context;
 use crate::peers::{dialer, listener};
 use crate::replication::{Command, PeerLink};
 
-/// What one end was told, by connection.
+/// What one endpoint received, by connection.
 #[derive(Default)]
 struct Heard {
-    /// Numbers of messages, in the order in which they came.
+    /// Message numbers, in arrival order.
     messages: BTreeMap<SessionId, Vec<u64>>,
-    /// Connections that ended.
+    /// Connections that closed.
     closed: Vec<SessionId>,
 }
 
 type Log = Arc<Mutex<Heard>>;
 
-/// Bytes of a large message: more than a connection takes in at once. One in so many is large.
+/// Size of a large message, which needs several reads. One message in `LARGE_ONE_IN` is large.
 const LARGE_BYTES: usize = 300_000;
 const LARGE_ONE_IN: u64 = 40;
 const PAUSE_MS: u64 = 15;
 
-/// A message that its number determines.
+/// A message whose content is derived from its number.
 fn message(number: u64) -> Message {
     let size = match number % LARGE_ONE_IN {
         0 => LARGE_BYTES,
@@ -56,10 +56,10 @@ fn message(number: u64) -> Message {
     }
 }
 
-/// Notes what comes on each connection, and what begins and ends; who `talks` sends numbered messages on
-/// each, from 0 on.
+/// Records the messages and lifetime of each connection. With `talks`, also sends messages numbered
+/// from 0 on each.
 async fn listen(mut told: UnboundedReceiver<Command>, log: Log, talks: bool) {
-    // Links that are not talked on stay open.
+    // Keeps the links open when not sending.
     let mut silent = Vec::new();
     while let Some(command) = told.recv().await {
         match command {
@@ -81,9 +81,9 @@ async fn listen(mut told: UnboundedReceiver<Command>, log: Log, talks: bool) {
                 let Message::Append { commit, .. } = &came else {
                     panic!("{came:?} was never sent");
                 };
-                assert_eq!(came, message(commit.0), "changed on its way");
+                assert_eq!(came, message(commit.0), "the message was corrupted in transit");
                 let mut log = log.lock();
-                let messages = log.messages.get_mut(&session).expect("it was announced");
+                let messages = log.messages.get_mut(&session).expect("the connection was registered");
                 messages.push(commit.0);
             }
             Command::Input(Input::Closed(session)) => log.lock().closed.push(session),
@@ -117,7 +117,7 @@ fn primary_at(host: &str) -> (Vec<PeerAddress>, String) {
     (vec![peer], String::new())
 }
 
-/// The host `p`, which accepts connections.
+/// Starts the host `p`, which accepts connections.
 fn accepting(sim: &mut Sim<'static>, links: &Links, talks: bool) -> Log {
     let log = Log::default();
     let (links, heard) = (links.clone(), Arc::clone(&log));
@@ -136,7 +136,7 @@ fn accepting(sim: &mut Sim<'static>, links: &Links, talks: bool) -> Log {
     log
 }
 
-/// The host `f`, which keeps a connection to `p`.
+/// Starts the host `f`, which maintains a connection to `p`.
 fn dialling(sim: &mut Sim<'static>, links: &Links) -> Log {
     let log = Log::default();
     let (links, heard) = (links.clone(), Arc::clone(&log));
@@ -156,7 +156,7 @@ fn dialling(sim: &mut Sim<'static>, links: &Links) -> Log {
     log
 }
 
-/// Says how many messages came whole, in order, from the first of each connection on.
+/// Asserts that each connection's messages arrived in order without gaps, and returns their number.
 fn whole_and_in_order(log: &Log) -> usize {
     let log = log.lock();
     for (session, messages) in &log.messages {
@@ -168,7 +168,7 @@ fn whole_and_in_order(log: &Log) -> usize {
 
 fn one_stands(log: &Log) {
     let log = log.lock();
-    assert_eq!(log.messages.len() - log.closed.len(), 1, "left over");
+    assert_eq!(log.messages.len() - log.closed.len(), 1, "leaked connections");
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn messages_arrive_whole_and_in_order_or_their_connection_ends() {
             whole_and_in_order(&at_p);
             whole_and_in_order(&at_f);
         }
-        // Long enough for every end that is dead to be found out.
+        // Long enough to detect every dead connection.
         pass(&mut sim, 60_000);
         assert!(whole_and_in_order(&at_p) > 1_000);
         assert!(whole_and_in_order(&at_f) > 1_000);
@@ -230,7 +230,7 @@ fn a_primary_that_accepts_and_says_nothing_is_dialled_anew_within_its_limit() {
                 kept.push(port.accept().await?);
                 times
                     .lock()
-                    .push(turmoil::sim_elapsed().expect("a simulation"));
+                    .push(turmoil::sim_elapsed().expect("running in a simulation"));
             }
         }
     });
@@ -258,7 +258,7 @@ fn no_more_connections_are_let_in_than_the_limit_and_ended_ones_make_room() {
             let mut kept = Vec::new();
             for _ in 0..PEER_CONNECTIONS_MAX + 20 {
                 let mut line = network.dial(&format!("p:{PEER_PORT}")).await?;
-                // Whoever is turned away may find that out here.
+                // A rejected connection may fail here.
                 let _ = line.write_all(b"").await;
                 kept.push(line);
             }
@@ -273,7 +273,7 @@ fn no_more_connections_are_let_in_than_the_limit_and_ended_ones_make_room() {
     assert_eq!(standing(), PEER_CONNECTIONS_MAX);
     sim.crash("f");
     pass(&mut sim, 60_000);
-    assert_eq!(standing(), 0, "their other end is gone");
+    assert_eq!(standing(), 0, "the peer is gone");
     sim.bounce("f");
     pass(&mut sim, 5_000);
     assert_eq!(standing(), PEER_CONNECTIONS_MAX);

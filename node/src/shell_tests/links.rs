@@ -1,13 +1,13 @@
-//! Links that are cut, one-way, slow, or hold everything back for a while.
+//! Replication over links that are partitioned, one-way, slow or stalled.
 
 use standby_core::replica::LinkState;
 
 use super::cluster::{Cluster, Dice, HEALED_MS};
 use crate::limits::{PEER_CONNECT_MS, REDIAL_LONGEST_MS, VIEW_ASK_AFTER_MS, VIEW_ASK_EVERY_MS};
 
-/// What a few messages take with the delays used here, and what is rounded up.
+/// Allowance for a few messages at the latencies used here, plus rounding.
 const SOME_MESSAGES_MS: u64 = 200;
-/// Within it a follower dials again once its primary can be reached.
+/// Maximum time for a follower to reconnect once its primary is reachable.
 const REDIALLED_MS: u64 = PEER_CONNECT_MS + REDIAL_LONGEST_MS + SOME_MESSAGES_MS;
 
 fn link(cluster: &mut Cluster, at: usize) -> Option<LinkState> {
@@ -16,7 +16,7 @@ fn link(cluster: &mut Cluster, at: usize) -> Option<LinkState> {
 }
 
 fn wait_for_link(cluster: &mut Cluster, at: usize, limit_ms: u64) -> u64 {
-    cluster.until("messages of the primary", limit_ms, |now| {
+    cluster.until("a link to the primary", limit_ms, |now| {
         link(now, at) == Some(LinkState::Up)
     })
 }
@@ -51,7 +51,7 @@ fn a_primary_that_is_heard_no_more_is_dialled_anew_as_soon_as_it_can_be() {
             cluster.write(0);
         }
         cluster.pass(7_000);
-        assert_eq!(cluster.acknowledged(), 0, "without the standby's word");
+        assert_eq!(cluster.acknowledged(), 0, "acknowledged without the standby");
         cluster.mend(0, 1);
         wait_for_link(&mut cluster, 1, REDIALLED_MS);
         cluster.check(0);
@@ -83,7 +83,7 @@ fn a_replica_that_takes_nothing_delays_nobody_and_is_given_up() {
         cluster.pass(20);
     }
     assert!(cluster.acknowledged() > 1_900);
-    let peers = cluster.status(0).expect("it runs").peers;
+    let peers = cluster.status(0).expect("the node is running").peers;
     assert_eq!(
         peers.iter().filter(|peer| peer.session.is_some()).count(),
         1
@@ -107,7 +107,7 @@ fn a_node_whose_primary_is_gone_hears_of_the_next_view_from_another_node() {
     cluster.check(1);
 }
 
-/// Breaks one link after the other while something is written, and lets each heal again.
+/// Injects and heals one link fault after another under write load.
 fn suffer(seed: u64, faults: usize) {
     let mut dice = Dice::new(seed);
     let mut cluster = Cluster::of_three(seed, 1 + dice.roll(40));
@@ -131,7 +131,7 @@ fn suffer(seed: u64, faults: usize) {
         cluster.pass(dice.roll(1_500));
     }
     let goal = cluster.acknowledged() + 10;
-    cluster.until("writes go on", HEALED_MS, |now| {
+    cluster.until("writes to resume", HEALED_MS, |now| {
         now.write(0);
         now.acknowledged() >= goal
     });

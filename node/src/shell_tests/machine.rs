@@ -1,4 +1,4 @@
-//! A state machine that remembers what it was given, in memory: what it saved last survives its node.
+//! An in-memory state machine that records its commands. Its last checkpoint survives a restart.
 
 use std::sync::Arc;
 
@@ -7,36 +7,36 @@ use parking_lot::Mutex;
 use standby_core::{Entry, EntryKind, Epoch, Index, Position};
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
 
-/// Entries in one piece of a snapshot: so few that it takes a while.
+/// Entries per snapshot chunk; small, so that a transfer takes a while.
 const PIECE_ENTRIES: usize = 1;
 
 /// The state at one position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
-    /// What was applied last.
+    /// The last applied position.
     pub position: Position,
     /// Every command, in order.
     pub commands: Vec<(Position, Bytes)>,
 }
 
-/// What a node's state is and what of it would survive.
+/// A node's current state and its durable copy.
 #[derive(Debug, Default)]
 pub struct Store {
-    /// As applied, for tests to look at.
+    /// The applied state, for tests to inspect.
     pub now: Image,
-    /// As saved.
+    /// The state at the last checkpoint.
     pub saved: Image,
-    /// Pieces of snapshots that were taken in, ever.
+    /// Total number of snapshot chunks restored.
     pub pieces: usize,
-    /// Snapshots that were taken in whole, ever.
+    /// Total number of snapshots completely restored.
     pub restored: usize,
 }
 
-/// The state machine of one run of a node.
+/// The state machine for one run of a node.
 pub struct Machine(Arc<Mutex<Store>>);
 
 impl Machine {
-    /// Goes on from what was saved.
+    /// Resumes from the last checkpoint.
     pub fn open(store: &Arc<Mutex<Store>>) -> Self {
         let mut found = store.lock();
         found.now = found.saved.clone();
@@ -72,7 +72,7 @@ impl SnapshotSource for Pieces {
 impl StateMachine for Machine {
     type Outcome = ();
 
-    /// Never all of several at once.
+    /// Applies only half of a batch, to exercise partial application.
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<()>, MachineError> {
         let entries = &entries[..entries.len().div_ceil(2)];
         let now = &mut self.0.lock().now;

@@ -1,13 +1,12 @@
-//! The node's network shell on a simulated network, with time that is simulated too: real drivers, logs,
-//! volumes, dialers, listeners and connections, several nodes in one thread, while links are cut, hold
-//! back and delay, and nodes are killed and started again at every step of what they do.
+//! Tests of the node's I/O layer on a simulated network with simulated time. Several nodes run real
+//! drivers, logs, volumes, dialers, listeners and connections on one thread, while links are
+//! partitioned, stalled and delayed, and nodes are killed and restarted.
 //!
-//! Simulated: TCP and its delays, time, the operator (who tells views without a network), the state
-//! machine (a list in memory that survives as of its last checkpoint). What the log's and the state's
-//! threads do, is done by tasks of the simulation, a job at a time; between jobs a node may be killed.
+//! TCP, time, the operator and the state machine are simulated. Tasks stand in for the log and
+//! apply threads and run one job at a time, so a node can be killed between any two jobs.
 //!
-//! Seeds are fixed and printed. They decide delays, the order of hosts and the faults; in which order
-//! `tokio::select!` looks at what is ready, they do not.
+//! Seeds are fixed and printed. They determine the delays, the host order and the faults, but not
+//! the order in which `tokio::select!` polls its branches.
 
 mod clients;
 mod cluster;

@@ -1,6 +1,6 @@
-//! The simulated network behind the door that the product goes through, with what the simulation leaves
-//! out: connections to hosts that cannot be reached hang instead of being refused, and the system gives
-//! up connections whose other end is gone, as the options of real sockets have it do.
+//! The simulated implementation of the peer network traits. It adds what turmoil omits: connecting
+//! to an unreachable host hangs instead of being refused, and connections to vanished peers time
+//! out, as the real socket options make them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,19 +19,19 @@ use turmoil::net::{TcpListener, TcpStream};
 use crate::limits::{PEER_KEEPALIVE_MS, PEER_KEEPALIVES_MAX};
 use crate::peers::network::{Accept, Dial};
 
-/// Where peers listen.
+/// The simulated peer port.
 pub const PEER_PORT: u16 = 2380;
-/// After so long without a word the system has found out whether the other end is there.
+/// Idle time after which TCP keepalive has detected a vanished peer.
 const IDLE_MS: u64 = PEER_KEEPALIVE_MS * (1 + PEER_KEEPALIVES_MAX as u64);
 
-/// What was sent and not taken for so long ends a connection here: sooner than the system is told to, and healing takes
-/// less of the tests' time.
+/// A connection times out when sent data stays unread this long. Shorter than the real timeout, to
+/// keep the tests fast.
 pub const DEAD_AFTER_MS: u64 = 15_000;
 
-/// How often a connection looks whether it is dead.
+/// Interval between a connection's liveness checks.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// What one end has sent, and what it has taken of what the other sent.
+/// Bytes that one endpoint has sent and read.
 #[derive(Clone, Copy, Default)]
 struct Carried {
     sent: u64,
@@ -40,34 +40,34 @@ struct Carried {
 
 #[derive(Default)]
 struct Known {
-    /// Directions in which nothing arrives, by name.
+    /// Partitioned directions, as `(from, to)` host names.
     cut: BTreeSet<(String, String)>,
-    /// Hosts that run, and on which nobody listens.
+    /// Hosts that are up but refuse connections.
     refusing: BTreeSet<String>,
-    /// Bytes that a host takes in a millisecond, where the way there is slow.
+    /// Receive rate of throttled hosts, in bytes per millisecond.
     slow: BTreeMap<String, usize>,
-    /// Ends of connections that somebody holds, by own address and the other's.
+    /// Open connection endpoints, by local and remote address.
     ends: BTreeMap<(SocketAddr, SocketAddr), Carried>,
 }
 
-/// What is known of all links at once.
+/// The shared state of all links.
 #[derive(Clone, Default)]
 pub struct Links(Arc<Mutex<Known>>);
 
 impl Links {
-    /// Nothing that `from` sends arrives at `to`.
+    /// Drops everything that `from` sends to `to`.
     pub fn cut(&self, from: &str, to: &str) {
         self.0.lock().cut.insert((from.into(), to.into()));
     }
 
-    /// Both ways work again.
+    /// Heals both directions.
     pub fn mend(&self, one: &str, other: &str) {
         let mut known = self.0.lock();
         known.cut.remove(&(one.into(), other.into()));
         known.cut.remove(&(other.into(), one.into()));
     }
 
-    /// Whether the host answers for a process that does not run.
+    /// Sets whether the host refuses connections, as it does while its process is down.
     pub fn set_refusing(&self, host: &str, refusing: bool) {
         let mut known = self.0.lock();
         if refusing {
@@ -77,7 +77,7 @@ impl Links {
         }
     }
 
-    /// All ways to `host` carry no more than so many bytes in a millisecond.
+    /// Limits the rate at which `host` receives, in bytes per millisecond.
     pub fn slow(&self, host: &str, bytes_a_ms: usize) {
         self.0.lock().slow.insert(host.into(), bytes_a_ms);
     }
@@ -144,7 +144,7 @@ impl Dial for Network {
     async fn dial(&self, address: &str) -> io::Result<Line> {
         let (host, _) = address.split_once(':').expect("host and port");
         if self.links.is_cut(&self.me, host) {
-            // The simulation would refuse at once, or let in whom no answer reaches.
+            // turmoil would refuse immediately, or accept across a one-way partition.
             std::future::pending::<()>().await;
         }
         if self.links.refuses(host) {
@@ -154,7 +154,7 @@ impl Dial for Network {
     }
 }
 
-/// A port that peers connect to.
+/// A listening peer port.
 pub struct Port {
     listener: TcpListener,
     network: Network,
@@ -169,19 +169,19 @@ impl Accept for Port {
     }
 }
 
-/// A connection.
+/// A simulated TCP connection.
 pub struct Line {
     inner: TcpStream,
-    /// The own address, and the other's.
+    /// The local and remote addresses.
     ends: (SocketAddr, SocketAddr),
     network: Network,
     look: Pin<Box<Sleep>>,
-    /// When something came last.
+    /// When data last arrived.
     heard_at: Instant,
-    /// What the other end had taken of what was sent, when that last changed.
+    /// Bytes that the peer has read; `taken_at` is when that last changed.
     taken: u64,
     taken_at: Instant,
-    /// The way is slow: nothing more comes before this ends.
+    /// On a throttled link, the delay before the next read.
     pause: Option<Pin<Box<Sleep>>>,
 }
 
@@ -190,8 +190,8 @@ impl Line {
         self.network.links.0.lock()
     }
 
-    /// Whether the system would end the connection: what was sent is not taken, or nothing came for long
-    /// and nobody is there to answer when asked.
+    /// Whether the kernel would time the connection out: sent data stays unread, or keepalive
+    /// probes find the peer gone.
     fn is_dead(&mut self) -> bool {
         let (own, other) = (self.ends, (self.ends.1, self.ends.0));
         let known = self.known();
@@ -209,7 +209,7 @@ impl Line {
 }
 
 impl Line {
-    /// Reads what the way carries.
+    /// Reads, subject to the host's rate limit.
     fn poll_some(
         &mut self,
         context: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! One node of a simulated cluster: what `run` puts together, without threads and ports for clients.
+//! One simulated node: the components that `run` assembles, without threads or a client port.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,32 +26,32 @@ use crate::replication::{
     Proposals, Shared, Tail, jobs,
 };
 
-/// How long the disk, or the state, takes for what waits.
+/// Simulated duration of a log or state job.
 const WORK_MS: u64 = 1;
-/// Bytes that are applied between checkpoints.
+/// Bytes applied between checkpoints.
 const CHECKPOINT_BYTES: u64 = 16 << 10;
-/// Bytes of log that are kept.
+/// Bytes of log to retain.
 const RETAIN_BYTES: u64 = 96 << 10;
-/// Bytes of a file of the log.
+/// Size of a log segment.
 const SEGMENT_BYTES: u64 = 32 << 10;
 
-/// A place for a node: what outlives its process.
+/// The parts of a node that outlive its process.
 pub struct Seat {
     pub name: String,
     pub dir: PathBuf,
     pub store: Arc<Mutex<Store>>,
     pub network: Network,
-    /// Connections that it has open, of either kind.
+    /// Number of open connections, inbound and outbound.
     pub open: Arc<AtomicUsize>,
-    /// Whether its disk takes what it is given and never answers.
+    /// Whether the disk hangs.
     pub hangs: Arc<AtomicBool>,
-    /// The process that runs, if one does.
+    /// The running process, if any.
     pub live: Mutex<Option<Live>>,
-    /// What processes said that ended by themselves.
+    /// The fatal error messages of earlier processes.
     pub ended: Mutex<Vec<String>>,
 }
 
-/// How a running node is spoken to.
+/// Handles to a running node.
 #[derive(Clone)]
 pub struct Live {
     pub node: NodeId,
@@ -65,7 +65,8 @@ pub fn cluster_id() -> ClusterId {
     ClusterId("simulated".into())
 }
 
-/// Is dropped by a thread of its own: a runtime inside it may not be dropped within another.
+/// Drops its value on a separate thread, because a tokio runtime must not be dropped inside
+/// another.
 struct Apart<T: Send + 'static>(Option<T>);
 
 impl<T: Send + 'static> Apart<T> {
@@ -82,7 +83,7 @@ impl<T: Send + 'static> Drop for Apart<T> {
     }
 }
 
-/// Does the log's work, a job at a time; appends that wait go together, as on its thread.
+/// Stands in for the log thread, running one job at a time with the same batching of appends.
 async fn keep_log(
     mut thread: Apart<LogThread>,
     behind: UnboundedSender<LogJob>,
@@ -105,7 +106,7 @@ async fn keep_log(
     }
 }
 
-/// Does the state's work, a job at a time.
+/// Stands in for the apply thread, running one job at a time.
 async fn keep_state(
     mut thread: Apart<ApplyThread<Machine>>,
     mut inbox: UnboundedReceiver<ApplyJob<()>>,
@@ -125,19 +126,19 @@ async fn keep_state(
     }
 }
 
-/// Runs a node until its process would end.
+/// Runs a node until its process would exit.
 pub async fn run(seat: Arc<Seat>) -> turmoil::Result {
     let mut tasks = start(&seat).await?;
-    let mut ends = vec![tasks.join_next().await.expect("there are some")];
+    let mut ends = vec![tasks.join_next().await.expect("the node has tasks")];
     *seat.live.lock() = None;
-    // The end of one task may have ended another.
+    // One task's exit may have stopped others.
     ends.extend(std::iter::from_fn(|| tasks.try_join_next()));
-    // Otherwise connections of this process would live on.
+    // Otherwise this process's connections would stay open.
     tasks.shutdown().await;
     let mut panics = ends.into_iter().filter_map(Result::err);
     let said = panics.find_map(said_at_the_end);
     let Some(said) = said.filter(|said| said.starts_with(NODE_ENDS)) else {
-        return Err(format!("a task of {} ended by itself", seat.name).into());
+        return Err(format!("a task of {} exited unexpectedly", seat.name).into());
     };
     seat.ended.lock().push(said);
     Ok(())
@@ -148,7 +149,7 @@ fn said_at_the_end(error: JoinError) -> Option<String> {
     panic.downcast::<String>().ok().map(|said| *said)
 }
 
-/// What a start finds on the volume.
+/// What startup recovers from the volume.
 struct Found {
     volume: Volume,
     stored: Option<StoredView>,
@@ -202,14 +203,14 @@ fn open(seat: &Seat) -> turmoil::Result<Found> {
     })
 }
 
-/// What connections to peers are made of.
+/// The inputs of the peer connection tasks.
 struct ForPeers {
     context: Arc<PeerContext<()>>,
     follow: watch::Receiver<Option<NodeId>>,
     addresses: dialer::Addresses,
 }
 
-/// The role before the driver has looked.
+/// The role before the driver first publishes one.
 fn unassigned(replica: &Replica) -> RoleInfo {
     RoleInfo {
         role: Role::Unassigned,
@@ -225,7 +226,7 @@ fn known_addresses(stored: Option<&StoredView>) -> (Vec<PeerAddress>, String) {
     })
 }
 
-/// Begins the work that threads do in a real node.
+/// Starts the tasks that stand in for a real node's threads.
 fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live, ForPeers)> {
     let shared = Arc::new(Shared::new(found.machine.applied().index));
     let tail = Arc::new(Tail::new(found.reader.clone()));

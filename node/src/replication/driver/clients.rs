@@ -1,5 +1,5 @@
-//! Commands and reads of clients on their way to the core: taken together, refused where nothing would come
-//! of them, and forgotten when nobody waits for the answer any more.
+//! The driver's handling of client commands and reads: batching them, refusing those that cannot
+//! succeed, and dropping abandoned ones.
 
 use std::sync::atomic::Ordering;
 
@@ -13,8 +13,8 @@ use crate::limits::{FORGET_EVERY_MS, GROUPS_UNDER_WAY};
 use crate::replication::Proposal;
 
 impl<O: Send + 'static> Driver<O> {
-    /// Proposes what waits, unless enough is on its way to the disk: what comes meanwhile then goes
-    /// together.
+    /// Proposes the queued commands, unless enough batches are in flight. In that case they
+    /// accumulate into a larger batch.
     pub(super) fn propose(&mut self) {
         let durable = self.parts.replica.log().durable();
         while self.under_way.pop_front_if(|end| *end <= durable).is_some() {}
@@ -27,7 +27,7 @@ impl<O: Send + 'static> Driver<O> {
 
     fn propose_all(&mut self) {
         let mut proposals = self.parts.proposals.take();
-        // Who gave up comes again: it would be written twice.
+        // A client that timed out will retry, so its command would be written twice.
         proposals.retain(|(_, reply)| !reply.is_closed());
         if proposals.is_empty() {
             return;
@@ -55,8 +55,8 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// Nobody is refused for a planned move: who comes from now on waits, and who came before is written
-    /// (V8: the synchronous node gets everything).
+    /// Ensures that a switchover refuses no client. New requests are held, and queued ones are
+    /// written and reach the synchronous node (V8).
     pub(super) fn before_stepping_down(&mut self, epoch: Epoch) {
         let replica = &self.parts.replica;
         if replica.accepts_proposals() && replica.epoch() == epoch {
@@ -65,12 +65,12 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// Another is primary, and this node has only not stored that yet, for which its disk may take for ever:
-    /// whoever waits here is better there.
+    /// Fails all waiting requests so that clients can retry on the new primary. This node has yet
+    /// to store the view that names it, which can take indefinitely on a hung disk.
     pub(super) fn let_clients_go(&mut self) {
         self.pending.refuse_all(&ReplicationError::RoleLost);
         for reply in std::mem::take(&mut self.reads).into_values() {
-            // A client that has gone does not need the answer.
+            // The client may have disconnected.
             let _ = reply.send(Err(ReplicationError::RoleLost));
         }
     }
@@ -85,8 +85,8 @@ impl<O: Send + 'static> Driver<O> {
         ticket
     }
 
-    /// Forgets whom nobody waits for any more. What enters is bounded by how many wait at once: without this
-    /// a disk that hangs would let what they left behind grow without end.
+    /// Drops the requests whose clients are gone. The in-flight limits count only waiting clients,
+    /// so with a hung disk, abandoned requests would otherwise accumulate without bound.
     pub(super) fn forget_who_gave_up(&mut self) {
         let now = self.parts.clock.now();
         if now < self.forget_due {
@@ -98,10 +98,10 @@ impl<O: Send + 'static> Driver<O> {
     }
 }
 
-/// Refuses commands before anything of them is written.
+/// Fails commands that have not been written.
 fn refuse<O>(proposals: Vec<Proposal<O>>, refusal: &ReplicationError) {
     for (_, reply) in proposals {
-        // A client that has gone does not need the answer.
+        // The client may have disconnected.
         let _ = reply.send(Err(refusal.clone()));
     }
 }

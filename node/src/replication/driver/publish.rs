@@ -1,5 +1,5 @@
-//! What others read of the driver: role and view for clients, and the sign for the control streams that the
-//! operator should look. Never changes what the core does.
+//! Publishes the role and the view for clients, and signals the control sessions when a report is
+//! due.
 
 use std::sync::atomic::Ordering;
 
@@ -12,14 +12,14 @@ use crate::limits::{OPERATOR_HEARD_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS};
 use crate::replication::digest::Digest;
 
 impl<O: Send + 'static> Driver<O> {
-    /// Publishes the role for clients, and wakes the control streams when the operator should know.
+    /// Publishes the role, and wakes the control sessions if the operator should get a report.
     pub(super) fn publish(&mut self) {
         let now = self.parts.clock.now();
         let replica = &self.parts.replica;
-        // Writers wait for what the operator does next.
+        // Skip rate limiting while writers are waiting for the operator's next step.
         let awaited = replica.view().is_none_or(|view| !view.can_acknowledge())
             || replica.role_kind() == RoleKind::SteppedDown
-            // Requests were held until now, and look at the role when they go on.
+            // Held requests check the role when they resume.
             || (replica.serves() && self.parts.role.borrow().role == Role::PrimaryWaiting);
         self.publish_owed = now < self.digest_due && !awaited;
         if self.publish_owed {
@@ -39,8 +39,8 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// Notes since when somebody who must have each write is silent. Who is not even connected was heard when
-    /// he last was.
+    /// Updates the time by which every awaited node had replied. A disconnected node leaves it
+    /// unchanged.
     fn note_answers(&mut self, status: &Status, now: Micros) {
         let awaited = |peer: &&PeerStatus| peer.awaited;
         let silent = status.peers.iter().filter(awaited).map(|peer| peer.silent);
@@ -48,9 +48,9 @@ impl<O: Send + 'static> Driver<O> {
         self.answered_at = self.answered_at.max(heard_at);
     }
 
-    /// Whether clients here have a primary. One whom neither those who must have each write nor an operator
-    /// says anything may have been replaced without hearing of it. Its read lease would not do: where nodes are
-    /// far from each other it never has one.
+    /// Whether to report a live primary to clients. A primary that has no contact with its awaited
+    /// nodes or the operator may have been replaced without knowing. The read lease cannot serve as
+    /// the test, because on high-latency links it is never held.
     fn primary_alive(&self, status: &Status, now: Micros) -> bool {
         if let Some(link) = &status.primary_link {
             return link.state == LinkState::Up;
@@ -61,7 +61,7 @@ impl<O: Send + 'static> Driver<O> {
         status.serving && heard
     }
 
-    /// What clients are told of a primary that is none any more, although its disk has not taken that in yet.
+    /// The role of a replaced primary that has not stored the new view yet.
     fn deposed(&self) -> RoleInfo {
         RoleInfo {
             role: Role::Follower,
@@ -104,7 +104,8 @@ impl<O: Send + 'static> Driver<O> {
     }
 }
 
-/// Whether another node is heard that has everything and that the view says so of: it can lead, and fill this one.
+/// Whether another node is reachable, in sync and in the view's complete set, so that it could lead
+/// and resync this one.
 fn another_has_all(status: &Status) -> bool {
     let link = status.primary_link.as_ref();
     let limit = Micros::from_millis(PRIMARY_UNANSWERED_MS);

@@ -1,4 +1,4 @@
-//! What the driver publishes while it takes in one command after the other.
+//! Tests of what the driver publishes between commands.
 
 use standby_core::ClusterId;
 use standby_core::replica::{Start, Timing};
@@ -9,9 +9,9 @@ use tokio::sync::mpsc::unbounded_channel;
 
 use super::*;
 
-/// A driver without threads: what it orders is lost, and the test says what became of it.
+/// A driver without worker threads. Its jobs are dropped, and the test supplies the completions.
 fn driver(dir: &std::path::Path) -> Driver<()> {
-    let (_, reader, _) = Log::open(dir, LogOptions::default()).expect("a new log opens");
+    let (_, reader, _) = Log::open(dir, LogOptions::default()).expect("open a new log");
     let clock = Clock::start();
     let start = Start {
         cluster_id: ClusterId("c".into()),
@@ -30,7 +30,7 @@ fn driver(dir: &std::path::Path) -> Driver<()> {
         primary_alive: false,
     };
     Driver::new(DriverParts {
-        // So long ago that whoever led before has no lease any more.
+        // Started long enough ago for any earlier lease to have expired.
         replica: Replica::new(start, Micros(0)),
         inbox: unbounded_channel().1,
         proposals: Arc::default(),
@@ -88,7 +88,7 @@ fn a_report_grants_no_read_lease_before_the_commit_index_is_published() {
     assert_eq!(
         driver.leased_read(),
         None,
-        "nobody can know yet what is committed"
+        "the commit index is not published yet"
     );
     driver.settle();
     let last = driver.parts.replica.log().last().index;

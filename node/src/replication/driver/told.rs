@@ -1,4 +1,5 @@
-//! News that are not for the core: room on the disk, a snapshot that broke off, addresses. Never steps the core.
+//! Handles notifications that bypass the replica: disk space changes, checkpoints, interrupted
+//! snapshots and new addresses.
 
 use standby_core::Index;
 
@@ -12,22 +13,22 @@ impl<O: Send + 'static> Driver<O> {
                 self.parts.changed.send_modify(|count| *count += 1);
                 let shared = &self.parts.shared;
                 if shared.wants_room() {
-                    // What the log keeps for nodes that come back is room now, and no checkpoint may follow.
+                    // Release the retained log now, because another checkpoint may never come.
                     self.release(shared.checkpoint());
                 }
             }
             Told::SnapshotBroken => {
                 if self.parts.replica.is_restoring() {
                     end_process(&Fatal {
-                        what: "a snapshot that was being taken in broke off",
-                        error: "the next start goes on with the state that was there before, and asks for \
-                                another snapshot"
+                        what: "a snapshot restore was interrupted",
+                        error: "the next start resumes from the previous state and requests another \
+                             snapshot"
                             .into(),
                     });
                 }
             }
             Told::Checkpoint(checkpoint) => self.release(checkpoint),
-            // An operator that slept through an election says where everybody was then.
+            // Ignore stale addresses from an operator that missed a leader election.
             Told::Addresses {
                 epoch: Some(epoch), ..
             } if epoch < self.parts.replica.epoch() => {}
@@ -50,11 +51,11 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    /// Has the log give up what is not worth keeping, now that the state is durable up to `checkpoint`.
+    /// Asks the log thread to release what is no longer needed after a checkpoint.
     fn release(&self, checkpoint: Index) {
         let status = self.parts.replica.status(self.parts.clock.now());
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
-        // Whoever takes in a snapshot needs all that comes after it.
+        // A follower that is restoring a snapshot needs every entry after it.
         let filled = self.filling.first().map(|_| Index(0));
         let peers = connected.map(|peer| peer.durable).chain(filled).min();
         self.log_job(LogJob::Release {
