@@ -12,9 +12,9 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::clock::Clock;
 use crate::http::Readiness;
+use crate::k8s::cache::Stores;
+use crate::leader::isolation::Reach;
 use crate::metrics::Metrics;
-use crate::reach::Reach;
-use crate::stores::Stores;
 
 /// Namespace and name of a `StandbyCluster`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,28 +1,17 @@
 //! The operator's process: flags, logs, the election, and everything that runs while it leads.
 
-mod access;
-mod actor;
-mod api;
 mod clock;
 mod context;
-mod convert;
-mod election;
+mod controller;
 mod flags;
-mod heartbeats;
 mod http;
+mod k8s;
+mod leader;
 mod limits;
-mod line;
-mod lives;
 mod metrics;
-mod reach;
-mod reconcile;
-mod remembered;
-mod stores;
-mod stream;
-mod supervisor;
+mod nodes;
 #[cfg(test)]
-mod testkit;
-mod tls;
+mod test_support;
 
 use std::sync::Arc;
 
@@ -39,18 +28,20 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use tracing_subscriber::EnvFilter;
 
-use crate::access::Access;
 use crate::clock::Clock;
 use crate::context::{Context, Wakers};
-use crate::election::{Candidate, Ended};
+use crate::controller::supervisor;
 use crate::flags::{Flags, LogFormat};
 use crate::http::Readiness;
+use crate::k8s::cache::view_watermark::Remembered;
+use crate::k8s::cache::{self, Stores};
+use crate::k8s::clients::Access;
+use crate::leader::election::{Candidate, Ended};
+use crate::leader::isolation::Patience;
+use crate::leader::term::{self, Life};
 use crate::limits::{CUT_OFF_PAUSE_MS, EVENTS_QUEUED_MAX, SHUTDOWN_MS, ms};
-use crate::lives::Life;
 use crate::metrics::Metrics;
-use crate::reach::Patience;
-use crate::remembered::Remembered;
-use crate::stores::Stores;
+use crate::nodes::heartbeat_thread;
 
 /// As in the node: what a burst of work took goes back to the system after some seconds.
 #[global_allocator]
@@ -64,7 +55,7 @@ fn main() -> anyhow::Result<()> {
     rustls::crypto::ring::default_provider()
         .install_default()
         .map_err(|_| anyhow::anyhow!("another TLS provider was installed before"))?;
-    let heartbeats = heartbeats::start().context("no thread for heartbeats")?;
+    let heartbeats = heartbeat_thread::start().context("no thread for heartbeats")?;
     // There, because that thread outlives the loss of the leadership: no signal may fall between two lives.
     let stop = CancellationToken::new();
     let told = heartbeats.block_on(async { stop_on_signal(stop.clone()) })?;
@@ -72,7 +63,7 @@ fn main() -> anyhow::Result<()> {
     let remembered = flags.memory_dir.as_deref();
     let remembered = remembered.map(Remembered::in_folder).unwrap_or_default();
     let patience = Patience::default();
-    lives::live(|| {
+    term::live(|| {
         let kept = (remembered.clone(), patience.clone());
         run(flags.clone(), heartbeats.clone(), kept, stop.clone())
     })
@@ -123,7 +114,7 @@ async fn run(
         .context("no way to the API server: neither a service account nor a kubeconfig")?;
     let access = Access::new(config).context("the API server cannot be spoken to")?;
     let (metrics, readiness) = (Arc::new(Metrics::new()?), Arc::new(Readiness::default()));
-    readiness.wait(stores::TOPIC, "nothing has been listed yet");
+    readiness.wait(cache::TOPIC, "nothing has been listed yet");
     let probed = (readiness.clone(), metrics.clone());
     let serving = tokio::spawn(http::serve(flags.listen, probed.0, probed.1, stop.clone()));
     let clock = Clock::start();

@@ -12,7 +12,7 @@ use prometheus::{
 use standby_api::StandbyClusterStatus;
 
 use crate::context::Key;
-use crate::line::Rank;
+use crate::k8s::priority_limiter::Rank;
 
 /// Buckets of the steps of a failover, in seconds.
 const STEP_BUCKETS_SECONDS: [f64; 14] = [
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_forgotten_cluster_is_counted_no_more() {
         let metrics = Metrics::new().expect("the metrics are consistent");
-        let key = crate::testkit::key();
+        let key = crate::test_support::key();
         let mut status = StandbyClusterStatus::default();
         status
             .conditions

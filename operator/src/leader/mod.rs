@@ -1,0 +1,5 @@
+//! Leader election, and what happens when this replica gains or loses leadership.
+
+pub mod election;
+pub mod isolation;
+pub mod term;

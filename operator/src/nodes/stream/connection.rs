@@ -1,0 +1,33 @@
+//! How a node is reached: TCP and TLS, one connection for one session. Nothing is dialled anew here.
+
+use std::io;
+
+use rustls_pki_types::ServerName;
+use standby_control::session::OperatorSession;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::{SessionError, Target};
+use crate::limits::{NODE_CONNECT_MS, NODE_HANDSHAKE_MS, ms};
+use crate::nodes::tls::OperatorTls;
+
+/// A session with a node. Dropping it closes the connection.
+pub(super) type Connection = OperatorSession<TlsStream<TcpStream>>;
+
+/// Connects, and makes sure of who answers.
+pub(super) async fn open(target: &Target, tls: &OperatorTls) -> Result<Connection, SessionError> {
+    let name = ServerName::try_from(target.pod.clone())?;
+    let connector = TlsConnector::from(tls.config()?);
+    let stream = timeout(ms(NODE_CONNECT_MS), TcpStream::connect(&target.address))
+        .await
+        .map_err(io::Error::from)?
+        .map_err(SessionError::Connect)?;
+    stream.set_nodelay(true).map_err(SessionError::Connect)?;
+    let encrypted = timeout(ms(NODE_HANDSHAKE_MS), connector.connect(name, stream))
+        .await
+        .map_err(|_| SessionError::Timeout)?
+        .map_err(SessionError::Handshake)?;
+    Ok(OperatorSession::new(encrypted))
+}

@@ -1,0 +1,410 @@
+//! The stream against a control server of our own on loopback, with real certificates.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use standby_control::session::{NodeSession, OperatorSession, PROTOCOL};
+use standby_control::v1;
+use standby_core::{ClusterId, Epoch, Micros, NodeId, View};
+use standby_operator_core::build::pki::{Authority, Issued, Subject};
+use standby_operator_core::detect::{Detector, Loss, Thresholds};
+use standby_operator_core::observe::Stream as State;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use super::{Common, Heard, NodeStream, Orders, SessionError, Target, Task};
+use crate::clock::Clock;
+use crate::limits::{NODE_SESSION_SILENT_MS, ms};
+use crate::nodes::tls::OperatorTls;
+use crate::test_support::key;
+
+/// Far above anything these tests wait for.
+const LIMIT: Duration = Duration::from_secs(20);
+const QUEUE: usize = 1_024;
+
+/// A node that hands on every order and answers it with a report.
+struct FakeNode {
+    orders: mpsc::Sender<v1::Order>,
+    volume: String,
+}
+
+impl FakeNode {
+    async fn session<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) {
+        let mut operator = NodeSession::new(io);
+        while let Ok(Some(order)) = operator.hear().await {
+            let node = v1::NodeId {
+                name: "db-1".into(),
+                volume: self.volume.clone(),
+            };
+            let report = v1::Report {
+                answers: order.sequence,
+                node: Some(node),
+                cluster_id: "c".into(),
+                run: "r".into(),
+                ..v1::Report::default()
+            };
+            if self.orders.send(order).await.is_err() || operator.tell(&report).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+struct Node {
+    address: SocketAddr,
+    orders: mpsc::Receiver<v1::Order>,
+    stop: CancellationToken,
+    ended: tokio::task::JoinHandle<()>,
+}
+
+fn issue(authority: &Authority, subject: &Subject<'_>) -> Issued {
+    authority
+        .issue(subject, Timestamp::now())
+        .expect("a certificate")
+}
+
+fn server_config(issued: &Issued) -> ServerConfig {
+    // As the process does at its start; a second time is no error here.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let mut roots = RootCertStore::empty();
+    let authority = CertificateDer::from_pem_slice(issued.ca_pem.as_bytes());
+    roots.add(authority.expect("a certificate")).expect("a CA");
+    let chain = CertificateDer::pem_slice_iter(issued.certificate_pem.as_bytes());
+    let chain: Result<Vec<_>, _> = chain.collect();
+    let key = PrivateKeyDer::from_pem_slice(issued.key_pem.as_bytes());
+    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build();
+    let mut config = ServerConfig::builder()
+        .with_client_cert_verifier(verifier.expect("a verifier"))
+        .with_single_cert(chain.expect("certificates"), key.expect("a key"))
+        .expect("they fit");
+    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config
+}
+
+async fn node(authority: &Authority, pod: &str) -> Node {
+    let subject = Subject::Node {
+        cluster: "db",
+        namespace: "shop",
+        pod,
+    };
+    let issued = issue(authority, &subject);
+    let tls = TlsAcceptor::from(Arc::new(server_config(&issued)));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let (send, orders) = mpsc::channel(QUEUE);
+    let stop = CancellationToken::new();
+    let stopped = stop.clone();
+    let node = FakeNode {
+        orders: send,
+        volume: "00ff".into(),
+    };
+    let ended = tokio::spawn(async move {
+        let serve = async {
+            loop {
+                let (stream, _) = listener.accept().await.expect("a connection");
+                // Whoever is not let in, or does not let us, is another's to notice.
+                if let Ok(stream) = tls.accept(stream).await {
+                    node.session(stream).await;
+                }
+            }
+        };
+        tokio::select! {
+            () = serve => {}
+            () = stopped.cancelled() => {}
+        }
+    });
+    Node {
+        address,
+        orders,
+        stop,
+        ended,
+    }
+}
+
+impl Node {
+    async fn next(&mut self) -> v1::order::Order {
+        let order = timeout(LIMIT, self.orders.recv())
+            .await
+            .expect("in time")
+            .expect("an order");
+        order.order.expect("a kind")
+    }
+
+    async fn next_but_pings(&mut self) -> v1::order::Order {
+        loop {
+            let order = self.next().await;
+            if !matches!(order, v1::order::Order::Ping(_)) {
+                return order;
+            }
+        }
+    }
+}
+
+struct Operator {
+    stream: NodeStream,
+    wake: Arc<Notify>,
+    clock: Clock,
+    _tls: watch::Sender<Option<Arc<OperatorTls>>>,
+}
+
+fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
+    // As the process does at its start; a second time is no error here.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let issued = issue(authority, &Subject::Operator);
+    let tls = OperatorTls::new(
+        issued.certificate_pem.into_bytes(),
+        issued.key_pem.into_bytes(),
+        issued.ca_pem.into_bytes(),
+    );
+    let (send, tls) = watch::channel(Some(Arc::new(tls)));
+    let (wake, clock) = (Arc::new(Notify::new()), Clock::start());
+    let common = Common {
+        key: key(),
+        clock,
+        wake: wake.clone(),
+        tls,
+        ping: Duration::from_millis(50),
+        runtime: tokio::runtime::Handle::current(),
+    };
+    let target = Target {
+        pod: pod.into(),
+        uid: "uid".into(),
+        address: address.to_string(),
+    };
+    Operator {
+        stream: NodeStream::start(target, common),
+        wake,
+        clock,
+        _tls: send,
+    }
+}
+
+impl Operator {
+    /// Waits until the stream's state is as asked, looking whenever it wakes the operator.
+    async fn until(&self, asked: impl Fn(&State, bool) -> bool) {
+        let look = async {
+            loop {
+                let woken = self.wake.notified();
+                let (state, report) = self.stream.state(self.clock.now(), &Thresholds::default());
+                if asked(&state, report.is_some()) {
+                    return;
+                }
+                woken.await;
+            }
+        };
+        timeout(LIMIT, look).await.expect("in time");
+    }
+}
+
+fn authority() -> Authority {
+    Authority::new("db", "shop", Timestamp::now()).expect("a CA")
+}
+
+fn push() -> Arc<v1::PushView> {
+    let view = View::first(ClusterId("c".into()), NodeId::new("db-1", "00ff"));
+    Arc::new(v1::PushView {
+        view: Some((&view).into()),
+        ..v1::PushView::default()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_wakes_the_operator_and_orders_are_sent_when_they_change() {
+    let authority = authority();
+    let mut node = node(&authority, "db-1").await;
+    let operator = dial(&authority, "db-1", node.address);
+    operator
+        .until(|state, reported| *state == State::Alive && reported)
+        .await;
+    operator.stream.order(Orders {
+        push: Some(push()),
+        step_down: None,
+    });
+    let told = node.next_but_pings().await;
+    assert!(
+        matches!(told, v1::order::Order::PushView(ref said) if *said == *push()),
+        "{told:?}"
+    );
+    operator.stream.order(Orders {
+        push: Some(push()),
+        step_down: Some(Epoch(1)),
+    });
+    node.next_but_pings().await;
+    let told = node.next_but_pings().await;
+    assert!(
+        matches!(told, v1::order::Order::StepDown(v1::StepDown { epoch: 1 })),
+        "{told:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_session_begins_with_what_the_node_has_to_know() {
+    let authority = authority();
+    let mut node = node(&authority, "db-1").await;
+    let operator = dial(&authority, "db-1", node.address);
+    operator.stream.order(Orders {
+        push: Some(push()),
+        step_down: None,
+    });
+    let told = node.next_but_pings().await;
+    assert!(matches!(told, v1::order::Order::PushView(_)), "{told:?}");
+    let report = {
+        operator.until(|_, reported| reported).await;
+        operator
+            .stream
+            .state(operator.clock.now(), &Thresholds::default())
+            .1
+    };
+    let report = report.expect("it reported");
+    assert_eq!(report.node, NodeId::new("db-1", "00ff"));
+    assert_eq!(report.pod_uid, "uid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_connection_counts_at_once() {
+    let authority = authority();
+    let node = node(&authority, "db-1").await;
+    let operator = dial(&authority, "db-1", node.address);
+    operator.until(|_, reported| reported).await;
+    node.stop.cancel();
+    node.ended.await.expect("the server ends");
+    drop(node.orders);
+    operator
+        .until(|state, _| *state == State::Lost(Loss::Refused))
+        .await;
+    let now = operator.clock.now();
+    assert_eq!(operator.stream.lost_at(now, &Thresholds::default()), None);
+}
+
+fn task(
+    address: SocketAddr,
+    tls: watch::Receiver<Option<Arc<OperatorTls>>>,
+    orders: watch::Receiver<Orders>,
+) -> Task {
+    let clock = Clock::start();
+    let heard = Heard {
+        detector: Detector::new(clock.now(), Micros::from_millis(50)),
+        refused: false,
+        report: None,
+    };
+    Task {
+        target: Target {
+            pod: "db-1".into(),
+            uid: "uid".into(),
+            address: address.to_string(),
+        },
+        common: Common {
+            key: key(),
+            clock,
+            wake: Arc::new(Notify::new()),
+            tls,
+            ping: Duration::from_millis(50),
+            runtime: tokio::runtime::Handle::current(),
+        },
+        heard: Arc::new(Mutex::new(heard)),
+        orders,
+        established: false,
+    }
+}
+
+fn alone(ping: Duration) -> (Task, watch::Sender<Orders>) {
+    let (_, tls) = watch::channel(None);
+    let (orders, ordered) = watch::channel(Orders::default());
+    let mut task = task(SocketAddr::from(([127, 0, 0, 1], 1)), tls, ordered);
+    task.common.ping = ping;
+    (task, orders)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_whose_node_takes_nothing_ends_so_that_the_next_one_tells_it() {
+    let (mut task, orders) = alone(Duration::from_hours(1));
+    let (io, _node) = tokio::io::duplex(16);
+    let told = async {
+        // Each is another, and none is taken.
+        for client in 0.. {
+            let push = v1::PushView {
+                client_url: format!("https://{client:01024}"),
+                ..v1::PushView::default()
+            };
+            orders.send_replace(Orders {
+                push: Some(Arc::new(push)),
+                step_down: None,
+            });
+            tokio::task::yield_now().await;
+        }
+    };
+    let ended = tokio::select! {
+        ended = task.exchange(OperatorSession::new(io)) => ended,
+        () = told => unreachable!("it never ends"),
+    };
+    let said = ended.expect_err("no room").to_string();
+    assert!(said.contains("bytes wait to be sent"), "{said}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_is_dialled_anew() {
+    let (mut task, _orders) = alone(Duration::from_millis(250));
+    let (io, _node) = tokio::io::duplex(1 << 20);
+    let begun = tokio::time::Instant::now();
+    let ended = task.exchange(OperatorSession::new(io)).await;
+    assert!(matches!(ended, Err(SessionError::Timeout)), "{ended:?}");
+    let after = begun.elapsed();
+    assert!(after <= ms(NODE_SESSION_SILENT_MS) * 2, "{after:?}");
+    assert!(!task.established, "nothing was heard");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_slowest_heartbeats_there_may_be_keep_a_session() {
+    // spec.failover.detection.heartbeatIntervalMs goes up to this.
+    let (mut task, _orders) = alone(Duration::from_secs(5));
+    let (io, node) = tokio::io::duplex(1 << 20);
+    let (send, mut heard) = mpsc::channel(QUEUE);
+    let node = async move {
+        let node_end = FakeNode {
+            orders: send,
+            volume: "00ff".into(),
+        };
+        node_end.session(node).await;
+    };
+    let pings = async {
+        for _ in 0..10 {
+            heard.recv().await.expect("the session stands");
+        }
+    };
+    tokio::select! {
+        ended = task.exchange(OperatorSession::new(io)) => panic!("{ended:?}"),
+        () = node => panic!("the node ended it"),
+        () = pings => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_another_name_is_not_talked_to() {
+    let authority = authority();
+    let mut node = node(&authority, "db-2").await;
+    let issued = issue(&authority, &Subject::Operator);
+    let tls = OperatorTls::new(
+        issued.certificate_pem.into_bytes(),
+        issued.key_pem.into_bytes(),
+        issued.ca_pem.into_bytes(),
+    );
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let (_keep, tls_known) = watch::channel(None);
+    let (_orders, orders) = watch::channel(Orders::default());
+    let mut task = task(node.address, tls_known, orders);
+    let error = task.session(&tls).await.expect_err("the name is another");
+    assert!(matches!(error, SessionError::Handshake(_)), "{error}");
+    assert!(!error.refused(), "a wrong name is no refused connection");
+    assert!(node.orders.try_recv().is_err(), "no order reached it");
+}

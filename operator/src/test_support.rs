@@ -1,0 +1,171 @@
+//! A scripted API server for tests: each request is answered by the next line of the test.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use futures::stream::{Pending, pending};
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Either, Full, StreamBody};
+use hyper::body::{Bytes, Frame};
+use kube::Client;
+use kube::client::Body;
+use kube::runtime::events::Reporter;
+use serde_json::{Value, json};
+use standby_api::StandbyCluster;
+use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tower::BoxError;
+use tower_test::mock::{Handle, SendResponse, pair};
+
+use crate::clock::Clock;
+use crate::context::{Context, Key, Wakers};
+use crate::http::Readiness;
+use crate::k8s::cache::Stores;
+use crate::k8s::cache::view_watermark::Remembered;
+use crate::metrics::Metrics;
+
+/// The cluster of these tests.
+pub fn key() -> Key {
+    Key {
+        namespace: "shop".into(),
+        name: "db".into(),
+    }
+}
+
+/// What is asked of it: little.
+pub fn cluster() -> ValidatedCluster {
+    let cluster: StandbyCluster = serde_json::from_value(json!({
+        "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee", "generation": 1},
+        "spec": {"storage": {"size": "1Gi"}}
+    }))
+    .expect("a cluster");
+    validate(&cluster, &settings(), None).expect("a valid cluster")
+}
+
+/// The side of the API server.
+pub type Server = Handle<Request<Body>, Response<Body>>;
+
+/// A client and the server that answers it.
+pub fn server(namespace: &str) -> (Client, Server) {
+    let (service, server) = pair::<Request<Body>, Response<Body>>();
+    (Client::new(service, namespace), server)
+}
+
+/// A client of an API server that answers each request with a status and an object, or, where there is none,
+/// with a watch on which nothing ever comes.
+pub fn answering(
+    answer: impl Fn(&Method, &str, Value) -> Option<(u16, Value)> + Clone + Send + 'static,
+) -> Client {
+    type Silence = Pending<Result<Frame<Bytes>, Infallible>>;
+    let service = tower::service_fn(move |request: Request<Body>| {
+        let answer = answer.clone();
+        async move {
+            let (method, uri) = (request.method().clone(), request.uri().to_string());
+            let body = request.into_body().collect().await?.to_bytes();
+            let sent = serde_json::from_slice(&body).unwrap_or(Value::Null);
+            let (code, body) = match answer(&method, &uri, sent) {
+                Some((code, value)) => (code, Either::Left(Full::from(value.to_string()))),
+                None => (200, Either::Right(StreamBody::<Silence>::new(pending()))),
+            };
+            Response::builder()
+                .status(code)
+                .body(body)
+                .map_err(BoxError::from)
+        }
+    });
+    Client::new(service, "shop")
+}
+
+/// What the operator of these tests was started with.
+pub fn settings() -> Settings {
+    Settings {
+        node_image: "node:1".into(),
+        operator_namespace: "operators".into(),
+        version: "0.1.0".into(),
+    }
+}
+
+/// A context whose calls are answered by the script. Its watches have a server of their own that
+/// never answers.
+pub fn context() -> (Context, Server) {
+    let stopped = CancellationToken::new();
+    stopped.cancel();
+    let (unanswered, _) = server("shop");
+    context_with(Stores::start(
+        &unanswered,
+        &[],
+        Remembered::default(),
+        &stopped,
+    ))
+}
+
+/// A context with these caches.
+pub fn context_with(stores: Stores) -> (Context, Server) {
+    let (client, server) = server("shop");
+    (context_of(client, stores), server)
+}
+
+/// A context with this client for its calls, and with these caches.
+pub fn context_of(client: Client, stores: Stores) -> Context {
+    let reporter = Reporter {
+        controller: "standby-operator".into(),
+        instance: None,
+    };
+    Context {
+        reach: Arc::default(),
+        heartbeats: tokio::runtime::Handle::current(),
+        reporter,
+        client,
+        settings: settings(),
+        clock: Clock::start(),
+        stores,
+        wakers: Wakers::default(),
+        events: Arc::new(Semaphore::new(1)),
+        metrics: Arc::new(Metrics::new().expect("metrics")),
+        readiness: Arc::new(Readiness::default()),
+    }
+}
+
+/// The next request, and how to answer it.
+async fn next(server: &mut Server) -> (Method, Value, SendResponse<Response<Body>>) {
+    let (request, send) = server.next_request().await.expect("a request");
+    let method = request.method().clone();
+    let body = request.into_body().collect().await.expect("a body");
+    let value = serde_json::from_slice(&body.to_bytes()).unwrap_or(Value::Null);
+    (method, value, send)
+}
+
+fn response(code: u16, body: &Value) -> Response<Body> {
+    let body = Body::from(serde_json::to_vec(body).expect("json"));
+    Response::builder()
+        .status(StatusCode::from_u16(code).expect("a status"))
+        .body(body)
+        .expect("a response")
+}
+
+/// Answers a request.
+pub fn answer(send: SendResponse<Response<Body>>, code: u16, body: &Value) {
+    send.send_response(response(code, body));
+}
+
+/// Answers the next request, and says what it was.
+pub async fn serve(server: &mut Server, code: u16, body: Value) -> (Method, Value) {
+    let (method, value, send) = next(server).await;
+    send.send_response(response(code, &body));
+    (method, value)
+}
+
+/// Answers the next request with what it holds, as the API server does with a write.
+pub async fn serve_back(server: &mut Server) -> (Method, Value) {
+    let (method, value, send) = next(server).await;
+    send.send_response(response(200, &value));
+    (method, value)
+}
+
+/// What the API server says when it refuses.
+pub fn failure(code: u16, reason: &str) -> Value {
+    json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": reason,
+        "reason": reason, "code": code})
+}
