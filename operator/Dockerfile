@@ -1,11 +1,11 @@
-# The operator as one static binary in an empty image. Build it from the top of the repository:
+# Builds the operator as a static binary in a scratch image. Run from the repository root:
 #
 #   docker build -f operator/Dockerfile -t standby-operator .
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-# The target is named, so that only the binary is linked statically and not what runs during the build.
+# With an explicit target, static linking applies to the binary but not to build scripts and proc macros.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
  && RUSTFLAGS="-C target-feature=+crt-static" \
     cargo build --locked --release --package standby-operator --bin standby-operator --target "$target" \
@@ -13,6 +13,6 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
 
 FROM scratch
 COPY --from=build /out/standby-operator /standby-operator
-# No such account exists anywhere; Kubernetes needs the number to know that it is not root.
+# The image has no user database. Kubernetes needs a numeric UID to verify runAsNonRoot.
 USER 65532:65532
 ENTRYPOINT ["/standby-operator"]

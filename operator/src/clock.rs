@@ -1,4 +1,4 @@
-//! The operator's monotonic clock, in the unit the core counts in.
+//! The operator's monotonic clock, in the core's time unit.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use standby_core::Micros;
 use standby_operator_core::status::Moment;
 use tokio::time::Instant;
 
-/// What the clock shows when the process starts: moments before it, of which the status tells, can be
-/// counted too.
-const BEFORE: Duration = Duration::from_hours(24);
+/// The clock's value at startup. The offset lets timestamps from the status that predate the
+/// process be represented.
+const START_OFFSET: Duration = Duration::from_hours(24);
 
-/// A clock that starts with the process.
+/// A monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock(Instant);
 
@@ -22,14 +22,14 @@ impl Clock {
         Self(Instant::now())
     }
 
-    /// Now.
+    /// The current monotonic time.
     #[must_use]
     pub fn now(self) -> Micros {
-        let shows = BEFORE + self.0.elapsed();
-        Micros(u64::try_from(shows.as_micros()).unwrap_or(u64::MAX))
+        let elapsed = START_OFFSET + self.0.elapsed();
+        Micros(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// Now, and what people call it.
+    /// The current monotonic and wall-clock time.
     #[must_use]
     pub fn moment(self) -> Moment {
         Moment {

@@ -1,4 +1,4 @@
-//! What all parts of the process share.
+//! State shared by all of the operator's tasks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,14 +6,14 @@ use std::sync::Arc;
 use kube::Client;
 use kube::runtime::events::Reporter;
 use parking_lot::Mutex;
-use standby_operator_core::validate::Settings;
+use standby_operator_core::spec::validate::Settings;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::clock::Clock;
 use crate::http::Readiness;
-use crate::k8s::cache::Stores;
-use crate::leader::isolation::Reach;
+use crate::k8s::cache::Caches;
+use crate::leader::isolation::Reachability;
 use crate::metrics::Metrics;
 
 /// Namespace and name of a `StandbyCluster`.
@@ -25,31 +25,30 @@ pub struct Key {
     pub name: String,
 }
 
-/// Whom to wake when something of a cluster changed. A wake-up is a mark, not a message: nothing
-/// queues up.
+/// Wake-up signals for the cluster actors. Repeated wake-ups coalesce, so nothing queues up.
 #[derive(Debug, Default)]
 pub struct Wakers(Mutex<HashMap<Key, Arc<Notify>>>);
 
 impl Wakers {
-    /// The waker of a cluster, made when it is first asked for.
+    /// Returns a cluster's waker, creating it on first use.
     #[must_use]
     pub fn of(&self, key: &Key) -> Arc<Notify> {
         self.0.lock().entry(key.clone()).or_default().clone()
     }
 
-    /// Forgets a cluster.
+    /// Removes a cluster's waker.
     pub fn forget(&self, key: &Key) {
         self.0.lock().remove(key);
     }
 
-    /// Wakes a cluster, if anybody looks after it.
+    /// Wakes a cluster's actor, if it has one.
     pub fn wake(&self, key: &Key) {
         if let Some(notify) = self.0.lock().get(key) {
             notify.notify_one();
         }
     }
 
-    /// Wakes every cluster.
+    /// Wakes all actors.
     pub fn wake_all(&self) {
         for notify in self.0.lock().values() {
             notify.notify_one();
@@ -57,29 +56,29 @@ impl Wakers {
     }
 }
 
-/// What all parts share.
+/// State shared by all of the operator's tasks.
 pub struct Context {
-    /// The Kubernetes API.
+    /// Client for single Kubernetes API calls.
     pub client: Client,
-    /// What the operator was started with.
+    /// Settings from the operator's flags.
     pub settings: Settings,
-    /// The clock.
+    /// The monotonic clock.
     pub clock: Clock,
-    /// Caches of objects, for facts on which no safety rests.
-    pub stores: Stores,
-    /// Who looks after which cluster.
+    /// Watch caches. They may be stale, so safety must not depend on them.
+    pub caches: Caches,
+    /// Wake-up signals for the cluster actors.
     pub wakers: Wakers,
-    /// From which hosts nodes are heard.
-    pub reach: Arc<Reach>,
-    /// Whose Events they are.
+    /// The hosts on which nodes are reachable.
+    pub reachability: Arc<Reachability>,
+    /// The source named in emitted Events.
     pub reporter: Reporter,
-    /// Bounds the Events that wait to be sent.
+    /// Limits the number of Events waiting to be sent.
     pub events: Arc<Semaphore>,
-    /// Where the streams to the nodes run: a thread of their own, so that no amount of other work makes a
-    /// living node look silent.
+    /// Runtime for the node streams. It has a dedicated thread, so other work cannot make a live
+    /// node appear silent.
     pub heartbeats: Handle,
-    /// Metrics.
+    /// Prometheus metrics.
     pub metrics: Arc<Metrics>,
-    /// What keeps this replica from being ready.
+    /// The reasons why this replica is not ready.
     pub readiness: Arc<Readiness>,
 }

@@ -1,5 +1,5 @@
-//! `/healthz`, `/readyz` (which says why not) and `/metrics`. Never calls the Kubernetes API: the
-//! operator must not be restarted because the API server is away.
+//! Serves `/healthz`, `/readyz` and `/metrics`. No handler calls the Kubernetes API, because an API
+//! server outage must not get the operator restarted.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,22 +25,22 @@ use crate::limits::{
 };
 use crate::metrics::Metrics;
 
-/// What keeps this replica from being ready, by topic.
+/// The reasons why this replica is not ready, by topic.
 #[derive(Debug, Default)]
 pub struct Readiness(Mutex<BTreeMap<&'static str, String>>);
 
 impl Readiness {
-    /// Something is not ready yet, and why.
+    /// Marks a topic as not ready.
     pub fn wait(&self, topic: &'static str, why: impl Into<String>) {
         self.0.lock().insert(topic, why.into());
     }
 
-    /// It is ready now.
+    /// Marks a topic as ready.
     pub fn ready(&self, topic: &'static str) {
         self.0.lock().remove(topic);
     }
 
-    /// Why this replica is not ready; empty when it is.
+    /// The reasons why this replica is not ready. Empty if it is ready.
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
         self.0
@@ -52,12 +52,12 @@ impl Readiness {
 }
 
 #[derive(Clone)]
-struct Served {
+struct AppState {
     readiness: Arc<Readiness>,
     metrics: Arc<Metrics>,
 }
 
-/// Serves until `stop`.
+/// Serves requests until `stop` is canceled.
 pub async fn serve(
     listen: SocketAddr,
     readiness: Arc<Readiness>,
@@ -66,39 +66,39 @@ pub async fn serve(
 ) -> std::io::Result<()> {
     let listener = TcpListener::bind(listen).await?;
     let accepting = accept(listener, router(readiness, metrics));
-    // Requests under way end by themselves, within their time.
+    // Requests in flight finish on their own, within their timeout.
     stop.run_until_cancelled(accepting).await;
     Ok(())
 }
 
-/// Takes connections, so many at once: the others wait in the kernel's queue. One request for each, so that
-/// nobody keeps a place that the kubelet's probes need.
+/// Accepts a bounded number of concurrent connections; the rest wait in the kernel's backlog.
+/// Keep-alive is off, so that no client can hold a slot that the kubelet's probes need.
 async fn accept(listener: TcpListener, router: Router) {
-    let places = Arc::new(Semaphore::new(HTTP_CONNECTIONS_MAX));
+    let slots = Arc::new(Semaphore::new(HTTP_CONNECTIONS_MAX));
     let service = TowerToHyperService::new(router);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(ms(HTTP_HEADER_MS))
         .keep_alive(false);
-    // Fails only when it is closed, which nobody does.
-    while let Ok(place) = places.clone().acquire_owned().await {
+    // Acquiring fails only on a closed semaphore, and this one is never closed.
+    while let Ok(slot) = slots.clone().acquire_owned().await {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                warn!(%error, "no connection for probes and metrics could be taken");
+                warn!(%error, "failed to accept an HTTP connection");
                 tokio::time::sleep(ms(HTTP_ACCEPT_RETRY_MS)).await;
                 continue;
             }
         };
         let connection = http.serve_connection(TokioIo::new(stream), service.clone());
         tokio::spawn(async move {
-            // Who does not read the answer is not waited for either.
+            // The timeout also covers clients that never read the response.
             match timeout(ms(HTTP_CONNECTION_MS), connection).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => debug!(%error, "a connection for probes and metrics ended"),
-                Err(_) => debug!("a connection for probes and metrics took too long"),
+                Ok(Err(error)) => debug!(%error, "HTTP connection failed"),
+                Err(_) => debug!("HTTP connection timed out"),
             }
-            drop(place);
+            drop(slot);
         });
     }
 }
@@ -108,19 +108,19 @@ fn router(readiness: Arc<Readiness>, metrics: Arc<Metrics>) -> Router {
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/metrics", get(text))
-        .with_state(Served { readiness, metrics })
+        .with_state(AppState { readiness, metrics })
 }
 
-async fn ready(State(served): State<Served>) -> (StatusCode, String) {
-    let missing = served.readiness.missing();
+async fn ready(State(state): State<AppState>) -> (StatusCode, String) {
+    let missing = state.readiness.missing();
     if missing.is_empty() {
         return (StatusCode::OK, "ok\n".to_owned());
     }
     (StatusCode::SERVICE_UNAVAILABLE, missing.join("\n") + "\n")
 }
 
-async fn text(State(served): State<Served>) -> impl IntoResponse {
-    match served.metrics.text() {
+async fn text(State(state): State<AppState>) -> impl IntoResponse {
+    match state.metrics.text() {
         Ok(text) => {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             (StatusCode::OK, kind, text)
@@ -143,11 +143,11 @@ mod tests {
     use tokio::time::Instant;
     use tower::ServiceExt;
 
-    async fn ask(router: Router, path: &str) -> (StatusCode, String) {
+    async fn get_path(router: Router, path: &str) -> (StatusCode, String) {
         let request = Request::get(path).body(Body::empty()).expect("a request");
-        let answer = router.oneshot(request).await.expect("an answer");
-        let status = answer.status();
-        let body = answer
+        let response = router.oneshot(request).await.expect("a response");
+        let status = response.status();
+        let body = response
             .into_body()
             .collect()
             .await
@@ -157,23 +157,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn readyz_says_why_not() {
+    async fn readyz_reports_the_reason() {
         let readiness = Arc::new(Readiness::default());
         let metrics = Arc::new(Metrics::new().expect("metrics"));
         readiness.wait("caches", "pods have not been listed yet");
-        let asked = ask(router(readiness.clone(), metrics.clone()), "/readyz").await;
+        let response = get_path(router(readiness.clone(), metrics.clone()), "/readyz").await;
         let why = "caches: pods have not been listed yet\n".to_owned();
-        assert_eq!(asked, (StatusCode::SERVICE_UNAVAILABLE, why));
+        assert_eq!(response, (StatusCode::SERVICE_UNAVAILABLE, why));
         readiness.ready("caches");
         assert_eq!(
-            ask(router(readiness, metrics), "/readyz").await.0,
+            get_path(router(readiness, metrics), "/readyz").await.0,
             StatusCode::OK
         );
     }
-    /// Serves on loopback; its places are taken by connections that say nothing.
+    /// Starts a server on loopback and opens `silent` connections that send nothing.
     async fn serving(silent: usize) -> (SocketAddr, Vec<TcpStream>) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+        let address = listener.local_addr().expect("valid address");
         let metrics = Arc::new(Metrics::new().expect("metrics"));
         tokio::spawn(accept(listener, router(Arc::default(), metrics)));
         let mut connections = Vec::new();
@@ -184,28 +184,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_is_hung_up_on() {
+    async fn silent_connection_is_closed() {
         let (_, mut silent) = serving(1).await;
-        let mut said = Vec::new();
-        let ended = timeout(ms(HTTP_HEADER_MS * 2), silent[0].read_to_end(&mut said)).await;
-        assert!(ended.is_ok(), "it is still open");
+        let mut received = Vec::new();
+        let closed = timeout(ms(HTTP_HEADER_MS * 2), silent[0].read_to_end(&mut received)).await;
+        assert!(closed.is_ok(), "the connection is still open");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_more_connections_than_the_bound_are_served_at_once() {
-        let begun = Instant::now();
+    async fn concurrent_connections_are_limited() {
+        let started = Instant::now();
         let (address, _silent) = serving(HTTP_CONNECTIONS_MAX).await;
         let mut one_more = TcpStream::connect(address).await.expect("connected");
         let request = b"GET /healthz HTTP/1.1\r\nhost: a\r\n\r\n";
         one_more.write_all(request).await.expect("sent");
-        let mut said = String::new();
-        let answer = one_more.read_to_string(&mut said);
-        timeout(ms(HTTP_CONNECTION_MS * 2), answer)
+        let mut received = String::new();
+        let response = one_more.read_to_string(&mut received);
+        timeout(ms(HTTP_CONNECTION_MS * 2), response)
             .await
             .expect("in time")
-            .expect("an answer");
-        assert!(said.starts_with("HTTP/1.1 200"), "{said}");
-        let waited = begun.elapsed();
+            .expect("a response");
+        assert!(received.starts_with("HTTP/1.1 200"), "{received}");
+        let waited = started.elapsed();
         assert!(waited >= ms(HTTP_HEADER_MS), "served after {waited:?}");
     }
 }

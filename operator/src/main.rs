@@ -1,4 +1,5 @@
-//! The operator's process: flags, logs, the election, and everything that runs while it leads.
+//! The operator binary: parses flags, sets up logging, runs leader election and, while leading, the
+//! controller.
 
 mod clock;
 mod context;
@@ -19,7 +20,7 @@ use anyhow::{Context as _, bail};
 use clap::Parser;
 use kube::runtime::events::Reporter;
 use kube::{Api, Client, Config};
-use standby_operator_core::validate::Settings;
+use standby_operator_core::spec::validate::Settings;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
@@ -33,56 +34,65 @@ use crate::context::{Context, Wakers};
 use crate::controller::supervisor;
 use crate::flags::{Flags, LogFormat};
 use crate::http::Readiness;
-use crate::k8s::cache::view_watermark::Remembered;
-use crate::k8s::cache::{self, Stores};
-use crate::k8s::clients::Access;
-use crate::leader::election::{Candidate, Ended};
-use crate::leader::isolation::Patience;
-use crate::leader::term::{self, Life};
-use crate::limits::{CUT_OFF_PAUSE_MS, EVENTS_QUEUED_MAX, SHUTDOWN_MS, ms};
+use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::k8s::cache::{self, Caches};
+use crate::k8s::clients::Clients;
+use crate::leader::election::{Candidate, ElectionEnd};
+use crate::leader::isolation::Resignations;
+use crate::leader::term::{self, TermEnd};
+use crate::limits::{EVENTS_QUEUED_MAX, ISOLATION_REJOIN_DELAY_MS, SHUTDOWN_MS, ms};
 use crate::metrics::Metrics;
 use crate::nodes::heartbeat_thread;
 
-/// As in the node: what a burst of work took goes back to the system after some seconds.
+/// As in the node, jemalloc returns memory to the system a few seconds after a burst of work.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> anyhow::Result<()> {
     let flags = Flags::parse();
-    log(&flags)?;
+    init_logging(&flags)?;
     flags.lease_times().check()?;
     raise_file_limit();
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("another TLS provider was installed before"))?;
-    let heartbeats = heartbeat_thread::start().context("no thread for heartbeats")?;
-    // There, because that thread outlives the loss of the leadership: no signal may fall between two lives.
+        .map_err(|_| anyhow::anyhow!("another TLS provider is already installed"))?;
+    let heartbeats = heartbeat_thread::start().context("cannot start the heartbeat thread")?;
+    // Handle signals on the heartbeat thread, which outlives each term, so that none is missed
+    // between terms.
     let stop = CancellationToken::new();
-    let told = heartbeats.block_on(async { stop_on_signal(stop.clone()) })?;
-    heartbeats.spawn(told);
-    let remembered = flags.memory_dir.as_deref();
-    let remembered = remembered.map(Remembered::in_folder).unwrap_or_default();
-    let patience = Patience::default();
-    term::live(|| {
-        let kept = (remembered.clone(), patience.clone());
-        run(flags.clone(), heartbeats.clone(), kept, stop.clone())
+    let signals = heartbeats.block_on(async { stop_on_signal(stop.clone()) })?;
+    heartbeats.spawn(signals);
+    let watermarks = flags.memory_dir.as_deref();
+    let watermarks = watermarks
+        .map(ViewWatermarks::load_from)
+        .unwrap_or_default();
+    let resignations = Resignations::default();
+    term::run_terms(|| {
+        let carried_over = (watermarks.clone(), resignations.clone());
+        run(
+            flags.clone(),
+            heartbeats.clone(),
+            carried_over,
+            stop.clone(),
+        )
     })
 }
 
-/// There is a connection to every node, and a system's usual limit is about a thousand files.
+/// Raises the open file limit. The operator holds a connection to every node, and the default is
+/// often 1024.
 fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
-    let most = getrlimit(Resource::Nofile).maximum;
+    let hard_limit = getrlimit(Resource::Nofile).maximum;
     let limit = rustix::process::Rlimit {
-        current: most,
-        maximum: most,
+        current: hard_limit,
+        maximum: hard_limit,
     };
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        error!(%error, "only so many nodes can be spoken to as files may be open");
+        error!(%error, "failed to raise the open file limit, which caps the number of node connections");
     }
 }
 
-fn log(flags: &Flags) -> anyhow::Result<()> {
+fn init_logging(flags: &Flags) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&flags.log)
         .with_context(|| format!("--log must be a filter such as info, was {:?}", flags.log))?;
     let lines = tracing_subscriber::fmt()
@@ -102,35 +112,35 @@ fn log(flags: &Flags) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One life: stands for election, and leads until told to stop or until the leadership is lost.
+/// Runs one term: joins the election, then leads until shutdown or until leadership is lost.
 async fn run(
     flags: Flags,
     heartbeats: Handle,
-    (remembered, patience): (Remembered, Patience),
+    (watermarks, resignations): (ViewWatermarks, Resignations),
     stop: CancellationToken,
-) -> anyhow::Result<Life> {
+) -> anyhow::Result<TermEnd> {
     let config = Config::infer()
         .await
-        .context("no way to the API server: neither a service account nor a kubeconfig")?;
-    let access = Access::new(config).context("the API server cannot be spoken to")?;
+        .context("cannot find the API server: no service account and no kubeconfig")?;
+    let clients = Clients::new(config).context("cannot create a Kubernetes API client")?;
     let (metrics, readiness) = (Arc::new(Metrics::new()?), Arc::new(Readiness::default()));
     readiness.wait(cache::TOPIC, "nothing has been listed yet");
     let probed = (readiness.clone(), metrics.clone());
     let serving = tokio::spawn(http::serve(flags.listen, probed.0, probed.1, stop.clone()));
     let clock = Clock::start();
-    let stores = Stores::start(&access.watches, &flags.namespaces(), remembered, &stop);
+    let caches = Caches::start(&clients.watches, &flags.namespaces(), watermarks, &stop);
     let context = Arc::new(context(
         &flags,
-        access.calls,
+        clients.calls,
         clock,
-        stores,
+        caches,
         heartbeats.clone(),
         metrics,
         readiness.clone(),
     ));
     let (leading, is_leading) = watch::channel(false);
     let candidate = Candidate {
-        leases: Api::namespaced(access.election, &flags.lease_namespace),
+        leases: Api::namespaced(clients.election, &flags.lease_namespace),
         name: flags.lease_name.clone(),
         identity: flags.identity.clone(),
         times: flags.lease_times(),
@@ -138,61 +148,62 @@ async fn run(
         readiness,
     };
     let (work, release) = (stop.child_token(), CancellationToken::new());
-    let (reach, end_work) = (Arc::clone(&context.reach), work.clone());
-    let filled = CancellationToken::new();
-    let standing = stand(candidate, leading, filled.clone(), release.clone());
-    let mut election = heartbeats.spawn(standing);
-    let mut working = tokio::spawn(lead(context, filled, is_leading, work));
-    let cut_off = tokio::select! {
-        // It ends by itself only when the leadership is lost.
-        ended = &mut election => {
-            ended.context("the election failed")?;
-            return Ok(Life::Deposed);
+    let (reachability, stop_controller) = (Arc::clone(&context.reachability), work.clone());
+    let synced = CancellationToken::new();
+    let candidacy = join_election(candidate, leading, synced.clone(), release.clone());
+    let mut election = heartbeats.spawn(candidacy);
+    let mut controller_task = tokio::spawn(lead(context, synced, is_leading, work));
+    let isolated = tokio::select! {
+        // The election task returns on its own only when leadership is lost.
+        result = &mut election => {
+            result.context("the leader election task failed")?;
+            return Ok(TermEnd::LeadershipLost);
         }
         served = serving => {
             served?.with_context(|| format!("--listen {}: cannot serve", flags.listen))?;
             false
         }
-        worked = &mut working => {
-            worked??;
+        result = &mut controller_task => {
+            result??;
             false
         }
-        () = reach.cut_off(&patience) => true,
+        () = reachability.wait_until_isolated(&resignations) => true,
         () = stop.cancelled() => false,
     };
-    if cut_off {
+    if isolated {
         warn!(
-            "nodes on one host only are heard, though others run: another operator may hear them"
+            "nodes are reachable on only one host although they run on others; resigning in \
+             favor of another replica"
         );
-        end_work.cancel();
+        stop_controller.cancel();
     } else {
         info!("ending");
         stop.cancel();
     }
-    let_go(working, release, election).await?;
-    if !cut_off {
-        return Ok(Life::Over);
+    stop_and_release(controller_task, release, election).await?;
+    if !isolated {
+        return Ok(TermEnd::Shutdown);
     }
-    // Others have the time to take the lead.
+    // Give another replica time to acquire the lease.
     tokio::select! {
-        () = tokio::time::sleep(ms(CUT_OFF_PAUSE_MS)) => Ok(Life::Deposed),
-        () = stop.cancelled() => Ok(Life::Over),
+        () = tokio::time::sleep(ms(ISOLATION_REJOIN_DELAY_MS)) => Ok(TermEnd::LeadershipLost),
+        () = stop.cancelled() => Ok(TermEnd::Shutdown),
     }
 }
 
-/// Waits for the end of the work, and then releases the lease: the next leader must not meet us.
-async fn let_go(
-    mut working: JoinHandle<anyhow::Result<()>>,
+/// Waits for the controller to stop, then releases the lease, so that two leaders never overlap.
+async fn stop_and_release(
+    mut controller_task: JoinHandle<anyhow::Result<()>>,
     release: CancellationToken,
-    election: JoinHandle<Ended>,
+    election: JoinHandle<ElectionEnd>,
 ) -> anyhow::Result<()> {
-    if !working.is_finished() {
-        let _ = tokio::time::timeout(ms(SHUTDOWN_MS), &mut working).await;
+    if !controller_task.is_finished() {
+        let _ = tokio::time::timeout(ms(SHUTDOWN_MS), &mut controller_task).await;
     }
     release.cancel();
     match tokio::time::timeout(ms(SHUTDOWN_MS), election).await {
-        Ok(Ok(Ended::Stopped)) => Ok(()),
-        // A slow API server: it may still go through, and nobody depends on it.
+        Ok(Ok(ElectionEnd::Stopped)) => Ok(()),
+        // The API server is slow. The release may still succeed, and nothing depends on it.
         Err(_) => {
             warn!("the lease was not released in time");
             Ok(())
@@ -205,7 +216,7 @@ fn context(
     flags: &Flags,
     client: Client,
     clock: Clock,
-    stores: Stores,
+    caches: Caches,
     heartbeats: Handle,
     metrics: Arc<Metrics>,
     readiness: Arc<Readiness>,
@@ -221,9 +232,9 @@ fn context(
             version: env!("CARGO_PKG_VERSION").to_owned(),
         },
         clock,
-        stores,
+        caches,
         wakers: Wakers::default(),
-        reach: Arc::default(),
+        reachability: Arc::default(),
         reporter,
         events: Arc::new(Semaphore::new(EVENTS_QUEUED_MAX)),
         heartbeats,
@@ -233,36 +244,36 @@ fn context(
     }
 }
 
-/// Stands for election once the caches are filled: a leader that sees nothing would keep the others
-/// from leading.
-async fn stand(
+/// Joins the election once the caches are synced. A leader with empty caches would only block the
+/// other replicas.
+async fn join_election(
     candidate: Candidate,
     leading: watch::Sender<bool>,
-    filled: CancellationToken,
+    synced: CancellationToken,
     release: CancellationToken,
-) -> Ended {
+) -> ElectionEnd {
     tokio::select! {
-        () = filled.cancelled() => {}
-        () = release.cancelled() => return Ended::Stopped,
+        () = synced.cancelled() => {}
+        () = release.cancelled() => return ElectionEnd::Stopped,
     }
     Box::pin(candidate.run(leading, release)).await
 }
 
-/// Fills the caches, waits for leadership, and leads.
+/// Syncs the caches, waits for leadership, and runs the controller.
 async fn lead(
     context: Arc<Context>,
-    filled: CancellationToken,
+    synced: CancellationToken,
     mut is_leading: watch::Receiver<bool>,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        () = context.stores.ready(&context.readiness) => {}
+        () = context.caches.ready(&context.readiness) => {}
         () = stop.cancelled() => return Ok(()),
     }
-    filled.cancel();
+    synced.cancel();
     tokio::select! {
         leads = is_leading.wait_for(|leads| *leads) => {
-            leads.context("the election ended")?;
+            leads.context("the leader election task exited")?;
         }
         () = stop.cancelled() => return Ok(()),
     }
@@ -271,13 +282,13 @@ async fn lead(
     Ok(())
 }
 
-/// Ends the process' work on SIGTERM and SIGINT.
+/// Cancels `stop` on SIGTERM or SIGINT.
 fn stop_on_signal(stop: CancellationToken) -> anyhow::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
         tokio::select! {
-            _ = terminate.recv() => info!("told to end"),
+            _ = terminate.recv() => info!("received SIGTERM"),
             _ = interrupt.recv() => info!("interrupted"),
         }
         stop.cancel();

@@ -1,4 +1,4 @@
-//! Prometheus metrics, on a registry of our own.
+//! Prometheus metrics, in a dedicated registry.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,67 +12,67 @@ use prometheus::{
 use standby_api::StandbyClusterStatus;
 
 use crate::context::Key;
-use crate::k8s::priority_limiter::Rank;
+use crate::k8s::priority_limiter::Priority;
 
-/// Buckets of the steps of a failover, in seconds.
+/// Histogram buckets for failover steps, in seconds.
 const STEP_BUCKETS_SECONDS: [f64; 14] = [
     0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.5, 2.0, 4.0, 8.0, 16.0, 60.0,
 ];
 
-/// Buckets of calls of the Kubernetes API, in seconds.
+/// Histogram buckets for Kubernetes API calls, in seconds.
 const CALL_BUCKETS_SECONDS: [f64; 10] = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 2.0, 30.0];
 
-/// How long calls of the Kubernetes API wait for their turn, and how long they take. Apart from the rest,
-/// because calls are made where there is nothing else to be counted.
+/// Queue time and duration of Kubernetes API calls. Global because call sites have no access to
+/// [`Metrics`].
 pub static CALLS: LazyLock<Calls> = LazyLock::new(Calls::new);
 
-/// Times of calls of the Kubernetes API, by rank.
+/// Latency of Kubernetes API calls, by priority.
 pub struct Calls {
-    waited: HistogramVec,
-    took: HistogramVec,
+    queued: HistogramVec,
+    duration: HistogramVec,
 }
 
 impl Calls {
     fn new() -> Self {
         let histogram = |name: &str, help: &str| {
             let opts = HistogramOpts::new(name, help).buckets(CALL_BUCKETS_SECONDS.to_vec());
-            HistogramVec::new(opts, &["rank"]).expect("the names are well-formed")
+            HistogramVec::new(opts, &["rank"]).expect("valid metric names")
         };
         Self {
-            waited: histogram(
+            queued: histogram(
                 "standby_operator_api_wait_seconds",
-                "How long calls of the Kubernetes API waited for their turn",
+                "Time that Kubernetes API calls spent queued in the operator",
             ),
-            took: histogram(
+            duration: histogram(
                 "standby_operator_api_call_seconds",
-                "How long calls of the Kubernetes API took, those that failed too",
+                "Duration of Kubernetes API calls, including failed ones",
             ),
         }
     }
 
-    /// A call of this rank got its turn.
-    pub fn waited(&self, rank: Rank, time: Duration) {
-        let waited = self.waited.with_label_values(&[rank.name()]);
-        waited.observe(time.as_secs_f64());
+    /// Records how long a call was queued.
+    pub fn queued(&self, priority: Priority, time: Duration) {
+        let queued = self.queued.with_label_values(&[priority.name()]);
+        queued.observe(time.as_secs_f64());
     }
 
-    /// A call of this rank ended, one way or the other.
-    pub fn took(&self, rank: Rank, time: Duration) {
-        let took = self.took.with_label_values(&[rank.name()]);
-        took.observe(time.as_secs_f64());
+    /// Records the duration of a call, whether it succeeded or not.
+    pub fn duration(&self, priority: Priority, time: Duration) {
+        let duration = self.duration.with_label_values(&[priority.name()]);
+        duration.observe(time.as_secs_f64());
     }
 }
 
-/// Everything the operator counts.
+/// The operator's metrics.
 pub struct Metrics {
     registry: Registry,
-    /// 1 while this replica leads.
+    /// 1 while this replica is the leader.
     pub is_leader: IntGauge,
-    /// Failovers and switchovers by what had failed.
+    /// Failovers and switchovers, by fault.
     pub failovers: IntCounterVec,
     /// Views recorded.
     pub views_recorded: IntCounter,
-    /// Failed steps of reconciling, by step.
+    /// Failed reconcile steps, by step.
     pub reconcile_errors: IntCounterVec,
     failover_steps: HistogramVec,
     clusters: IntGaugeVec,
@@ -80,14 +80,17 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Makes and registers every metric.
+    /// Creates and registers all metrics.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
-        let is_leader = IntGauge::new("standby_operator_is_leader", "1 while this replica leads")?;
+        let is_leader = IntGauge::new(
+            "standby_operator_is_leader",
+            "1 while this replica is the leader",
+        )?;
         let failovers = IntCounterVec::new(
             Opts::new(
                 "standby_operator_failovers_total",
-                "Promotions, by what had failed",
+                "Failovers and switchovers, by fault",
             ),
             &["fault"],
         )?;
@@ -96,14 +99,14 @@ impl Metrics {
         let reconcile_errors = IntCounterVec::new(
             Opts::new(
                 "standby_operator_reconcile_errors_total",
-                "Failed steps of reconciling",
+                "Failed reconcile steps",
             ),
             &["step"],
         )?;
         let failover_steps = HistogramVec::new(
             HistogramOpts::new(
                 "standby_operator_failover_step_seconds",
-                "When each step of a failover was done, after it was first noticed",
+                "Time from the first sign of a failure to the completion of each failover step",
             )
             .buckets(STEP_BUCKETS_SECONDS.to_vec()),
             &["step"],
@@ -111,7 +114,7 @@ impl Metrics {
         let clusters = IntGaugeVec::new(
             Opts::new(
                 "standby_operator_clusters",
-                "Clusters by condition and its status",
+                "Number of clusters, by condition type and status",
             ),
             &["condition", "status"],
         )?;
@@ -121,8 +124,8 @@ impl Metrics {
         registry.register(Box::new(reconcile_errors.clone()))?;
         registry.register(Box::new(failover_steps.clone()))?;
         registry.register(Box::new(clusters.clone()))?;
-        registry.register(Box::new(CALLS.waited.clone()))?;
-        registry.register(Box::new(CALLS.took.clone()))?;
+        registry.register(Box::new(CALLS.queued.clone()))?;
+        registry.register(Box::new(CALLS.duration.clone()))?;
         #[cfg(target_os = "linux")]
         registry.register(Box::new(
             prometheus::process_collector::ProcessCollector::for_self(),
@@ -139,8 +142,8 @@ impl Metrics {
         })
     }
 
-    /// Notes the conditions of a cluster.
-    pub fn saw_status(&self, key: &Key, status: &StandbyClusterStatus) {
+    /// Records a cluster's current conditions.
+    pub fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
         let conditions = status
             .conditions
             .iter()
@@ -149,13 +152,13 @@ impl Metrics {
         self.conditions.lock().insert(key.clone(), conditions);
     }
 
-    /// Forgets a cluster.
+    /// Stops counting a cluster.
     pub fn forget(&self, key: &Key) {
         self.conditions.lock().remove(key);
     }
 
-    /// Notes when a step of a failover was done.
-    pub fn step_done(&self, step: &str, after_ms: Option<i64>) {
+    /// Records when a failover step completed.
+    pub fn record_step(&self, step: &str, after_ms: Option<i64>) {
         if let Some(after) = after_ms.and_then(|ms| i32::try_from(ms).ok()) {
             self.failover_steps
                 .with_label_values(&[step])
@@ -163,7 +166,7 @@ impl Metrics {
         }
     }
 
-    /// The text that Prometheus reads.
+    /// Renders the metrics in the Prometheus text format.
     pub fn text(&self) -> Result<String, prometheus::Error> {
         self.clusters.reset();
         for conditions in self.conditions.lock().values() {
@@ -182,8 +185,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forgotten_cluster_is_counted_no_more() {
-        let metrics = Metrics::new().expect("the metrics are consistent");
+    fn forgotten_cluster_is_not_counted() {
+        let metrics = Metrics::new().expect("metrics register");
         let key = crate::test_support::key();
         let mut status = StandbyClusterStatus::default();
         status
@@ -198,14 +201,14 @@ mod tests {
                 ),
                 observed_generation: None,
             });
-        metrics.saw_status(&key, &status);
+        metrics.record_status(&key, &status);
         let line = "standby_operator_clusters{condition=\"Ready\",status=\"True\"} 1";
         assert!(metrics.text().expect("text").contains(line));
         metrics.forget(&key);
         assert!(!metrics.text().expect("text").contains(line));
     }
 
-    /// Names in backticks that begin like ours, without the labels that follow some of them.
+    /// The operator metric names that the manual mentions, without labels.
     fn documented() -> std::collections::BTreeSet<String> {
         include_str!("../../docs/operating.md")
             .split(|c: char| !c.is_ascii_lowercase() && c != '_')
@@ -215,18 +218,18 @@ mod tests {
     }
 
     #[test]
-    fn the_guide_names_every_metric_and_no_other() {
-        let metrics = Metrics::new().expect("the metrics are consistent");
-        // A metric with labels shows itself only once it has counted something.
+    fn manual_lists_exactly_the_registered_metrics() {
+        let metrics = Metrics::new().expect("metrics register");
+        // A labeled metric is exported only after its first observation.
         metrics.failovers.with_label_values(&["Handover"]).inc();
         metrics
             .reconcile_errors
             .with_label_values(&["status"])
             .inc();
-        metrics.step_done("detected", Some(1));
+        metrics.record_step("detected", Some(1));
         metrics.clusters.with_label_values(&["Ready", "True"]).inc();
-        CALLS.waited(Rank::Usual, Duration::ZERO);
-        CALLS.took(Rank::Usual, Duration::ZERO);
+        CALLS.queued(Priority::Background, Duration::ZERO);
+        CALLS.duration(Priority::Background, Duration::ZERO);
         let families = metrics.registry.gather();
         let registered = families.iter().map(|family| family.name().to_owned());
         let ours = registered.filter(|name| name.starts_with("standby_"));

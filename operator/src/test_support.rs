@@ -1,4 +1,4 @@
-//! A scripted API server for tests: each request is answered by the next line of the test.
+//! Test fixtures and a mock API server.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use kube::client::Body;
 use kube::runtime::events::Reporter;
 use serde_json::{Value, json};
 use standby_api::StandbyCluster;
-use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
+use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tower::BoxError;
@@ -21,11 +21,11 @@ use tower_test::mock::{Handle, SendResponse, pair};
 use crate::clock::Clock;
 use crate::context::{Context, Key, Wakers};
 use crate::http::Readiness;
-use crate::k8s::cache::Stores;
-use crate::k8s::cache::view_watermark::Remembered;
+use crate::k8s::cache::Caches;
+use crate::k8s::cache::view_watermark::ViewWatermarks;
 use crate::metrics::Metrics;
 
-/// The cluster of these tests.
+/// The key of the test cluster.
 pub fn key() -> Key {
     Key {
         namespace: "shop".into(),
@@ -33,7 +33,7 @@ pub fn key() -> Key {
     }
 }
 
-/// What is asked of it: little.
+/// The test cluster, with a minimal spec.
 pub fn cluster() -> ValidatedCluster {
     let cluster: StandbyCluster = serde_json::from_value(json!({
         "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
@@ -44,18 +44,18 @@ pub fn cluster() -> ValidatedCluster {
     validate(&cluster, &settings(), None).expect("a valid cluster")
 }
 
-/// The side of the API server.
+/// The server side of a mock client.
 pub type Server = Handle<Request<Body>, Response<Body>>;
 
-/// A client and the server that answers it.
+/// Creates a mock client and its server.
 pub fn server(namespace: &str) -> (Client, Server) {
     let (service, server) = pair::<Request<Body>, Response<Body>>();
     (Client::new(service, namespace), server)
 }
 
-/// A client of an API server that answers each request with a status and an object, or, where there is none,
-/// with a watch on which nothing ever comes.
-pub fn answering(
+/// Creates a client whose requests are handled by `handler`, which returns a status code and body,
+/// or `None` for a watch that stays idle.
+pub fn mock_client(
     answer: impl Fn(&Method, &str, Value) -> Option<(u16, Value)> + Clone + Send + 'static,
 ) -> Client {
     type Silence = Pending<Result<Frame<Bytes>, Infallible>>;
@@ -78,7 +78,7 @@ pub fn answering(
     Client::new(service, "shop")
 }
 
-/// What the operator of these tests was started with.
+/// Operator settings for tests.
 pub fn settings() -> Settings {
     Settings {
         node_image: "node:1".into(),
@@ -87,40 +87,39 @@ pub fn settings() -> Settings {
     }
 }
 
-/// A context whose calls are answered by the script. Its watches have a server of their own that
-/// never answers.
+/// Creates a context with empty caches and a mock server for its API calls.
 pub fn context() -> (Context, Server) {
     let stopped = CancellationToken::new();
     stopped.cancel();
     let (unanswered, _) = server("shop");
-    context_with(Stores::start(
+    context_with(Caches::start(
         &unanswered,
         &[],
-        Remembered::default(),
+        ViewWatermarks::default(),
         &stopped,
     ))
 }
 
-/// A context with these caches.
-pub fn context_with(stores: Stores) -> (Context, Server) {
+/// Creates a context with the given caches and a mock server for its API calls.
+pub fn context_with(caches: Caches) -> (Context, Server) {
     let (client, server) = server("shop");
-    (context_of(client, stores), server)
+    (context_of(client, caches), server)
 }
 
-/// A context with this client for its calls, and with these caches.
-pub fn context_of(client: Client, stores: Stores) -> Context {
+/// Creates a context with the given client and caches.
+pub fn context_of(client: Client, caches: Caches) -> Context {
     let reporter = Reporter {
         controller: "standby-operator".into(),
         instance: None,
     };
     Context {
-        reach: Arc::default(),
+        reachability: Arc::default(),
         heartbeats: tokio::runtime::Handle::current(),
         reporter,
         client,
         settings: settings(),
         clock: Clock::start(),
-        stores,
+        caches,
         wakers: Wakers::default(),
         events: Arc::new(Semaphore::new(1)),
         metrics: Arc::new(Metrics::new().expect("metrics")),
@@ -128,7 +127,7 @@ pub fn context_of(client: Client, stores: Stores) -> Context {
     }
 }
 
-/// The next request, and how to answer it.
+/// Returns the next request's method, body and responder.
 async fn next(server: &mut Server) -> (Method, Value, SendResponse<Response<Body>>) {
     let (request, send) = server.next_request().await.expect("a request");
     let method = request.method().clone();
@@ -145,26 +144,26 @@ fn response(code: u16, body: &Value) -> Response<Body> {
         .expect("a response")
 }
 
-/// Answers a request.
+/// Responds to a request.
 pub fn answer(send: SendResponse<Response<Body>>, code: u16, body: &Value) {
     send.send_response(response(code, body));
 }
 
-/// Answers the next request, and says what it was.
+/// Responds to the next request and returns its method and body.
 pub async fn serve(server: &mut Server, code: u16, body: Value) -> (Method, Value) {
     let (method, value, send) = next(server).await;
     send.send_response(response(code, &body));
     (method, value)
 }
 
-/// Answers the next request with what it holds, as the API server does with a write.
-pub async fn serve_back(server: &mut Server) -> (Method, Value) {
+/// Responds to the next request with its own body, as the API server does for a write.
+pub async fn serve_echo(server: &mut Server) -> (Method, Value) {
     let (method, value, send) = next(server).await;
     send.send_response(response(200, &value));
     (method, value)
 }
 
-/// What the API server says when it refuses.
+/// The body of an API error response.
 pub fn failure(code: u16, reason: &str) -> Value {
     json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": reason,
         "reason": reason, "code": code})

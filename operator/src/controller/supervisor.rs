@@ -1,5 +1,5 @@
-//! While this replica leads: one actor for each cluster there is, woken by what changes. The loop itself
-//! never calls the Kubernetes API: while a call waits, nobody would be woken.
+//! Runs one actor per cluster while this replica leads, and wakes actors when their objects change.
+//! The loop makes no API calls itself, because a slow call would delay all wake-ups.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::controller::apply::finalizers;
 use crate::k8s::cache::Change;
 use crate::limits::{RETRY_MAX_MS, ms};
 
-/// Runs actors until `stop`.
+/// Runs the actors until `stop` is canceled.
 pub async fn run(context: Arc<Context>, stop: CancellationToken) {
-    let mut changes = context.stores.changes();
+    let mut changes = context.caches.changes();
     let mut actors = Actors::new(context, stop.clone());
     actors.sync_all();
     let mut ticks = tokio::time::interval(ms(RETRY_MAX_MS));
@@ -30,8 +30,8 @@ pub async fn run(context: Arc<Context>, stop: CancellationToken) {
                 Ok(Change::Everything) | Err(RecvError::Lagged(_)) => actors.sync_all(),
                 Err(RecvError::Closed) => return,
             },
-            Some(ended) = actors.running.join_next() => actors.ended(ended),
-            // Actors look again by themselves.
+            Some(finished) = actors.running.join_next() => actors.finished(finished),
+            // No wake-up is needed: actors requeue themselves.
             _ = ticks.tick() => actors.start_all(),
             () = stop.cancelled() => break,
         }
@@ -39,12 +39,12 @@ pub async fn run(context: Arc<Context>, stop: CancellationToken) {
     while actors.running.join_next().await.is_some() {}
 }
 
-/// Lets go of views one after another: of what goes slowly there is no hurry.
+/// Releases orphaned views one at a time, since this is not urgent.
 async fn release_all(context: Arc<Context>, orphans: Vec<Key>) {
     for key in orphans {
         if let Err(error) = finalizers::release_orphan(&context, &key).await {
             warn!(namespace = %key.namespace, cluster = %key.name, %error,
-                "could not release a view whose cluster is gone");
+                "failed to release the view of a deleted cluster");
         }
     }
 }
@@ -54,7 +54,7 @@ struct Actors {
     stop: CancellationToken,
     running: JoinSet<Key>,
     known: HashMap<Key, tokio::task::AbortHandle>,
-    /// Lets go of views whose cluster is gone: one round at a time, beside the loop.
+    /// The background task that releases orphaned views. At most one runs at a time.
     releasing: Option<AbortOnDropHandle<()>>,
 }
 
@@ -69,39 +69,39 @@ impl Actors {
         }
     }
 
-    /// Starts what is missing and wakes everybody: after missed changes.
+    /// Starts missing actors and wakes all of them. Used after changes were missed.
     fn sync_all(&mut self) {
         self.start_all();
         self.context.wakers.wake_all();
     }
 
-    /// Starts what is missing: now and then.
+    /// Starts missing actors and releases orphaned views.
     fn start_all(&mut self) {
-        for key in self.context.stores.keys() {
+        for key in self.context.caches.keys() {
             self.start(key);
         }
         self.release_orphans();
     }
 
-    /// Views whose cluster went while no operator ran. What a round that is still under way does not know
-    /// of waits for the next one.
+    /// Releases views whose cluster was deleted while no operator was running. Orphans that appear
+    /// while the task is running are left for its next run.
     fn release_orphans(&mut self) {
-        let under_way = self.releasing.as_ref();
-        if under_way.is_some_and(|round| !round.is_finished()) {
+        let current = self.releasing.as_ref();
+        if current.is_some_and(|task| !task.is_finished()) {
             return;
         }
-        let mut orphans = self.context.stores.views_ending();
+        let mut orphans = self.context.caches.terminating_views();
         orphans.retain(|key| !self.known.contains_key(key));
         self.releasing = (!orphans.is_empty()).then(|| {
-            let round = release_all(self.context.clone(), orphans);
-            AbortOnDropHandle::new(tokio::spawn(round))
+            let task = release_all(self.context.clone(), orphans);
+            AbortOnDropHandle::new(tokio::spawn(task))
         });
     }
 
     fn changed(&mut self, key: Key) {
         if self.known.contains_key(&key) {
             self.context.wakers.wake(&key);
-        } else if self.context.stores.cluster(&key).is_some() {
+        } else if self.context.caches.cluster(&key).is_some() {
             self.start(key);
         }
     }
@@ -111,30 +111,30 @@ impl Actors {
             return;
         }
         let actor = Actor::new(self.context.clone(), key.clone());
-        let (stop, named) = (self.stop.clone(), key.clone());
+        let (stop, finished_key) = (self.stop.clone(), key.clone());
         let handle = self.running.spawn(async move {
-            // On the heap once, rather than moved about with the task.
+            // Box the large future once instead of moving it around with the task.
             Box::pin(actor.run(stop)).await;
-            named
+            finished_key
         });
         self.known.insert(key, handle);
     }
 
-    fn ended(&mut self, ended: Result<Key, tokio::task::JoinError>) {
-        match ended {
+    fn finished(&mut self, finished: Result<Key, tokio::task::JoinError>) {
+        match finished {
             Ok(key) => {
                 self.known.remove(&key);
                 self.context.wakers.forget(&key);
-                self.context.reach.forget(&key);
-                // A new resource may have taken the name meanwhile.
-                if !self.stop.is_cancelled() && self.context.stores.cluster(&key).is_some() {
+                self.context.reachability.forget(&key);
+                // A new resource with the same name may exist by now.
+                if !self.stop.is_cancelled() && self.context.caches.cluster(&key).is_some() {
                     self.start(key);
                 }
             }
             Err(failure) => {
-                // A panic is a broken invariant: the process ends (release builds abort), and
-                // another replica goes on.
-                error!(%failure, "the task of a cluster failed");
+                // A panic means a broken invariant. Release builds abort, and another replica takes
+                // over.
+                error!(%failure, "a cluster's actor failed");
                 self.known.retain(|_, handle| !handle.is_finished());
             }
         }

@@ -1,6 +1,7 @@
-//! Calls of the Kubernetes API: each with a timeout, each error with what was tried, and never more at once
-//! than the API server answers promptly. What many clusters want at the same time waits here, in line,
-//! rather than there: an API server that is swamped answers nobody in time, not even the election.
+//! Kubernetes API calls with a timeout, a priority and an error that names the operation.
+//!
+//! Calls queue here instead of at the API server, because an overloaded API server also delays
+//! lease renewals.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -14,58 +15,58 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::k8s::priority_limiter::{Line, Rank};
+use crate::k8s::priority_limiter::{Priority, PriorityLimiter};
 use crate::limits::{self, ms};
 use crate::metrics::CALLS;
 
-/// The field manager of everything the operator applies.
+/// Field manager for everything the operator applies.
 pub const MANAGER: &str = "standby-operator";
-/// The field manager of the role label, which changes apart from the rest of a pod.
+/// Field manager for the role label, which changes independently of the rest of the pod.
 pub const MANAGER_ROLE: &str = "standby-operator-role";
 
-/// A call that failed.
+/// A failed API call.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
-    /// The API server did not answer in time.
-    #[error("{what}: no answer within {} ms", .after.as_millis())]
+    /// The API server did not respond in time.
+    #[error("{what}: no response within {} ms", .after.as_millis())]
     Timeout {
-        /// What was tried.
+        /// The operation that was attempted.
         what: String,
-        /// The limit.
+        /// The timeout that applied.
         after: Duration,
     },
-    /// The API server, or the way to it, said no.
+    /// The API server returned an error, or the connection failed.
     #[error("{what}: {source}")]
     Kube {
-        /// What was tried.
+        /// The operation that was attempted.
         what: String,
-        /// Why not.
+        /// The underlying error.
         source: Box<kube::Error>,
     },
 }
 
 impl ApiError {
-    /// Whether somebody else changed the object first, or made it.
+    /// Whether another client modified or created the object first.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Kube { source, .. } if matches!(&**source, kube::Error::Api(status)
             if status.is_conflict() || status.is_already_exists()))
     }
 
-    /// Whether the API server itself answered: nothing was written then.
+    /// Whether the API server rejected the request, in which case nothing was written.
     #[must_use]
-    pub fn is_answer(&self) -> bool {
+    pub fn is_rejection(&self) -> bool {
         matches!(self, Self::Kube { source, .. } if matches!(&**source, kube::Error::Api(_)))
     }
 
-    /// Whether there is no such object.
+    /// Whether the object does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Kube { source, .. }
             if matches!(&**source, kube::Error::Api(status) if status.is_not_found()))
     }
 
-    /// Whether we have no right to it.
+    /// Whether the operator lacks permission.
     #[must_use]
     pub fn is_forbidden(&self) -> bool {
         matches!(self, Self::Kube { source, .. }
@@ -73,16 +74,16 @@ impl ApiError {
     }
 }
 
-/// How a call is treated: how long it may take, and whom it lets pass; none: it never waits.
+/// Timeout, hedging and priority of a call. A call without a priority bypasses the limiter.
 #[derive(Clone, Copy, Debug)]
-pub struct Lane {
-    limit_ms: u64,
-    /// Not answered for so long, a call is made once more beside the first.
-    again_ms: Option<u64>,
-    rank: Option<Rank>,
+pub struct CallPolicy {
+    timeout_ms: u64,
+    /// Delay after which [`call_hedged`] sends a second, concurrent request.
+    hedge_after_ms: Option<u64>,
+    priority: Option<Priority>,
 }
 
-static LINE: LazyLock<Line> = LazyLock::new(Line::new);
+static LIMITER: LazyLock<PriorityLimiter> = LazyLock::new(PriorityLimiter::new);
 
 static PATIENCE: Patience = Patience(Mutex::new(None));
 
@@ -93,84 +94,84 @@ static PATIENCE: Patience = Patience(Mutex::new(None));
 struct Patience(Mutex<Option<(Duration, Instant)>>);
 
 impl Patience {
-    fn limit(&self, usual: Duration, now: Instant) -> Duration {
+    fn limit(&self, background: Duration, now: Instant) -> Duration {
         let longer = self.0.lock().filter(|(_, until)| now < *until);
-        longer.map_or(usual, |(longer, _)| longer.max(usual))
+        longer.map_or(background, |(longer, _)| longer.max(background))
     }
 
     /// A call was given up after so long.
     fn gave_up(&self, after: Duration, now: Instant) {
-        let doubled = (2 * after).min(ms(limits::API_PATIENT_MS));
+        let doubled = (2 * after).min(ms(limits::API_TIMEOUT_MAX_MS));
         // One that began earlier says nothing against what was learnt since.
         let longer = self.limit(doubled, now);
-        *self.0.lock() = Some((longer, now + ms(limits::API_PATIENT_FOR_MS)));
+        *self.0.lock() = Some((longer, now + ms(limits::API_TIMEOUT_RAISED_FOR_MS)));
     }
 }
 
-impl Lane {
-    /// The election's, which sets its own limit and never waits for others.
+impl CallPolicy {
+    /// Policy for leader election: the caller sets the timeout, and the call never queues.
     #[must_use]
-    pub const fn election(limit_ms: u64) -> Self {
+    pub const fn election(timeout_ms: u64) -> Self {
         Self {
-            limit_ms,
-            again_ms: Some(limits::LEASE_AGAIN_MS),
-            rank: None,
+            timeout_ms,
+            hedge_after_ms: Some(limits::LEASE_HEDGE_DELAY_MS),
+            priority: None,
         }
     }
 }
 
-/// The usual.
-pub const USUAL: Lane = Lane {
-    limit_ms: limits::API_CALL_MS,
-    again_ms: None,
-    rank: Some(Rank::Usual),
+/// Policy for background work.
+pub const BACKGROUND: CallPolicy = CallPolicy {
+    timeout_ms: limits::API_TIMEOUT_MS,
+    hedge_after_ms: None,
+    priority: Some(Priority::Background),
 };
-/// What a new leader begins with.
-pub const FIRST: Lane = Lane {
-    limit_ms: limits::API_HOT_CALL_MS,
-    again_ms: Some(limits::API_HOT_AGAIN_MS),
-    rank: Some(Rank::First),
+/// Policy for the first calls that a new leader makes for each cluster.
+pub const TAKEOVER: CallPolicy = CallPolicy {
+    timeout_ms: limits::API_URGENT_TIMEOUT_MS,
+    hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
+    priority: Some(Priority::Takeover),
 };
-/// The hot path of a failover.
-pub const HOT: Lane = Lane {
-    limit_ms: limits::API_HOT_CALL_MS,
-    again_ms: Some(limits::API_HOT_AGAIN_MS),
-    rank: Some(Rank::Failover),
+/// Policy for calls that a failover waits for.
+pub const FAILOVER: CallPolicy = CallPolicy {
+    timeout_ms: limits::API_URGENT_TIMEOUT_MS,
+    hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
+    priority: Some(Priority::Failover),
 };
 
-/// Runs a call under a limit, once it is its turn.
-pub async fn within<T>(
-    lane: Lane,
+/// Waits for a permit from the limiter, then runs `request` with a timeout.
+pub async fn call_api<T>(
+    policy: CallPolicy,
     what: impl Into<String>,
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T, ApiError> {
-    let asked = Instant::now();
-    let _turn = match lane.rank {
+    let queued_at = Instant::now();
+    let _permit = match policy.priority {
         None => None,
-        Some(rank) => {
-            let turn = LINE.turn(rank).await;
-            CALLS.waited(rank, asked.elapsed());
-            if turn.is_none() {
+        Some(priority) => {
+            let permit = LIMITER.acquire(priority).await;
+            CALLS.queued(priority, queued_at.elapsed());
+            if permit.is_none() {
                 return Err(ApiError::Timeout {
                     what: what.into(),
-                    after: ms(limits::API_LINE_MS),
+                    after: ms(limits::API_QUEUE_TIMEOUT_MS),
                 });
             }
-            turn
+            permit
         }
     };
-    let begun = Instant::now();
-    let after = match lane.rank {
-        // Its lease sets its limit.
-        None => ms(lane.limit_ms),
-        Some(_) => PATIENCE.limit(ms(lane.limit_ms), begun),
+    let started = Instant::now();
+    let after = match policy.priority {
+        // Election calls derive their timeout from the lease.
+        None => ms(policy.timeout_ms),
+        Some(_) => PATIENCE.limit(ms(policy.timeout_ms), started),
     };
     let done = tokio::time::timeout(after, call).await;
-    if done.is_err() && lane.rank.is_some() {
+    if done.is_err() && policy.priority.is_some() {
         PATIENCE.gave_up(after, Instant::now());
     }
-    if let Some(rank) = lane.rank {
-        CALLS.took(rank, begun.elapsed());
+    if let Some(priority) = policy.priority {
+        CALLS.duration(priority, started.elapsed());
     }
     match done {
         Ok(Ok(done)) => Ok(done),
@@ -185,36 +186,38 @@ pub async fn within<T>(
     }
 }
 
-/// Makes a call, and makes it once more beside the first when that is not answered soon, where the lane says so: the first
-/// may have gone to an API server that is no more. Only for what does no harm twice: a write that names the version it
-/// is based on is carried out once, and the other refused.
-pub async fn insist<T, F>(
-    lane: Lane,
+/// Like [`call_api`], but sends a second, concurrent request if the policy asks for it and the first is
+/// slow: the first may have gone to an API server that is down.
+///
+/// Use only for requests that are safe to repeat. Of two writes with the same `resourceVersion`,
+/// one succeeds and the other conflicts.
+pub async fn call_hedged<T, F>(
+    policy: CallPolicy,
     what: impl Into<String>,
     call: impl Fn() -> F,
 ) -> Result<T, ApiError>
 where
     F: Future<Output = kube::Result<T>>,
 {
-    let again = async {
-        match lane.again_ms {
+    let hedge = async {
+        match policy.hedge_after_ms {
             Some(after) => tokio::time::sleep(ms(after)).await,
             None => std::future::pending().await,
         }
         call().await
     };
-    let answer = async {
+    let response = async {
         tokio::select! {
-            answer = call() => answer,
-            answer = again => answer,
+            response = call() => response,
+            response = hedge => response,
         }
     };
-    // On the heap: whoever waits would carry both calls.
-    within(lane, what, Box::pin(answer)).await
+    // Boxed so that the caller's future does not hold both requests inline.
+    call_api(policy, what, Box::pin(response)).await
 }
 
-/// Applies a whole object by server-side apply: what it says is what the operator wants.
-pub async fn apply<K>(client: &Client, object: &K, lane: Lane) -> Result<K, ApiError>
+/// Applies the complete desired state of an object with server-side apply.
+pub async fn apply<K>(client: &Client, object: &K, policy: CallPolicy) -> Result<K, ApiError>
 where
     K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
         + Serialize
@@ -228,7 +231,7 @@ where
     let params = PatchParams::apply(MANAGER).force();
     let what = format!("apply {} {name}", K::kind(&()));
     let patch = Patch::Apply(object);
-    insist(lane, what, || api.patch(&name, &params, &patch)).await
+    call_hedged(policy, what, || api.patch(&name, &params, &patch)).await
 }
 
 #[cfg(test)]
@@ -237,15 +240,18 @@ mod tests {
 
     #[test]
     fn a_write_that_was_given_up_gets_more_time_although_reads_are_answered() {
-        let (patience, now, usual) = (Patience(Mutex::new(None)), Instant::now(), ms(2_000));
-        assert_eq!(patience.limit(usual, now), usual);
-        patience.gave_up(usual, now);
-        assert_eq!(patience.limit(usual, now), ms(4_000));
+        let (patience, now, background) = (Patience(Mutex::new(None)), Instant::now(), ms(2_000));
+        assert_eq!(patience.limit(background, now), background);
+        patience.gave_up(background, now);
+        assert_eq!(patience.limit(background, now), ms(4_000));
         for _ in 0..9 {
-            patience.gave_up(patience.limit(usual, now), now);
+            patience.gave_up(patience.limit(background, now), now);
         }
-        assert_eq!(patience.limit(usual, now), ms(limits::API_PATIENT_MS));
-        let later = now + ms(limits::API_PATIENT_FOR_MS);
-        assert_eq!(patience.limit(usual, later), usual);
+        assert_eq!(
+            patience.limit(background, now),
+            ms(limits::API_TIMEOUT_MAX_MS)
+        );
+        let later = now + ms(limits::API_TIMEOUT_RAISED_FOR_MS);
+        assert_eq!(patience.limit(background, later), background);
     }
 }

@@ -1,30 +1,31 @@
-//! The ways to the API server: clients with connections of their own for what must not wait for the rest.
-//! Never makes a call itself.
+//! Kubernetes API clients. Each kind of traffic has its own connections, so that none can block
+//! another.
 
 use kube::{Client, Config};
 
-use crate::limits::{API_CONNECT_MS, API_SILENT_MS, ms};
+use crate::limits::{API_CONNECT_MS, WATCH_READ_TIMEOUT_MS, ms};
 
-/// One client for each kind of work.
-pub struct Access {
-    /// Calls: each has its own limit.
+/// One client per kind of traffic.
+pub struct Clients {
+    /// For single requests, each of which sets its own timeout.
     pub calls: Client,
-    /// Watches: they may be silent for long, but not for ever.
+    /// For watches, which may be idle for a long but bounded time.
     pub watches: Client,
-    /// The election: renewing the lease must not wait behind what clusters want.
+    /// For leader election: a lease renewal must not queue behind requests for clusters.
     pub election: Client,
 }
 
-impl Access {
-    /// Makes the clients. Nothing is connected yet.
+impl Clients {
+    /// Creates the clients without connecting.
     pub fn new(mut config: Config) -> kube::Result<Self> {
         config.connect_timeout = Some(ms(API_CONNECT_MS));
-        // What tries again by itself must hear a refusal at once: kube would keep it back, for minutes at the end.
+        // Callers do their own retries and must see errors at once. kube's retries can delay an
+        // error by minutes.
         config.default_retry = false;
         let calls = Client::try_from(config.clone())?;
         let election = Client::try_from(config.clone())?;
-        config.read_timeout = Some(ms(API_SILENT_MS));
-        // Counted from the request, not from when its connection was used last.
+        config.read_timeout = Some(ms(WATCH_READ_TIMEOUT_MS));
+        // Measure the read timeout from the request, not from the connection's last use.
         config.reset_reader_on_write = true;
         Ok(Self {
             calls,
@@ -48,21 +49,24 @@ mod tests {
     use crate::limits::WATCH_SECONDS;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_that_an_api_server_never_answers_ends_and_none_that_is_only_silent() {
-        // As the process does at its start; a second time is no error here.
+    async fn unanswered_watch_times_out_later_than_an_idle_one() {
+        // `main` does this at startup. Another test may have installed the provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let url = format!("http://{address}").parse().expect("an address");
-        let access = Access::new(Config::new(url)).expect("clients");
-        let nodes: Api<Node> = Api::all(access.watches);
-        let (params, begun) = (WatchParams::default(), Instant::now());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+        let address = listener.local_addr().expect("valid address");
+        let url = format!("http://{address}").parse().expect("valid address");
+        let clients = Clients::new(Config::new(url)).expect("clients");
+        let nodes: Api<Node> = Api::all(clients.watches);
+        let (params, started) = (WatchParams::default(), Instant::now());
         let watching = timeout(Duration::from_hours(1), nodes.watch(&params, "1"));
-        let ended = watching.await.expect("it is given up");
-        assert!(ended.is_err(), "nobody answered");
-        let after = begun.elapsed();
-        // kube's own limit for a watch on which nothing comes.
-        let silent = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
-        assert!(after > silent && after < silent * 2, "{after:?}");
+        let result = watching.await.expect("the watch times out");
+        assert!(result.is_err(), "the server never responded");
+        let after = started.elapsed();
+        // kube's own timeout for an idle watch.
+        let idle_timeout = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
+        assert!(
+            after > idle_timeout && after < idle_timeout * 2,
+            "{after:?}"
+        );
     }
 }

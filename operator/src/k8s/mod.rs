@@ -3,4 +3,5 @@
 pub mod cache;
 pub mod call;
 pub mod clients;
+pub mod host;
 pub mod priority_limiter;

@@ -1,8 +1,9 @@
-//! The line in which calls of the Kubernetes API wait for their turn. What a failover needs goes before
-//! everything else: it has places of its own, and while any such call is under way or waits, others let it
-//! pass, so that it does not share the API server with them either. Calls that nothing urgent waits for are
-//! fewer at once while the API server is slow: it also renews this operator's lease, and losing that over
-//! work that could have waited would stop every failover. Never makes a call itself.
+//! A concurrency limiter with priorities for Kubernetes API calls.
+//!
+//! Each priority has its own permits, and lower priorities also wait while a higher one has calls
+//! pending, so a failover does not share the API server with background work. Background
+//! concurrency shrinks while the API server is slow: overloading it could cost the operator its
+//! lease, which would stop all failovers.
 
 #[cfg(test)]
 mod tests;
@@ -14,160 +15,166 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::limits::{
-    API_FIRST_CALLS_MAX, API_HOT_CALLS_MAX, API_LINE_MS, API_PASS_MS, API_SLOW_CALL_MS,
-    API_USUAL_CALLS_MAX, API_USUAL_CALLS_MIN, ms,
+    API_BACKGROUND_CALLS_MAX, API_BACKGROUND_CALLS_MIN, API_FAILOVER_CALLS_MAX,
+    API_QUEUE_TIMEOUT_MS, API_SLOW_CALL_MS, API_TAKEOVER_CALLS_MAX, API_YIELD_MAX_MS, ms,
 };
 
-/// How urgent a call is, the most urgent first.
+/// Priority of a call, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rank {
-    /// A failover waits for it: the view and the read-write address.
+pub enum Priority {
+    /// Calls that a failover waits for: the view and the read-write endpoint.
     Failover,
-    /// What a new leader has to know and to say of every cluster before it can fail any over.
-    First,
-    /// Everything else.
-    Usual,
+    /// The reads and writes that a new leader needs for each cluster before it can fail any over.
+    Takeover,
+    /// All other calls.
+    Background,
 }
 
-impl Rank {
-    /// As metrics call it.
+impl Priority {
+    /// The value of the `priority` metric label.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Failover => "failover",
-            Self::First => "first",
-            Self::Usual => "usual",
+            Self::Takeover => "first",
+            Self::Background => "usual",
         }
     }
 }
 
-const RANKS: usize = 3;
+const PRIORITIES: usize = 3;
 
-/// The places at the API server, and who wants one.
-pub struct Line {
-    places: [Semaphore; RANKS],
-    /// Calls of each rank that are under way or wait.
-    wanted: watch::Sender<[usize; RANKS]>,
-    usual: Mutex<Allowance>,
+/// Limits concurrent API calls per priority.
+pub struct PriorityLimiter {
+    permits: [Semaphore; PRIORITIES],
+    /// Number of calls in flight or queued, per priority.
+    pending: watch::Sender<[usize; PRIORITIES]>,
+    background: Mutex<AdaptiveLimit>,
 }
 
-/// How many usual calls may be under way, by how long they take: a slow one takes its place away, and as
-/// many quick ones as there are places bring one back.
+/// Adaptive concurrency limit for background calls. Each slow call removes one permit, and as many
+/// consecutive fast calls as there are permits add one back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Allowance {
-    places: usize,
-    quick: usize,
+struct AdaptiveLimit {
+    permits: usize,
+    fast: usize,
 }
 
-/// What becomes of a place.
+/// An adjustment of the number of permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     None,
-    OneMore,
-    OneLess,
+    Increase,
+    Decrease,
 }
 
-impl Allowance {
+impl AdaptiveLimit {
     fn after(&mut self, call: Duration) -> Change {
         if call >= ms(API_SLOW_CALL_MS) {
-            self.quick = 0;
-            if self.places > API_USUAL_CALLS_MIN {
-                self.places -= 1;
-                return Change::OneLess;
+            self.fast = 0;
+            if self.permits > API_BACKGROUND_CALLS_MIN {
+                self.permits -= 1;
+                return Change::Decrease;
             }
-        } else if self.places < API_USUAL_CALLS_MAX {
-            self.quick += 1;
-            if self.quick >= self.places {
-                self.quick = 0;
-                self.places += 1;
-                return Change::OneMore;
+        } else if self.permits < API_BACKGROUND_CALLS_MAX {
+            self.fast += 1;
+            if self.fast >= self.permits {
+                self.fast = 0;
+                self.permits += 1;
+                return Change::Increase;
             }
         }
         Change::None
     }
 }
 
-impl Line {
-    /// With nobody in it.
+impl PriorityLimiter {
+    /// Creates an idle limiter.
     #[must_use]
     pub fn new() -> Self {
-        let places = [API_HOT_CALLS_MAX, API_FIRST_CALLS_MAX, API_USUAL_CALLS_MAX];
+        let permits = [
+            API_FAILOVER_CALLS_MAX,
+            API_TAKEOVER_CALLS_MAX,
+            API_BACKGROUND_CALLS_MAX,
+        ];
         Self {
-            places: places.map(Semaphore::new),
-            wanted: watch::Sender::new([0; RANKS]),
-            usual: Mutex::new(Allowance {
-                places: API_USUAL_CALLS_MAX,
-                quick: 0,
+            permits: permits.map(Semaphore::new),
+            pending: watch::Sender::new([0; PRIORITIES]),
+            background: Mutex::new(AdaptiveLimit {
+                permits: API_BACKGROUND_CALLS_MAX,
+                fast: 0,
             }),
         }
     }
 
-    /// Waits until a call may be made; it is under way until the turn is dropped. None: it waited too long.
-    pub async fn turn(&self, rank: Rank) -> Option<RolloutStep<'_>> {
-        let wanted = Wanted::new(&self.wanted, rank);
-        let place = self.places[rank as usize].acquire();
-        let place = timeout(ms(API_LINE_MS), place).await.ok()?;
-        let place = place.expect("these are never closed");
-        let mut others = self.wanted.subscribe();
-        let passed = others.wait_for(|wanted| wanted[..rank as usize].iter().all(|one| *one == 0));
-        // Whoever has let others pass for so long goes too: nobody waits for ever behind failovers that
-        // follow each other, or that the API server does not answer.
-        let _ = timeout(ms(API_PASS_MS), passed).await;
-        Some(RolloutStep {
-            line: self,
-            place: Some(place),
-            wanted,
-            begun: Instant::now(),
+    /// Waits for permission to make a call, which counts as in flight until the permit is dropped.
+    /// Returns `None` if the wait times out.
+    pub async fn acquire(&self, priority: Priority) -> Option<Permit<'_>> {
+        let pending = PendingCall::new(&self.pending, priority);
+        let permit = self.permits[priority as usize].acquire();
+        let permit = timeout(ms(API_QUEUE_TIMEOUT_MS), permit).await.ok()?;
+        let permit = permit.expect("the semaphores are never closed");
+        let mut others = self.pending.subscribe();
+        let higher_idle =
+            others.wait_for(|pending| pending[..priority as usize].iter().all(|one| *one == 0));
+        // Proceed after the timeout anyway, so that continuous or hanging failover calls cannot
+        // starve this one.
+        let _ = timeout(ms(API_YIELD_MAX_MS), higher_idle).await;
+        Some(Permit {
+            limiter: self,
+            permit: Some(permit),
+            pending,
+            started: Instant::now(),
         })
     }
 }
 
-/// The right to make one call.
-pub struct RolloutStep<'a> {
-    line: &'a Line,
-    place: Option<SemaphorePermit<'a>>,
-    wanted: Wanted<'a>,
-    begun: Instant,
+/// Permission to make one call.
+pub struct Permit<'a> {
+    limiter: &'a PriorityLimiter,
+    permit: Option<SemaphorePermit<'a>>,
+    pending: PendingCall<'a>,
+    started: Instant,
 }
 
-impl Drop for RolloutStep<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let Some(place) = self.place.take() else {
+        let Some(permit) = self.permit.take() else {
             return;
         };
-        if self.wanted.rank != Rank::Usual {
+        if self.pending.priority != Priority::Background {
             return;
         }
-        let change = self.line.usual.lock().after(self.begun.elapsed());
+        let change = self.limiter.background.lock().after(self.started.elapsed());
         match change {
             Change::None => {}
-            Change::OneMore => self.line.places[Rank::Usual as usize].add_permits(1),
-            Change::OneLess => place.forget(),
+            Change::Increase => self.limiter.permits[Priority::Background as usize].add_permits(1),
+            Change::Decrease => permit.forget(),
         }
     }
 }
 
-/// One call that is under way or waits.
-struct Wanted<'a> {
-    all: &'a watch::Sender<[usize; RANKS]>,
-    rank: Rank,
+/// Counts one call as in flight or queued until dropped.
+struct PendingCall<'a> {
+    all: &'a watch::Sender<[usize; PRIORITIES]>,
+    priority: Priority,
 }
 
-impl<'a> Wanted<'a> {
-    fn new(all: &'a watch::Sender<[usize; RANKS]>, rank: Rank) -> Self {
-        // Nobody waits for there to be more.
-        all.send_if_modified(|wanted| {
-            wanted[rank as usize] += 1;
+impl<'a> PendingCall<'a> {
+    fn new(all: &'a watch::Sender<[usize; PRIORITIES]>, priority: Priority) -> Self {
+        // Waiters only care about a count reaching zero, so do not notify them.
+        all.send_if_modified(|pending| {
+            pending[priority as usize] += 1;
             false
         });
-        Self { all, rank }
+        Self { all, priority }
     }
 }
 
-impl Drop for Wanted<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        self.all.send_if_modified(|wanted| {
-            let count = &mut wanted[self.rank as usize];
+        self.all.send_if_modified(|pending| {
+            let count = &mut pending[self.priority as usize];
             *count -= 1;
             *count == 0
         });

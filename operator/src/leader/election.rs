@@ -1,5 +1,5 @@
-//! Leader election on a Lease: the shell around [`standby_operator_core::lease`]. Every write carries
-//! the version it is based on; every wait is on our own monotonic clock.
+//! Leader election on a Lease: the I/O around [`standby_operator_core::lease`]. Every write is a
+//! compare-and-swap, and every timeout uses the local monotonic clock.
 
 use std::sync::Arc;
 
@@ -15,48 +15,51 @@ use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::http::Readiness;
-use crate::k8s::call::{ApiError, Lane, insist, within};
+use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged};
 use crate::limits::{LEASE_RETRY_MS, ms};
 
-/// What readiness says of the election.
+/// Readiness topic for leader election.
 pub const TOPIC: &str = "election";
 
-/// What this replica stands for election with.
+/// This replica's participation in leader election.
 pub struct Candidate {
-    /// The leases of the operator's namespace.
+    /// The Lease API in the operator's namespace.
     pub leases: Api<Lease>,
-    /// The lease's name.
+    /// Name of the Lease.
     pub name: String,
-    /// Our name.
+    /// This replica's holder identity.
     pub identity: String,
-    /// The times.
+    /// Lease duration, renew deadline and polling intervals.
     pub times: LeaseTimes,
-    /// The clock.
+    /// The monotonic clock.
     pub clock: Clock,
-    /// Told why this replica can not stand, or leads no more.
+    /// Receives the reason why this replica cannot take part in the election or has lost
+    /// leadership.
     pub readiness: Arc<Readiness>,
 }
 
-/// How an election ended.
+/// Why [`Candidate::run`] returned.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// Leadership was lost: everything that began with it must end.
+pub enum ElectionEnd {
+    /// Leadership was lost. All work started as the leader must stop.
     Lost,
-    /// We were told to stop, and let go of the lease if we held it.
+    /// A stop was requested. The lease was released if this replica held it.
     Stopped,
 }
 
 impl Candidate {
-    /// Takes part until leadership is lost or `stop`. `leading` becomes true when we lead.
-    pub async fn run(self, leading: watch::Sender<bool>, stop: CancellationToken) -> Ended {
+    /// Takes part in the election until leadership is lost or `stop` is canceled. Sets `leading` on
+    /// acquiring the lease.
+    pub async fn run(self, leading: watch::Sender<bool>, stop: CancellationToken) -> ElectionEnd {
         let mut election = Election::default();
         let mut lease: Option<Lease> = None;
         loop {
-            let turn = self.turn(&mut election, &mut lease, &leading);
-            let Some(wait) = turn.await else {
-                let why = "leadership was lost, and this replica begins anew: the lease was taken, or not renewed";
+            let step = self.step(&mut election, &mut lease, &leading);
+            let Some(wait) = step.await else {
+                let why = "leadership was lost and this replica is rejoining the election: the lease \
+                     was taken or not renewed";
                 self.readiness.wait(TOPIC, why);
-                return Ended::Lost;
+                return ElectionEnd::Lost;
             };
             tokio::select! {
                 () = tokio::time::sleep(ms(wait.as_millis())) => {}
@@ -64,41 +67,41 @@ impl Candidate {
                     if election.is_leader() {
                         self.release(&election, lease).await;
                     }
-                    return Ended::Stopped;
+                    return ElectionEnd::Stopped;
                 }
             }
         }
     }
 
-    /// One look and, where due, one write, within what is left of our own time if we lead. None:
-    /// leadership is lost.
-    async fn turn(
+    /// Runs one election step, bounded by the renew deadline while leading. Returns the time until
+    /// the next step, or `None` if leadership is lost.
+    async fn step(
         &self,
         election: &mut Election,
         lease: &mut Option<Lease>,
         leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
-        let Some(left) = election.remaining(&self.times, self.clock.now()) else {
-            return self.look_and_write(election, lease, leading).await;
+        let Some(remaining) = election.remaining(&self.times, self.clock.now()) else {
+            return self.read_and_write(election, lease, leading).await;
         };
-        // An answer that comes later than this would come too late: others may lead by then.
-        let turn = self.look_and_write(election, lease, leading);
-        let wait = tokio::time::timeout(ms(left.as_millis()), turn)
+        // A response after the renew deadline is useless: another replica may lead by then.
+        let step = self.read_and_write(election, lease, leading);
+        let wait = tokio::time::timeout(ms(remaining.as_millis()), step)
             .await
             .ok()??;
-        let left = election.remaining(&self.times, self.clock.now());
-        Some(left.map_or(wait, |left| wait.min(left)))
+        let remaining = election.remaining(&self.times, self.clock.now());
+        Some(remaining.map_or(wait, |remaining| wait.min(remaining)))
     }
 
-    async fn look_and_write(
+    async fn read_and_write(
         &self,
         election: &mut Election,
         lease: &mut Option<Lease>,
         leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
         if !election.is_leader() {
-            if let Err(error) = self.look(election, lease).await {
-                warn!(%error, "could not read the election's lease");
+            if let Err(error) = self.read(election, lease).await {
+                warn!(%error, "failed to read the leader election lease");
                 self.readiness.wait(TOPIC, error.to_string());
                 return Some(self.times.retry_every);
             }
@@ -119,45 +122,46 @@ impl Candidate {
                 }
             }
             Err(error) => {
-                warn!(%error, "could not write the election's lease");
+                warn!(%error, "failed to write the leader election lease");
                 if !error.is_conflict() {
                     self.readiness.wait(TOPIC, error.to_string());
                 }
-                // Somebody else, or our own write whose answer was lost.
+                // The conflict comes from another replica, or from our own write whose response was
+                // lost.
                 if error.is_conflict()
-                    && let Err(error) = self.look(election, lease).await
+                    && let Err(error) = self.read(election, lease).await
                 {
-                    warn!(%error, "could not read the election's lease");
+                    warn!(%error, "failed to read the leader election lease");
                 }
             }
         }
         match evaluate(election, &self.identity, &self.times, self.clock.now()) {
             Verdict::Lost => None,
             Verdict::Lead { wait } => Some(wait),
-            // Little is left of the lease.
+            // The lease is about to expire, so retry quickly.
             Verdict::Renew => Some(Micros::from_millis(LEASE_RETRY_MS)),
             _ => Some(self.times.retry_every),
         }
     }
 
-    fn lane(&self, election: &Election, call: Call) -> Lane {
-        Lane::election(election.call_timeout(call, &self.times).as_millis())
+    fn policy(&self, election: &Election, call: Call) -> CallPolicy {
+        CallPolicy::election(election.call_timeout(call, &self.times).as_millis())
     }
 
-    /// Only silence says that the API server may be slow; a refusal is an answer.
+    /// Only a timeout indicates a slow API server. An error response does not.
     fn failed(&self, election: &mut Election, call: Call, error: &ApiError) {
         if matches!(error, ApiError::Timeout { .. }) {
             election.record_timeout(call, self.clock.now());
         }
     }
 
-    async fn look(
+    async fn read(
         &self,
         election: &mut Election,
         lease: &mut Option<Lease>,
     ) -> Result<(), ApiError> {
-        let (lane, sent) = (self.lane(election, Call::Read), self.clock.now());
-        let found = insist(lane, "read the lease", || self.leases.get_opt(&self.name)).await;
+        let (policy, sent) = (self.policy(election, Call::Read), self.clock.now());
+        let found = call_hedged(policy, "read the lease", || self.leases.get_opt(&self.name)).await;
         let found = found.inspect_err(|error| self.failed(election, Call::Read, error))?;
         election.record_read(&self.times, sent, self.clock.now());
         if let Some(found) = &found {
@@ -172,7 +176,7 @@ impl Candidate {
         Ok(())
     }
 
-    /// Writes the lease with our name, against the version last seen.
+    /// Writes this replica as the holder, conditional on the last seen `resourceVersion`.
     async fn write(
         &self,
         election: &mut Election,
@@ -180,13 +184,13 @@ impl Candidate {
     ) -> Result<(), ApiError> {
         let wanted = self.lease(election, lease.as_ref(), &self.identity);
         let params = PostParams::default();
-        let (lane, sent) = (self.lane(election, Call::Write), self.clock.now());
+        let (policy, sent) = (self.policy(election, Call::Write), self.clock.now());
         let written = if lease.is_some() {
             let call = || self.leases.replace(&self.name, &params, &wanted);
-            insist(lane, "write the lease", call).await
+            call_hedged(policy, "write the lease", call).await
         } else {
             let call = || self.leases.create(&params, &wanted);
-            insist(lane, "make the lease", call).await
+            call_hedged(policy, "create the lease", call).await
         };
         let written = written.inspect_err(|error| self.failed(election, Call::Write, error))?;
         let version = written
@@ -205,7 +209,7 @@ impl Candidate {
         Ok(())
     }
 
-    /// Lets go, so that the next leader need not wait. Best effort: nobody depends on it.
+    /// Releases the lease so that the next leader need not wait for it to expire. Best effort.
     async fn release(&self, election: &Election, lease: Option<Lease>) {
         let Some(lease) = lease else { return };
         let (empty, params) = (
@@ -213,21 +217,29 @@ impl Candidate {
             PostParams::default(),
         );
         let call = self.leases.replace(&self.name, &params, &empty);
-        match within(self.lane(election, Call::Write), "release the lease", call).await {
-            Ok(_) => info!("released the leadership"),
-            Err(error) => warn!(%error, "could not release the leadership"),
+        match call_api(
+            self.policy(election, Call::Write),
+            "release the lease",
+            call,
+        )
+        .await
+        {
+            Ok(_) => info!("released the leader election lease"),
+            Err(error) => warn!(%error, "failed to release the leader election lease"),
         }
     }
 
     fn lease(&self, election: &Election, current: Option<&Lease>, holder: &str) -> Lease {
-        let was = current.and_then(|lease| lease.spec.as_ref());
-        let before = was
+        let previous = current.and_then(|lease| lease.spec.as_ref());
+        let previous_holder = previous
             .and_then(|spec| spec.holder_identity.as_deref())
             .unwrap_or("");
-        let transitions = was.and_then(|spec| spec.lease_transitions).unwrap_or(0);
+        let transitions = previous
+            .and_then(|spec| spec.lease_transitions)
+            .unwrap_or(0);
         let now = MicroTime(Timestamp::now());
-        let acquired = was.and_then(|spec| spec.acquire_time.clone());
-        let same = before == holder;
+        let acquired = previous.and_then(|spec| spec.acquire_time.clone());
+        let same = previous_holder == holder;
         let seconds = election.duration(&self.times).as_millis().div_ceil(1_000);
         Lease {
             metadata: ObjectMeta {
@@ -277,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_released_lease_is_taken_against_the_version_that_was_seen() {
+    async fn acquires_a_released_lease_with_compare_and_swap() {
         let (candidate, mut server) = candidate();
         let (leading, is_leading) = watch::channel(false);
         let stop = CancellationToken::new();
@@ -293,16 +305,16 @@ mod tests {
             .clone()
             .wait_for(|leads| *leads)
             .await
-            .expect("it leads");
+            .expect("acquires the lease");
         stop.cancel();
         let (_, released) = serve(&mut server, 200, stored("", "9")).await;
         assert_eq!(released["spec"]["holderIdentity"], "");
         assert_eq!(released["metadata"]["resourceVersion"], "8");
-        assert_eq!(run.await.expect("it ends"), Ended::Stopped);
+        assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_gets_no_answer_ends_before_anybody_else_may_lead_and_says_why() {
+    async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
         let (candidate, mut server) = candidate();
         let (times, clock) = (candidate.times, candidate.clock);
         let readiness = candidate.readiness.clone();
@@ -312,10 +324,10 @@ mod tests {
         serve(&mut server, 200, stored("a", "8")).await;
         let took = clock.now();
         serve(&mut server, 500, failure(500, "InternalError")).await;
-        let _unanswered = server.next_request().await.expect("another try");
+        let _unanswered = server.next_request().await.expect("a retry");
         let why = readiness.missing().join("\n");
         assert!(why.starts_with("election: write the lease: "), "{why}");
-        assert_eq!(run.await.expect("it ends"), Ended::Lost);
+        assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
         let after = clock.now().since(took);
         let late = Micros::from_millis(10);
         assert!(
@@ -327,7 +339,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_that_is_never_answered_does_not_end_the_leader() {
+    async fn leader_survives_one_unanswered_renewal() {
         let (candidate, mut server) = candidate();
         let stop = CancellationToken::new();
         let (leading, _is_leading) = watch::channel(false);
@@ -340,11 +352,11 @@ mod tests {
         assert_eq!(next["metadata"]["resourceVersion"], "9");
         stop.cancel();
         serve(&mut server, 200, stored("", "11")).await;
-        assert_eq!(run.await.expect("it ends"), Ended::Stopped);
+        assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_whose_renewals_are_refused_for_a_second_goes_on() {
+    async fn leader_survives_a_second_of_failed_renewals() {
         let (candidate, mut server) = candidate();
         let clock = candidate.clock;
         let stop = CancellationToken::new();
@@ -353,31 +365,31 @@ mod tests {
         serve(&mut server, 200, stored("", "7")).await;
         serve(&mut server, 200, stored("a", "8")).await;
         serve(&mut server, 500, failure(500, "InternalError")).await;
-        let begun = clock.now();
-        while clock.now().since(begun) < Micros::from_millis(1_000) {
+        let started = clock.now();
+        while clock.now().since(started) < Micros::from_millis(1_000) {
             serve(&mut server, 500, failure(500, "InternalError")).await;
         }
         serve(&mut server, 200, stored("a", "9")).await;
         stop.cancel();
         serve(&mut server, 200, stored("", "10")).await;
-        assert_eq!(run.await.expect("it ends"), Ended::Stopped);
+        assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_candidate_whose_write_is_not_answered_in_time_asks_for_a_longer_lease() {
+    async fn candidate_requests_a_longer_lease_after_a_write_timeout() {
         let (candidate, mut server) = candidate();
         let (leading, _is_leading) = watch::channel(false);
         tokio::spawn(candidate.run(leading, CancellationToken::new()));
         serve(&mut server, 200, stored("", "7")).await;
         let _unanswered = server.next_request().await.expect("a write");
-        let _nor_this = server.next_request().await.expect("its second try");
+        let _hedged = server.next_request().await.expect("the hedged write");
         serve(&mut server, 200, stored("", "7")).await;
         let (_, longer) = serve(&mut server, 200, stored("a", "8")).await;
         assert_eq!(longer["spec"]["leaseDurationSeconds"], 6);
     }
 
     #[tokio::test]
-    async fn a_lease_that_somebody_else_took_meanwhile_ends_the_leader() {
+    async fn leader_steps_down_when_another_replica_holds_the_lease() {
         let (mut candidate, mut server) = candidate();
         candidate.times.renew_every = Micros::from_millis(1);
         let (leading, _is_leading) = watch::channel(false);
@@ -386,6 +398,6 @@ mod tests {
         serve(&mut server, 200, stored("a", "8")).await;
         serve(&mut server, 409, failure(409, "Conflict")).await;
         serve(&mut server, 200, stored("b", "9")).await;
-        assert_eq!(run.await.expect("it ends"), Ended::Lost);
+        assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
     }
 }

@@ -1,6 +1,8 @@
-//! Whether this operator hears the nodes of one host only, while by Kubernetes' word nodes run on others. Then the network
-//! between pods is broken around that host, and an operator elsewhere hears more: whoever leads from here would leave the
-//! others without anybody, although both reach the API server. Says so, and never acts on a cluster.
+//! Detects that this replica can reach nodes on only one host although Kubernetes reports running
+//! nodes on others.
+//!
+//! The pod network is then partitioned around that host. The replica can still renew its lease, but
+//! it should resign, because a replica on another host reaches more nodes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -8,27 +10,30 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use standby_operator_core::detect::Loss;
+use standby_core::detect::Loss;
 use standby_operator_core::observe::{HostFacts, NodeFacts, Observation, PodFacts, Stream};
 use tokio::time::{Instant, sleep};
 
 use crate::context::Key;
-use crate::limits::{CUT_OFF_DOUBLINGS_MAX, CUT_OFF_LOOK_MS, CUT_OFF_MS, CUT_OFF_OTHERS_MIN, ms};
+use crate::limits::{
+    ISOLATION_DOUBLINGS_MAX, ISOLATION_OTHER_HOSTS_MIN, ISOLATION_POLL_MS, ISOLATION_TIMEOUT_MS, ms,
+};
 
-/// Hosts with nodes that run, and whether one of those is heard.
+/// Hosts with running nodes, and whether at least one node on each is reachable.
 type Hosts = BTreeMap<String, bool>;
 
-/// What the clusters' tasks hear.
+/// Host reachability as observed by each cluster's actor.
 #[derive(Debug, Default)]
-pub struct Reach(Mutex<HashMap<Key, Hosts>>);
+pub struct Reachability(Mutex<HashMap<Key, Hosts>>);
 
-impl Reach {
-    /// Notes which nodes of a cluster are heard.
-    pub fn note(&self, key: &Key, observation: &Observation) {
+impl Reachability {
+    /// Records on which hosts a cluster's nodes are reachable.
+    pub fn record(&self, key: &Key, observation: &Observation) {
         let mut hosts = Hosts::new();
         for facts in observation.nodes.values() {
             if let Some(host) = runs_on(facts) {
-                // Who refuses a connection, as a node does while it reads its log, is reached.
+                // A refused connection, as from a node that is still reading its log, proves that
+                // the host is reachable.
                 let refuses = facts.stream == Stream::Lost(Loss::Refused);
                 *hosts.entry(host.to_owned()).or_default() |= facts.live().is_some() || refuses;
             }
@@ -36,59 +41,62 @@ impl Reach {
         self.0.lock().insert(key.clone(), hosts);
     }
 
-    /// Forgets a cluster.
+    /// Removes a cluster's entry.
     pub fn forget(&self, key: &Key) {
         self.0.lock().remove(key);
     }
 
-    /// How many hosts have nodes that run, and how many of those are heard.
+    /// Returns the number of hosts with running nodes, and how many of them are reachable.
     fn hosts(&self) -> (usize, usize) {
         let mut all = BTreeMap::<String, bool>::new();
-        for (host, heard) in self.0.lock().values().flatten() {
-            *all.entry(host.clone()).or_default() |= heard;
+        for (host, reachable) in self.0.lock().values().flatten() {
+            *all.entry(host.clone()).or_default() |= reachable;
         }
-        (all.len(), all.values().filter(|heard| **heard).count())
+        (
+            all.len(),
+            all.values().filter(|reachable| **reachable).count(),
+        )
     }
 
-    /// Whether exactly one host is heard, and several others are not. An operator that hears nobody at all may have
-    /// trouble of its own, such as with certificates, which others have too.
-    fn is_cut_off(&self) -> bool {
-        let (all, heard) = self.hosts();
-        heard == 1 && all > CUT_OFF_OTHERS_MIN
+    /// Whether exactly one host is reachable and several others are not. Reaching no host does not
+    /// count: the cause may be one that all replicas share, such as bad certificates.
+    fn is_isolated(&self) -> bool {
+        let (all, reachable) = self.hosts();
+        reachable == 1 && all > ISOLATION_OTHER_HOSTS_MIN
     }
 
-    /// Resolves once this operator has been cut off for longer than it waits.
-    pub async fn cut_off(&self, patience: &Patience) {
+    /// Resolves once this replica has been isolated for the current timeout.
+    pub async fn wait_until_isolated(&self, resignations: &Resignations) {
         let mut since = None;
         loop {
-            sleep(ms(CUT_OFF_LOOK_MS)).await;
-            if !self.is_cut_off() {
+            sleep(ms(ISOLATION_POLL_MS)).await;
+            if !self.is_isolated() {
                 since = None;
                 if self.hosts().1 > 1 {
-                    patience.0.store(0, Ordering::Relaxed);
+                    resignations.0.store(0, Ordering::Relaxed);
                 }
-            } else if since.get_or_insert_with(Instant::now).elapsed() >= patience.wait() {
-                patience.0.fetch_add(1, Ordering::Relaxed);
+            } else if since.get_or_insert_with(Instant::now).elapsed() >= resignations.timeout() {
+                resignations.0.fetch_add(1, Ordering::Relaxed);
                 return;
             }
         }
     }
 }
 
-/// How often in a row this process has let others lead because it was cut off. It waits twice as long each time: the others
-/// may hear no more than it does, and some of what a leader does takes it minutes.
+/// Counts this process's consecutive resignations due to isolation. Each doubles the timeout,
+/// because the other replicas may be no better connected and some of a leader's work takes minutes.
 #[derive(Clone, Debug, Default)]
-pub struct Patience(Arc<AtomicU32>);
+pub struct Resignations(Arc<AtomicU32>);
 
-impl Patience {
-    fn wait(&self) -> Duration {
-        let times = self.0.load(Ordering::Relaxed).min(CUT_OFF_DOUBLINGS_MAX);
-        ms(CUT_OFF_MS << times)
+impl Resignations {
+    fn timeout(&self) -> Duration {
+        let doublings = self.0.load(Ordering::Relaxed).min(ISOLATION_DOUBLINGS_MAX);
+        ms(ISOLATION_TIMEOUT_MS << doublings)
     }
 }
 
-/// The host of a node that runs, by what Kubernetes says of both. One that hears no primary is not ready: that says nothing
-/// here.
+/// The host of a node, if Kubernetes reports the container as running and the host as ready. Pod
+/// readiness is ignored, because a node that cannot reach a primary is not ready.
 fn runs_on(facts: &NodeFacts) -> Option<&str> {
     let runs = |pod: &&PodFacts| pod.container.running.is_some() && !pod.container.exited;
     let pod = facts.active_pod().filter(runs)?;
@@ -108,50 +116,52 @@ mod tests {
         }
     }
 
-    fn reach(clusters: &[&[(&str, bool)]]) -> Reach {
-        let reach = Reach::default();
+    fn reachability(clusters: &[&[(&str, bool)]]) -> Reachability {
+        let reachability = Reachability::default();
         for (at, hosts) in clusters.iter().enumerate() {
-            let hosts = hosts.iter().map(|(host, heard)| ((*host).into(), *heard));
+            let hosts = hosts
+                .iter()
+                .map(|(host, reachable)| ((*host).into(), *reachable));
             let name = format!("db-{at}");
-            reach.0.lock().insert(key(&name), hosts.collect());
+            reachability.0.lock().insert(key(&name), hosts.collect());
         }
-        reach
+        reachability
     }
 
     #[test]
-    fn who_hears_one_host_of_several_is_cut_off() {
-        assert!(reach(&[&[("a", true), ("b", false), ("c", false)]]).is_cut_off());
-        assert!(reach(&[&[("a", true), ("b", false)], &[("c", false)]]).is_cut_off());
+    fn one_reachable_host_of_several_is_isolation() {
+        assert!(reachability(&[&[("a", true), ("b", false), ("c", false)]]).is_isolated());
+        assert!(reachability(&[&[("a", true), ("b", false)], &[("c", false)]]).is_isolated());
     }
 
     #[test]
-    fn who_hears_another_host_or_nobody_is_not() {
-        let hears_two: &[_] = &[("a", true), ("b", true), ("c", false)];
-        assert!(!reach(&[hears_two]).is_cut_off());
-        assert!(!reach(&[&[("a", true), ("b", false)], &[("c", true)]]).is_cut_off());
-        let hears_none: &[_] = &[("a", false), ("b", false), ("c", false)];
-        assert!(!reach(&[hears_none]).is_cut_off());
+    fn two_or_no_reachable_hosts_are_not_isolation() {
+        let two_reachable: &[_] = &[("a", true), ("b", true), ("c", false)];
+        assert!(!reachability(&[two_reachable]).is_isolated());
+        assert!(!reachability(&[&[("a", true), ("b", false)], &[("c", true)]]).is_isolated());
+        let none_reachable: &[_] = &[("a", false), ("b", false), ("c", false)];
+        assert!(!reachability(&[none_reachable]).is_isolated());
         assert!(
-            !reach(&[&[("a", true), ("b", false)]]).is_cut_off(),
-            "who is?"
+            !reachability(&[&[("a", true), ("b", false)]]).is_isolated(),
+            "with two hosts, either could be the isolated one"
         );
-        assert!(!Reach::default().is_cut_off());
+        assert!(!Reachability::default().is_isolated());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_told_when_it_has_lasted() {
-        let reach = reach(&[&[("a", true), ("b", false), ("c", false)]]);
-        let begun = Instant::now();
-        let patience = Patience::default();
-        tokio::join!(reach.cut_off(&patience), async {
+    async fn isolation_must_last_for_the_whole_timeout() {
+        let reachability = reachability(&[&[("a", true), ("b", false), ("c", false)]]);
+        let started = Instant::now();
+        let resignations = Resignations::default();
+        tokio::join!(reachability.wait_until_isolated(&resignations), async {
             sleep(Duration::from_secs(6)).await;
-            reach.forget(&key("db-0"));
+            reachability.forget(&key("db-0"));
             sleep(Duration::from_secs(6)).await;
             let hosts = [("a", true), ("b", false), ("c", false)];
-            let hosts = hosts.map(|(host, heard)| (host.to_owned(), heard));
-            reach.0.lock().insert(key("db-0"), hosts.into());
+            let hosts = hosts.map(|(host, reachable)| (host.to_owned(), reachable));
+            reachability.0.lock().insert(key("db-0"), hosts.into());
         });
-        let after = begun.elapsed();
+        let after = started.elapsed();
         assert!(
             after >= Duration::from_secs(22) && after < Duration::from_secs(24),
             "{after:?}"
@@ -159,15 +169,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_is_cut_off_again_and_again_leads_for_longer_each_time() {
-        let reach = reach(&[&[("a", true), ("b", false), ("c", false)]]);
-        let patience = Patience::default();
-        let mut lasted = Vec::new();
+    async fn timeout_doubles_with_each_resignation() {
+        let reachability = reachability(&[&[("a", true), ("b", false), ("c", false)]]);
+        let resignations = Resignations::default();
+        let mut durations = Vec::new();
         for _ in 0..3 {
-            let begun = Instant::now();
-            reach.cut_off(&patience).await;
-            lasted.push(begun.elapsed().as_secs() / 10);
+            let started = Instant::now();
+            reachability.wait_until_isolated(&resignations).await;
+            durations.push(started.elapsed().as_secs() / 10);
         }
-        assert_eq!(lasted, [1, 2, 4]);
+        assert_eq!(durations, [1, 2, 4]);
     }
 }

@@ -1,7 +1,9 @@
-//! One life after another in the same process. Whoever loses the leadership begins anew, with nothing left of
-//! what it did as the leader: all of it runs on a runtime that ends with the life, or ends with what runs there
-//! (the streams to the nodes). Ending the process would do as well, but Kubernetes waits up to five minutes
-//! before it starts one again that ends repeatedly, as it would while API servers are restarted one by one.
+//! Runs each leadership term on a fresh runtime. On losing leadership the runtime is dropped, which
+//! stops all of the leader's tasks and the node streams they own, and the process rejoins the
+//! election.
+//!
+//! Exiting would have the same effect, but a rolling restart of the API servers would then put the
+//! pod into a crash loop backoff of up to five minutes.
 
 use std::num::NonZero;
 use std::time::Instant;
@@ -12,39 +14,42 @@ use tracing::warn;
 
 use crate::limits::{SHUTDOWN_MS, WORKERS_MAX, ms};
 
-/// How a life ended.
+/// How a term ended.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Life {
-    /// We were told to stop.
-    Over,
+pub enum TermEnd {
+    /// A shutdown was requested.
+    Shutdown,
     /// Leadership was lost.
-    Deposed,
+    LeadershipLost,
 }
 
-/// Lives until told to stop, or until a life fails.
-pub fn live<F>(mut life: impl FnMut() -> F) -> anyhow::Result<()>
+/// Runs one term after another until shutdown or until a term fails.
+pub fn run_terms<F>(mut term: impl FnMut() -> F) -> anyhow::Result<()>
 where
-    F: Future<Output = anyhow::Result<Life>>,
+    F: Future<Output = anyhow::Result<TermEnd>>,
 {
     loop {
         let runtime = runtime()?;
-        let ended = runtime.block_on(life());
-        let begun = Instant::now();
-        // Every task ends where it waits, and its connections with it.
+        let result = runtime.block_on(term());
+        let started = Instant::now();
+        // Cancels every task at its next await point and closes its connections.
         runtime.shutdown_timeout(ms(SHUTDOWN_MS));
-        if ended? == Life::Over {
+        if result? == TermEnd::Shutdown {
             return Ok(());
         }
-        let gone = begun.elapsed() < ms(SHUTDOWN_MS);
-        ensure!(gone, "leadership was lost, and something of it goes on");
-        warn!("leadership was lost: beginning anew");
+        let stopped = started.elapsed() < ms(SHUTDOWN_MS);
+        ensure!(
+            stopped,
+            "leadership was lost, but some of the leader's tasks did not stop"
+        );
+        warn!("leadership was lost; rejoining the election");
     }
 }
 
 fn runtime() -> std::io::Result<Runtime> {
-    let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
     Builder::new_multi_thread()
-        .worker_threads(processors.min(WORKERS_MAX))
+        .worker_threads(cpus.min(WORKERS_MAX))
         .enable_all()
         .build()
 }
@@ -57,36 +62,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_loses_the_leadership_begins_anew_when_nothing_of_it_is_left() {
+    fn next_term_starts_after_the_previous_tasks_stopped() {
         let mut before: Option<Weak<()>> = None;
-        let mut lives = 0;
-        let ended = live(|| {
-            lives += 1;
-            let left = before.as_ref().and_then(Weak::upgrade);
-            assert_eq!(left, None, "a task of the last life still runs");
+        let mut terms = 0;
+        let result = run_terms(|| {
+            terms += 1;
+            let leftover = before.as_ref().and_then(Weak::upgrade);
+            assert_eq!(
+                leftover, None,
+                "a task of the previous term is still running"
+            );
             let held = Arc::new(());
             before = Some(Arc::downgrade(&held));
-            let last = lives == 3;
+            let last = terms == 3;
             async move {
                 tokio::spawn(async move {
                     pending::<()>().await;
                     drop(held);
                 });
-                Ok(if last { Life::Over } else { Life::Deposed })
+                Ok(if last {
+                    TermEnd::Shutdown
+                } else {
+                    TermEnd::LeadershipLost
+                })
             }
         });
-        assert!(ended.is_ok(), "{ended:?}");
-        assert_eq!(lives, 3);
+        assert!(result.is_ok(), "{result:?}");
+        assert_eq!(terms, 3);
     }
 
     #[test]
-    fn a_life_that_fails_is_the_last() {
-        let mut lives = 0;
-        let ended = live(|| {
-            lives += 1;
-            async { anyhow::bail!("the port is taken") }
+    fn failed_term_is_not_restarted() {
+        let mut terms = 0;
+        let result = run_terms(|| {
+            terms += 1;
+            async { anyhow::bail!("the port is in use") }
         });
-        assert!(ended.is_err());
-        assert_eq!(lives, 1);
+        assert!(result.is_err());
+        assert_eq!(terms, 1);
     }
 }

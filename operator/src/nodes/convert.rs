@@ -1,5 +1,4 @@
-//! From a node's report on the wire to what the core knows. A report that lacks a required part is
-//! an error that says which.
+//! Converts a node's report from its protobuf form to the core's type.
 
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
@@ -7,18 +6,18 @@ use standby_operator_core::observe::{
     LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
-/// A report that cannot be understood.
+/// A malformed report.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
-    /// It does not say who reports.
+    /// The report does not identify its node.
     #[error("report: node is missing")]
     NoNode,
-    /// A part is wrong.
+    /// A field is invalid.
     #[error("report: {0}")]
     Part(#[from] ConvertError),
 }
 
-/// Converts a report that arrived at `at` from the pod object `pod_uid`.
+/// Converts a report that was received at `at` from the pod with UID `pod_uid`.
 pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeReport, ReportError> {
     let role = match report.role() {
         v1::Role::Unspecified => NodeRole::Unassigned,
@@ -34,7 +33,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         cluster_id: ClusterId(report.cluster_id),
         run: report.run,
         role,
-        // As it is recorded: what was given up stands beside the view object.
+        // Match the recorded form, which keeps data loss in an annotation and not in the view.
         view: report
             .view
             .map(|view| View::try_from(view).map(View::without_loss))
@@ -67,10 +66,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
     })
 }
 
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "a suspicion level is a small number"
-)]
+#[allow(clippy::cast_precision_loss, reason = "phi values are small")]
 fn peer(peer: v1::PeerReport) -> Result<Peer, ReportError> {
     Ok(Peer {
         node: peer.node.ok_or(ReportError::NoNode)?.try_into()?,
@@ -84,10 +80,7 @@ fn peer(peer: v1::PeerReport) -> Result<Peer, ReportError> {
     })
 }
 
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "a suspicion level is a small number"
-)]
+#[allow(clippy::cast_precision_loss, reason = "phi values are small")]
 fn link(link: &v1::PrimaryLink) -> PrimaryLink {
     PrimaryLink {
         state: match link.state() {
@@ -118,8 +111,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_without_a_node_is_refused_by_name() {
-        let error = report(v1::Report::default(), "pod", Micros(0)).expect_err("no node");
+    fn report_without_a_node_is_rejected() {
+        let error =
+            report(v1::Report::default(), "pod", Micros(0)).expect_err("the node is missing");
         assert_eq!(error.to_string(), "report: node is missing");
     }
 
@@ -143,28 +137,28 @@ mod tests {
         let link = report(wire, "pod", Micros(0))
             .expect("whole")
             .link
-            .expect("a link");
+            .expect("has a link");
         assert_eq!(link.state, LinkState::Silent);
         assert_eq!(link.silent, Micros::from_millis(1_700));
         assert!((link.phi - 8.5).abs() < f64::EPSILON);
     }
 
     #[test]
-    fn what_is_built_for_a_node_is_what_the_node_listens_to() {
-        use standby_operator_core::build::{limits, pki};
+    fn pod_ports_and_operator_identity_match_the_protocol() {
+        use standby_operator_core::resources::{limits, pki};
         let built = [
             limits::PORT_CLIENT,
             limits::PORT_PEER,
             limits::PORT_CONTROL,
             limits::PORT_PROBE,
         ];
-        let served = [
+        let state = [
             standby_control::CLIENT_PORT,
             standby_control::PEER_PORT,
             standby_control::CONTROL_PORT,
             standby_control::PROBE_PORT,
         ];
-        assert_eq!(built, served);
+        assert_eq!(built, state);
         assert_eq!(pki::SAN_OPERATOR, standby_control::OPERATOR_IDENTITY);
     }
 }

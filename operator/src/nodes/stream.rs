@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use standby_control::session::{self, OperatorSession};
 use standby_control::v1;
+use standby_core::detect::{Detector, Loss, Thresholds};
 use standby_core::{Epoch, Micros};
-use standby_operator_core::detect::{Detector, Loss, Thresholds};
 use standby_operator_core::observe::{NodeReport, Stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -24,7 +24,7 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::clock::Clock;
 use crate::context::Key;
-use crate::limits::{NODE_RETRY_MAX_MS, NODE_RETRY_MIN_MS, NODE_SESSION_SILENT_MS, ms};
+use crate::limits::{NODE_RETRY_MAX_MS, NODE_RETRY_MIN_MS, NODE_SESSION_TIMEOUT_MS, ms};
 use crate::nodes::convert;
 use crate::nodes::tls::{IdentityError, OperatorTls};
 
@@ -71,7 +71,7 @@ pub struct NodeStream {
 pub struct Common {
     /// Whose nodes they are.
     pub key: Key,
-    /// The clock.
+    /// The monotonic clock.
     pub clock: Clock,
     /// Woken by every report that is news, and by every loss that counts at once.
     pub wake: Arc<Notify>,
@@ -279,7 +279,7 @@ impl Task {
         sender.tell(&first)?;
         let mut ticks = tokio::time::interval(self.common.ping);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let silence_max = ms(NODE_SESSION_SILENT_MS).max(self.common.ping * 2);
+        let silence_max = ms(NODE_SESSION_TIMEOUT_MS).max(self.common.ping * 2);
         let mut arrived = Instant::now();
         loop {
             tokio::select! {

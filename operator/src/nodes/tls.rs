@@ -1,4 +1,4 @@
-//! The operator's identity towards the nodes of one cluster, from its Secret.
+//! The operator's TLS client identity for the nodes of one cluster.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,26 +8,26 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use standby_control::session::PROTOCOL;
-use standby_operator_core::build::secret::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use standby_operator_core::resources::secret::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 
-/// Certificate and key of the operator, and the CA that issued those of the nodes.
+/// The operator's certificate and key, and the CA that issued the nodes' certificates.
 #[derive(Clone)]
 pub struct OperatorTls {
     certificate: Vec<u8>,
     key: Vec<u8>,
     ca: Vec<u8>,
-    /// What all streams of the cluster share, made when the first of them dials.
+    /// Built on first use and shared by all of the cluster's streams.
     config: OnceLock<Arc<ClientConfig>>,
 }
 
-/// An identity that cannot be used.
+/// An unusable TLS identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The texts are not what they should be.
-    #[error("the operator's certificate, its key or the CA is not PEM: {0}")]
+    /// The data is not valid PEM.
+    #[error("the operator's certificate, key or CA is not valid PEM: {0}")]
     Pem(#[from] rustls_pki_types::pem::Error),
-    /// They do not fit together.
-    #[error("the operator's certificate, its key or the CA cannot be used: {0}")]
+    /// rustls rejected the certificate, key or CA.
+    #[error("the operator's certificate, key or CA cannot be used: {0}")]
     Tls(#[from] rustls::Error),
 }
 
@@ -46,7 +46,7 @@ impl std::fmt::Debug for OperatorTls {
 }
 
 impl OperatorTls {
-    /// From PEM texts.
+    /// Creates an identity from PEM data.
     #[must_use]
     pub fn new(certificate: Vec<u8>, key: Vec<u8>, ca: Vec<u8>) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl OperatorTls {
         }
     }
 
-    /// From the Secret, if it is whole.
+    /// Reads the identity from a Secret. Returns `None` if a key is missing.
     #[must_use]
     pub fn from_secret(secret: &Secret) -> Option<Self> {
         let data = secret.data.as_ref()?;
@@ -69,13 +69,13 @@ impl OperatorTls {
         ))
     }
 
-    /// For dialling any node of the cluster.
+    /// The client configuration for connecting to any node of the cluster.
     pub fn config(&self) -> Result<Arc<ClientConfig>, IdentityError> {
         if let Some(config) = self.config.get() {
             return Ok(config.clone());
         }
-        let made = Arc::new(self.make_config()?);
-        Ok(self.config.get_or_init(|| made).clone())
+        let built = Arc::new(self.make_config()?);
+        Ok(self.config.get_or_init(|| built).clone())
     }
 
     fn make_config(&self) -> Result<ClientConfig, IdentityError> {
@@ -90,7 +90,7 @@ impl OperatorTls {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        // Connections last for as long as their node: tickets for the next one would only take memory.
+        // A connection lasts as long as its node, so session tickets would only waste memory.
         config.resumption = Resumption::disabled();
         Ok(config)
     }

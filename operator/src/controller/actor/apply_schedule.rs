@@ -1,84 +1,91 @@
-//! When the objects that follow from the specification are applied. Never applies them.
+//! Schedules when the objects derived from the spec (certificates, Services, `NetworkPolicy`) are
+//! applied.
 
 use std::sync::Arc;
 
-use standby_core::Micros;
-use standby_operator_core::validate::ValidatedCluster;
+use standby_core::{Backoff, Micros};
+use standby_operator_core::spec::validate::ValidatedCluster;
 
-use crate::limits::{APPLY_AGAIN_PART, APPLY_CHANGED_MS, RETRY_MIN_MS};
+use crate::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
 
-/// When they were applied last, and what is wrong with them since.
+/// When the objects were last applied, and whether they need to be applied again.
 #[derive(Debug, Default)]
-pub(super) struct Applied {
+pub(super) struct ApplySchedule {
     last: Option<(Arc<ValidatedCluster>, Micros)>,
-    /// One of them was refused.
-    refused: bool,
-    /// The cache has shown a Service. One that the operator may not fill shows none for ever.
-    sees: bool,
-    /// How often they were applied since all was well.
-    again: u32,
-    /// When they may be applied again, if they should be now.
-    put_off: Option<Micros>,
+    /// The API server rejected one of the objects.
+    rejected: bool,
+    /// The cache has contained a Service. Without permission to list Services it stays empty.
+    services_visible: bool,
+    /// Number of applies since the objects were last stable.
+    attempts: u32,
+    /// When a deferred apply becomes due.
+    deferred_until: Option<Micros>,
 }
 
-impl Applied {
-    /// They were applied, but for what was `refused`.
-    pub fn tried(&mut self, cluster: Arc<ValidatedCluster>, refused: bool, now: Micros) {
+impl ApplySchedule {
+    /// Records an apply. `rejected` is true if any object was rejected.
+    pub fn record_apply(&mut self, cluster: Arc<ValidatedCluster>, rejected: bool, now: Micros) {
         self.last = Some((cluster, now));
-        self.refused = refused;
-        self.again = self.again.saturating_add(1);
+        self.rejected = rejected;
+        self.attempts = self.attempts.saturating_add(1);
     }
 
-    /// Whether they are to be applied now: at once when the specification changed, `every` so long otherwise,
-    /// and in between when one was refused or a Service is not as it should be. `services` says of each
-    /// whether it is; none: it is not there.
-    pub fn are_due(
+    /// Whether to apply the objects now: immediately after a spec change, with backoff after a
+    /// rejection or while a Service has drifted, and otherwise once per `every`. `services` tells
+    /// for each Service whether it matches the spec, or `None` if it is missing.
+    pub fn is_due(
         &mut self,
         cluster: &Arc<ValidatedCluster>,
         services: &[Option<bool>],
         every: Micros,
         now: Micros,
     ) -> bool {
-        self.put_off = None;
+        self.deferred_until = None;
         let Some(at) = self.last_for(cluster) else {
             return true;
         };
-        self.sees |= services.iter().any(Option::is_some);
-        let changed = self.sees && services.iter().any(|stands| *stands != Some(true));
-        if !changed && !self.refused {
-            // Somebody who changes it back takes a moment.
-            if now.since(at) >= Micros(every.0 / APPLY_AGAIN_PART) {
-                self.again = 0;
+        self.services_visible |= services.iter().any(Option::is_some);
+        let changed =
+            self.services_visible && services.iter().any(|matches| *matches != Some(true));
+        if !changed && !self.rejected {
+            // Reset the backoff only after a while, because a competing writer takes time to revert
+            // the Service.
+            if now.since(at) >= Micros(every.0 / REAPPLY_BACKOFF_DIVISOR) {
+                self.attempts = 0;
             }
             return now.since(at) >= every;
         }
-        let due = at.plus(self.pause(every));
-        self.put_off = (now < due).then_some(due);
-        self.put_off.is_none()
+        let due = at.plus(self.backoff(every));
+        self.deferred_until = (now < due).then_some(due);
+        self.deferred_until.is_none()
     }
 
-    /// Until what was put off when this was last asked may be done.
+    /// Time until the apply that the last call to [`Self::is_due`] deferred.
     pub fn wait(&mut self, now: Micros) -> Option<Micros> {
-        let due = self.put_off.take()?;
+        let due = self.deferred_until.take()?;
         Some(due.since(now).plus(Micros::from_millis(1)))
     }
 
-    /// Whether they were applied several times in a row, although nothing was refused.
-    pub fn is_fought_over(&self) -> bool {
-        !self.refused && self.again > 2
+    /// Whether repeated successful applies suggest that another writer keeps reverting the objects.
+    pub fn is_contested(&self) -> bool {
+        !self.rejected && self.attempts > 2
     }
 
-    /// When they were applied last for this specification.
+    /// When the objects were last applied for this spec.
     fn last_for(&self, cluster: &Arc<ValidatedCluster>) -> Option<Micros> {
-        let (applied, at) = self.last.as_ref()?;
-        (applied == cluster).then_some(*at)
+        let (schedule, at) = self.last.as_ref()?;
+        (schedule == cluster).then_some(*at)
     }
 
-    fn pause(&self, every: Micros) -> Micros {
-        let doublings = self.again.saturating_sub(1).min(10);
-        let doubled = Micros::from_millis(RETRY_MIN_MS.saturating_mul(1 << doublings));
-        let least = if self.refused { 0 } else { APPLY_CHANGED_MS };
-        let most = Micros(every.0 / APPLY_AGAIN_PART);
+    fn backoff(&self, every: Micros) -> Micros {
+        let least = if self.rejected {
+            0
+        } else {
+            REAPPLY_DRIFT_MIN_MS
+        };
+        let most = Micros(every.0 / REAPPLY_BACKOFF_DIVISOR);
+        let backoff = Backoff::new(Micros::from_millis(RETRY_MIN_MS), most);
+        let doubled = backoff.delay_after(self.attempts.saturating_sub(1));
         doubled.max(Micros::from_millis(least)).min(most)
     }
 }
@@ -89,91 +96,94 @@ mod tests {
     use crate::test_support::cluster;
 
     const EVERY: Micros = Micros::from_millis(600_000);
-    const WELL: [Option<bool>; 3] = [Some(true); 3];
+    const IN_SYNC: [Option<bool>; 3] = [Some(true); 3];
 
     fn at(millis: u64) -> Micros {
         Micros::from_millis(millis)
     }
 
-    fn applied(refused: bool) -> (Applied, Arc<ValidatedCluster>) {
-        let (mut applied, cluster) = (Applied::default(), Arc::new(cluster()));
-        assert!(applied.are_due(&cluster, &[None; 3], EVERY, at(0)));
-        applied.tried(cluster.clone(), refused, at(0));
-        (applied, cluster)
+    fn schedule(rejected: bool) -> (ApplySchedule, Arc<ValidatedCluster>) {
+        let (mut schedule, cluster) = (ApplySchedule::default(), Arc::new(cluster()));
+        assert!(schedule.is_due(&cluster, &[None; 3], EVERY, at(0)));
+        schedule.record_apply(cluster.clone(), rejected, at(0));
+        (schedule, cluster)
     }
 
     #[test]
-    fn objects_that_stand_are_applied_when_it_is_time_or_the_specification_changed() {
-        let (mut applied, cluster) = applied(false);
-        assert!(!applied.are_due(&cluster, &WELL, EVERY, at(599_999)));
-        assert!(applied.are_due(&cluster, &WELL, EVERY, at(600_000)));
+    fn stable_objects_are_applied_periodically_and_on_spec_change() {
+        let (mut schedule, cluster) = schedule(false);
+        assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, at(599_999)));
+        assert!(schedule.is_due(&cluster, &IN_SYNC, EVERY, at(600_000)));
         let mut other = (*cluster).clone();
         other.generation += 1;
-        assert!(applied.are_due(&Arc::new(other), &WELL, EVERY, at(1)));
+        assert!(schedule.is_due(&Arc::new(other), &IN_SYNC, EVERY, at(1)));
     }
 
     #[test]
-    fn a_service_that_went_is_made_again_at_once_and_one_that_goes_again_after_a_pause() {
-        let (mut applied, cluster) = applied(false);
-        assert!(!applied.are_due(&cluster, &WELL, EVERY, at(1_000)));
+    fn deleted_service_is_recreated_at_once_then_with_a_delay() {
+        let (mut schedule, cluster) = schedule(false);
+        assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, at(1_000)));
         let gone = [None, Some(true), Some(true)];
-        for millis in [60_000, 60_000 + APPLY_CHANGED_MS] {
-            assert!(applied.are_due(&cluster, &gone, EVERY, at(millis)));
-            applied.tried(cluster.clone(), false, at(millis));
-            // The cache is behind, or it went again.
-            assert!(!applied.are_due(&cluster, &gone, EVERY, at(millis + 1)));
-            assert_eq!(applied.wait(at(millis + 1)), Some(at(APPLY_CHANGED_MS)));
+        for millis in [60_000, 60_000 + REAPPLY_DRIFT_MIN_MS] {
+            assert!(schedule.is_due(&cluster, &gone, EVERY, at(millis)));
+            schedule.record_apply(cluster.clone(), false, at(millis));
+            // Either the cache is stale or the Service was deleted again.
+            assert!(!schedule.is_due(&cluster, &gone, EVERY, at(millis + 1)));
+            assert_eq!(
+                schedule.wait(at(millis + 1)),
+                Some(at(REAPPLY_DRIFT_MIN_MS))
+            );
         }
     }
 
     #[test]
-    fn a_service_that_somebody_keeps_changing_is_put_right_less_and_less_often() {
-        let (mut applied, cluster) = applied(false);
+    fn contested_service_is_reapplied_with_backoff() {
+        let (mut schedule, cluster) = schedule(false);
         let changed = [Some(false), Some(true), Some(true)];
         let mut now = at(0);
-        let mut pauses = Vec::new();
+        let mut delays = Vec::new();
         for _ in 0..12 {
-            // It was put right, and a moment later it is changed again.
-            assert!(!applied.are_due(&cluster, &WELL, EVERY, now));
+            // The Service is correct at first and is modified again shortly afterward.
+            assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, now));
             now = now.plus(at(100));
-            if !applied.are_due(&cluster, &changed, EVERY, now) {
-                let pause = applied.wait(now).expect("it waits");
-                pauses.push(pause.as_millis());
-                now = now.plus(pause);
-                assert!(applied.are_due(&cluster, &changed, EVERY, now));
+            if !schedule.is_due(&cluster, &changed, EVERY, now) {
+                let backoff = schedule.wait(now).expect("the apply is deferred");
+                delays.push(backoff.as_millis());
+                now = now.plus(backoff);
+                assert!(schedule.is_due(&cluster, &changed, EVERY, now));
             }
-            applied.tried(cluster.clone(), false, now);
+            schedule.record_apply(cluster.clone(), false, now);
         }
-        assert!(pauses.is_sorted(), "{pauses:?}");
+        assert!(delays.is_sorted(), "{delays:?}");
         assert!(
-            pauses[pauses.len() - 1] > 10 * APPLY_CHANGED_MS,
-            "{pauses:?}"
+            delays[delays.len() - 1] > 10 * REAPPLY_DRIFT_MIN_MS,
+            "{delays:?}"
         );
     }
 
     #[test]
-    fn a_cache_that_may_not_be_filled_has_nothing_applied() {
-        let (mut applied, cluster) = applied(false);
-        assert!(!applied.are_due(&cluster, &[None; 3], EVERY, at(599_999)));
+    fn forbidden_service_cache_does_not_trigger_applies() {
+        let (mut schedule, cluster) = schedule(false);
+        assert!(!schedule.is_due(&cluster, &[None; 3], EVERY, at(599_999)));
     }
 
     #[test]
-    fn what_is_refused_is_tried_again_after_pauses_that_grow() {
-        let (mut applied, cluster) = applied(true);
+    fn rejected_objects_are_retried_with_backoff() {
+        let (mut schedule, cluster) = schedule(true);
         let mut now = at(0);
-        let mut pauses = Vec::new();
+        let mut delays = Vec::new();
         for _ in 0..12 {
-            assert!(!applied.are_due(&cluster, &WELL, EVERY, now));
-            let pause = applied.wait(now).expect("it waits");
-            pauses.push(pause.as_millis() - 1);
-            now = now.plus(pause);
-            assert!(applied.are_due(&cluster, &WELL, EVERY, now));
-            applied.tried(cluster.clone(), true, now);
+            assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, now));
+            let backoff = schedule.wait(now).expect("the apply is deferred");
+            delays.push(backoff.as_millis() - 1);
+            now = now.plus(backoff);
+            assert!(schedule.is_due(&cluster, &IN_SYNC, EVERY, now));
+            schedule.record_apply(cluster.clone(), true, now);
         }
         assert_eq!(
-            pauses[..3],
+            delays[..3],
             [RETRY_MIN_MS, 2 * RETRY_MIN_MS, 4 * RETRY_MIN_MS]
         );
-        assert_eq!(pauses[11], EVERY.as_millis() / APPLY_AGAIN_PART);
+        assert_eq!(delays[11], EVERY.as_millis() / REAPPLY_BACKOFF_DIVISOR);
     }
 }

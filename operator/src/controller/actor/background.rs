@@ -9,33 +9,33 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
-use standby_operator_core::build::service::{self, Access};
 use standby_operator_core::observe::{HostFacts, NodeFacts, Observation};
 use standby_operator_core::plan::{Action, Notice, Phase, Plan, PlannedAction};
+use standby_operator_core::resources::service::{self, Access};
+use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::status::{differs, status};
-use standby_operator_core::validate::ValidatedCluster;
 use tokio::sync::mpsc;
 use tracing::{Instrument, Span};
 
 use super::Actor;
-use super::apply_schedule::Applied;
+use super::apply_schedule::ApplySchedule;
 use super::retry::Retry;
 use super::work::{self, Budget, Work, WorkDone};
 use super::written_slice::WrittenSlice;
 use crate::context::{Context, Key};
-use crate::controller::apply::endpoints::{self, Announced, Slices};
+use crate::controller::apply::endpoints::{self, Endpoint, Slices};
 use crate::controller::observe::{Volumes, class_of};
-use crate::k8s::call::{ApiError, Lane};
+use crate::k8s::call::{ApiError, CallPolicy};
 use crate::limits::{
-    APPLY_EVERY_MS, APPLY_PACE_MS, CACHES_BEHIND_MS, HOT_RETRY_MAX_MS, RETRY_MAX_MS,
-    STATUS_EVERY_MS,
+    CACHE_LAG_MS, FAILOVER_RETRY_MAX_MS, REAPPLY_INTERVAL_MS, REAPPLY_PER_CLUSTER_MS, RETRY_MAX_MS,
+    STATUS_INTERVAL_MS,
 };
 use crate::nodes::tls::OperatorTls;
 
 /// What a task beside the actor has to say.
 pub(super) enum Done {
     /// The read-write slice was written, or not.
-    Announced(Announced, Result<Option<String>, ApiError>),
+    Endpoint(Endpoint, Result<Option<String>, ApiError>),
     /// The rest was done.
     Work(Box<WorkDone>),
 }
@@ -51,7 +51,7 @@ pub(super) struct Background {
     announce_retry: Retry,
     /// The read-write slice as this operator wrote it last.
     slice: WrittenSlice,
-    applied: Applied,
+    applied: ApplySchedule,
     /// When the certificates of a paused cluster were looked at last.
     renewed: Option<Micros>,
     slices: Option<Vec<EndpointSlice>>,
@@ -71,9 +71,9 @@ impl Background {
             busy: false,
             retry: Retry::up_to(RETRY_MAX_MS),
             announcing: false,
-            announce_retry: Retry::up_to(HOT_RETRY_MAX_MS),
+            announce_retry: Retry::up_to(FAILOVER_RETRY_MAX_MS),
             slice: WrittenSlice::default(),
-            applied: Applied::default(),
+            applied: ApplySchedule::default(),
             renewed: None,
             slices: None,
             budget: None,
@@ -86,8 +86,8 @@ impl Background {
     pub(super) fn announce(
         &mut self,
         cluster: Arc<ValidatedCluster>,
-        announced: Announced,
-        lane: Lane,
+        announced: Endpoint,
+        policy: CallPolicy,
     ) {
         if self.announcing || !self.announce_retry.may(self.context.clock.now()) {
             return;
@@ -96,9 +96,10 @@ impl Background {
         let (context, send) = (self.context.clone(), self.send.clone());
         let version = self.slice.version.clone();
         let write = async move {
-            let result = endpoints::read_write(&context, &cluster, &announced, version, lane).await;
+            let result =
+                endpoints::read_write(&context, &cluster, &announced, version, policy).await;
             // Fails only when the actor has ended.
-            let _ = send.send(Done::Announced(announced, result)).await;
+            let _ = send.send(Done::Endpoint(announced, result)).await;
         };
         tokio::spawn(write.instrument(Span::current()));
     }
@@ -111,7 +112,7 @@ impl Background {
         match result {
             Ok(version) => self.slice.written(version.clone()),
             // Somebody else wrote it, or took it away.
-            Err(error) if error.is_answer() => self.slice.written(None),
+            Err(error) if error.is_rejection() => self.slice.written(None),
             // Whether it was written is not known; if it was, the next write is refused.
             Err(_) => {}
         }
@@ -141,10 +142,10 @@ impl Background {
             self.renewed = Some(now);
         }
         if let Some((cluster, refused)) = done.objects {
-            self.applied.tried(cluster, refused, now);
+            self.applied.record_apply(cluster, refused, now);
         }
         if done.outdated {
-            self.applied = Applied::default();
+            self.applied = ApplySchedule::default();
         }
         if done.unsure {
             (self.slices, self.budget) = (None, None);
@@ -167,7 +168,7 @@ impl Background {
         let announce = self.announce_retry.wait(now).filter(|_| !self.announcing);
         let objects = self.applied.wait(now).filter(|_| !self.busy);
         let again = self.acted.as_ref().and_then(|(_, at)| {
-            let shown = at.plus(Micros::from_millis(CACHES_BEHIND_MS));
+            let shown = at.plus(Micros::from_millis(CACHE_LAG_MS));
             (shown >= now).then(|| shown.since(now).plus(Micros::from_millis(1)))
         });
         let all = work.into_iter().chain(announce).chain(objects);
@@ -178,15 +179,15 @@ impl Background {
     fn just_did(&self, planned: &PlannedAction) -> bool {
         let now = self.context.clock.now();
         self.acted.as_ref().is_some_and(|(acted, at)| {
-            now.since(*at) <= Micros::from_millis(CACHES_BEHIND_MS)
+            now.since(*at) <= Micros::from_millis(CACHE_LAG_MS)
                 && acted.iter().any(|done| done.action == planned.action)
         })
     }
 
     /// How often what is not watched is applied anew.
-    pub(super) fn apply_every(&self) -> Micros {
-        let clusters = u64::try_from(self.context.stores.count()).unwrap_or(u64::MAX);
-        let usual = APPLY_EVERY_MS.max(clusters.saturating_mul(APPLY_PACE_MS));
+    pub(super) fn reapply_interval(&self) -> Micros {
+        let clusters = u64::try_from(self.context.caches.count()).unwrap_or(u64::MAX);
+        let usual = REAPPLY_INTERVAL_MS.max(clusters.saturating_mul(REAPPLY_PER_CLUSTER_MS));
         let mut name = DefaultHasher::new();
         self.key.hash(&mut name);
         // From three quarters to five quarters.
@@ -196,23 +197,23 @@ impl Background {
 
     /// Whether the objects that follow from the specification are to be applied now.
     fn objects_are_due(&mut self, cluster: &Arc<ValidatedCluster>) -> bool {
-        let stores = &self.context.stores;
-        let stands = |access| stores.stands(&service::service(cluster, access));
+        let caches = &self.context.caches;
+        let stands = |access| caches.service_matches(&service::service(cluster, access));
         let (services, now) = (Access::ALL.map(stands), self.context.clock.now());
-        let every = self.apply_every();
-        self.applied.are_due(cluster, &services, every, now)
+        let every = self.reapply_interval();
+        self.applied.is_due(cluster, &services, every, now)
     }
 
     /// Whether certificates that nobody sees to otherwise are to be looked at.
     fn renewals_are_due(&self) -> bool {
-        self.due(self.renewed, self.apply_every().as_millis())
+        self.due(self.renewed, self.reapply_interval().as_millis())
     }
 
     /// What to tell of a Service that somebody keeps changing.
     fn fought_over(&self, cluster: &ValidatedCluster) -> Option<Notice> {
         let services = Access::ALL.map(|access| service::service(cluster, access));
-        let mut services = services.iter().filter(|_| self.applied.is_fought_over());
-        let changed = services.find(|it| self.context.stores.stands(it) == Some(false))?;
+        let mut services = services.iter().filter(|_| self.applied.is_contested());
+        let changed = services.find(|it| self.context.caches.service_matches(it) == Some(false))?;
         let name = changed.metadata.name.as_deref().unwrap_or_default();
         Some(Notice {
             reason: "ServiceChanged",
@@ -279,7 +280,7 @@ impl Actor {
             None => true,
             Some((written, at)) => {
                 differs(written, &now)
-                    || (*written != now && background.due(Some(*at), STATUS_EVERY_MS))
+                    || (*written != now && background.due(Some(*at), STATUS_INTERVAL_MS))
             }
         };
         let deleting = plan.phase == Phase::Deleting;
@@ -322,19 +323,16 @@ impl Actor {
     fn unknown_volumes(&self, observation: &Observation) -> Vec<String> {
         let matters = |facts: &NodeFacts, _| {
             let pod = facts.pod.as_ref();
-            let home = facts
-                .pvc
-                .as_ref()
-                .map_or(facts.host, |claim| claim.volume_host);
+            let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
             let away = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
             away(facts.host)
-                || away(home)
+                || away(volume_host)
                 || pod.is_some_and(|pod| pod.cordoned || pod.host.is_none())
         };
         self.claims_that(observation, matters)
             .iter()
-            .filter_map(|claim| claim.spec.as_ref()?.volume_name.clone())
-            .filter(|volume| !self.volumes.know(volume))
+            .filter_map(|pvc| pvc.spec.as_ref()?.volume_name.clone())
+            .filter(|volume| !self.volumes.is_known(volume))
             .collect()
     }
 
@@ -342,13 +340,13 @@ impl Actor {
     /// then: somebody may have changed it.
     fn unknown_classes(&self, observation: &Observation, again: bool) -> Vec<String> {
         let small = |facts: &NodeFacts, wanted| {
-            let claim = facts.pvc.as_ref();
-            claim.is_some_and(|claim| claim.requested_bytes < wanted)
+            let pvc = facts.pvc.as_ref();
+            pvc.is_some_and(|pvc| pvc.requested_bytes < wanted)
         };
         let classes: BTreeSet<String> = self
             .claims_that(observation, small)
             .iter()
-            .filter_map(|claim| class_of(claim).map(ToOwned::to_owned))
+            .filter_map(|pvc| class_of(pvc).map(ToOwned::to_owned))
             .filter(|class| match self.volumes.expandable.get(class) {
                 None => true,
                 Some(expandable) => again && !expandable,
@@ -363,12 +361,12 @@ impl Actor {
         matters: fn(&NodeFacts, u64) -> bool,
     ) -> Vec<Arc<PersistentVolumeClaim>> {
         let wanted = observation.cluster.desired.storage_bytes;
-        let mut claims = self.context.stores.claims(&self.key);
-        claims.retain(|claim| {
-            let name = claim.metadata.name.as_ref();
+        let mut pvcs = self.context.caches.pvcs(&self.key);
+        pvcs.retain(|pvc| {
+            let name = pvc.metadata.name.as_ref();
             name.and_then(|name| observation.node(name))
                 .is_some_and(|facts| matters(facts, wanted))
         });
-        claims
+        pvcs
     }
 }

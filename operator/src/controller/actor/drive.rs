@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use standby_api::{DataLoss, StandbyCluster};
 use standby_core::Epoch;
-use standby_operator_core::build::view::merge_losses;
 use standby_operator_core::facts::cluster_facts;
 use standby_operator_core::observe::{Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::view::merge_losses;
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::Actor;
-use crate::controller::apply::endpoints::{self, Announced};
+use crate::controller::apply::endpoints::{self, Endpoint};
 use crate::controller::apply::{StepError, view};
 use crate::controller::observe;
-use crate::k8s::call::{FIRST, HOT};
-use crate::limits::RECORDS_PER_TURN_MAX;
+use crate::k8s::call::{FAILOVER, TAKEOVER};
+use crate::limits::VIEW_WRITES_PER_PASS_MAX;
 use crate::nodes::stream::NodeStream;
 
 impl Actor {
@@ -38,9 +38,9 @@ impl Actor {
     fn observe(&mut self, cluster: &Arc<ValidatedCluster>, object: &StandbyCluster) -> Observation {
         let now = self.context.clock.now();
         let facts = cluster_facts(cluster, object);
-        let stores = &self.context.stores;
-        let hosts = || stores.hosts().collect();
-        self.volumes.place(stores.hosts_version(), hosts);
+        let caches = &self.context.caches;
+        let hosts = || caches.hosts().collect();
+        self.volumes.place(caches.hosts_version(), hosts);
         let mut nodes = observe::nodes(
             &self.context,
             &self.key,
@@ -49,7 +49,7 @@ impl Actor {
             &mut self.seen,
             now,
         );
-        observe::note_room(hosts, &self.volumes, cluster, &mut nodes);
+        observe::mark_movable(hosts, &self.volumes, cluster, &mut nodes);
         self.dial(cluster, &nodes);
         for (name, facts_of_node) in &mut nodes {
             if let Some(stream) = self.streams.get(name) {
@@ -81,11 +81,11 @@ impl Actor {
             let observation = self.observe(cluster, object);
             let now = self.context.clock.now();
             self.memory.observe(&observation, now);
-            self.context.reach.note(&self.key, &observation);
+            self.context.reachability.record(&self.key, &observation);
             let plan = plan(&observation, &mut self.memory, now);
             self.hot(cluster, &observation, &plan);
             let due = plan.view_to_record().is_some();
-            if !due || failed || rounds > RECORDS_PER_TURN_MAX {
+            if !due || failed || rounds > VIEW_WRITES_PER_PASS_MAX {
                 return (observation, plan, failed);
             }
             failed = !self.record(cluster, &plan).await;
@@ -149,7 +149,7 @@ impl Actor {
             }
             Err(StepError::Superseded) => {
                 info!("something else was recorded meanwhile; planning anew");
-                match view::read(&self.context, &self.key, &mut self.held, HOT).await {
+                match view::read(&self.context, &self.key, &mut self.held, FAILOVER).await {
                     Ok(recorded) => {
                         self.recorded = recorded;
                         true
@@ -184,7 +184,9 @@ impl Actor {
             });
         let Some(primary) = wanted else { return };
         let family = match &primary {
-            Some(target) => standby_operator_core::build::endpoint_slice::family(target.address),
+            Some(target) => {
+                standby_operator_core::resources::endpoint_slice::family(target.address)
+            }
             None => endpoints::family(observation),
         };
         // What the target can be read for does not matter to the read-write slice.
@@ -192,13 +194,13 @@ impl Actor {
             target.readable = true;
             target
         });
-        let announced = Announced { primary, family };
-        let listed = self.context.stores.slices_listed();
-        if std::mem::replace(&mut self.slices_listed, listed) != listed {
+        let announced = Endpoint { primary, family };
+        let listed = self.context.caches.slice_lists();
+        if std::mem::replace(&mut self.slice_lists, listed) != listed {
             // It may have been put back with the store.
             self.announced = None;
         }
-        let stands = self.context.stores.slice_version(&self.key, family);
+        let stands = self.context.caches.slice_version(&self.key, family);
         if self.background.is_overwritten(stands) {
             info!("somebody else wrote the read-write slice: looking at the recorded view");
             // As after a conflict: another operator may have moved on.
@@ -206,7 +208,7 @@ impl Actor {
             self.wake.notify_one();
             return;
         }
-        let every = self.background.apply_every();
+        let every = self.background.reapply_interval();
         let now = self.context.clock.now();
         let written = self
             .announced
@@ -215,8 +217,8 @@ impl Actor {
         if !written {
             // A new leader says it again of every cluster; only a change is urgent.
             let first = self.announced.is_none() && self.memory.failover.is_none();
-            let lane = if first { FIRST } else { HOT };
-            self.background.announce(cluster.clone(), announced, lane);
+            let policy = if first { TAKEOVER } else { FAILOVER };
+            self.background.announce(cluster.clone(), announced, policy);
         }
     }
 }

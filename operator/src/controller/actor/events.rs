@@ -1,4 +1,4 @@
-//! What people are told: Events and log lines, each once.
+//! Emits Kubernetes Events and logs them, without duplicates.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::core::Status;
@@ -11,9 +11,9 @@ use tracing::{Instrument, Span, error, info, warn};
 use super::Actor;
 use crate::controller::apply::StepError;
 use crate::k8s::call::ApiError;
-use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, NOTICES_REMEMBERED_MAX, ms};
+use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, EVENTS_REMEMBERED_MAX, ms};
 
-/// What people must see to before a step that failed can succeed; none when trying again may be enough.
+/// The Event for an error that needs manual intervention. `None` if a retry may succeed.
 pub(super) fn for_people(error: &StepError) -> Option<Notice> {
     let (reason, message) = match error {
         StepError::NameTaken { .. } => ("NameTaken", error.to_string()),
@@ -34,24 +34,27 @@ pub(super) fn for_people(error: &StepError) -> Option<Notice> {
     })
 }
 
-/// Whether the API server will say the same again: a quota, a webhook, a missing right, or a field that does not
-/// go with what somebody else has set.
+/// Whether a retry would be rejected again, as with a quota, a webhook, a missing permission or a
+/// field that conflicts with another client's.
 fn stays_refused(status: &Status) -> bool {
-    // What is gone, was changed meanwhile, or comes too often.
+    // Transient: expired credentials, a deleted or modified object, a timeout, or rate limiting.
     let passes = matches!(status.code, 401 | 404 | 408 | 409 | 410 | 429);
     let refused = (400..500).contains(&status.code) && !passes;
-    // One that cannot be asked is an error of the API server.
+    // An unreachable webhook is reported as an internal server error.
     refused || (status.code == 500 && status.message.contains("webhook"))
 }
 
 impl Actor {
-    /// Tells why a step that writers wait for fails.
+    /// Emits an Event that explains why a step that blocks writes is failing.
     pub(super) fn tell_refused(&mut self, error: &StepError) {
         let slow = matches!(error, StepError::Api(ApiError::Timeout { .. }));
         let slow = slow.then(|| Notice {
             reason: "ApiServerSlow",
             warning: true,
-            message: format!("{error}: writers may wait for it; does a webhook not answer?"),
+            message: format!(
+                "{error}: writes may be blocked until this succeeds; check for an unresponsive \
+                 webhook"
+            ),
         });
         if let Some(notice) = for_people(error).or(slow) {
             self.tell(&notice);
@@ -75,7 +78,7 @@ impl Actor {
         }
     }
 
-    /// Sends a notice as an Event, once per epoch and meaning.
+    /// Emits an Event, at most once per epoch and normalized message.
     pub(super) fn tell(&mut self, notice: &Notice) {
         let mark = format!(
             "{} {} {}",
@@ -83,7 +86,7 @@ impl Actor {
             notice.reason,
             meaning(&notice.message)
         );
-        if self.told.len() >= NOTICES_REMEMBERED_MAX {
+        if self.told.len() >= EVENTS_REMEMBERED_MAX {
             self.told.clear();
         }
         if !self.told.insert(mark) {
@@ -97,7 +100,7 @@ impl Actor {
         let Ok(permit) = self.context.events.clone().try_acquire_owned() else {
             error!(
                 reason = notice.reason,
-                "too many Events wait to be sent: this one is only logged"
+                "too many Events are queued; this one is only logged"
             );
             return;
         };
@@ -124,16 +127,18 @@ impl Actor {
             uid: Some(self.uid.clone()),
             ..ObjectReference::default()
         };
-        // One for each: of two Events with the same reason a recorder sends only the first one's words.
+        // Use a new recorder each time: a shared one merges Events with the same reason and keeps
+        // only the first message.
         let (client, reporter) = (self.context.client.clone(), self.context.reporter.clone());
         let recorder = Recorder::new(client, reporter);
         let send = async move {
             tokio::time::sleep(ms(EVENT_DELAY_MS)).await;
             let sent = recorder.publish(&event, &reference);
             if let Err(error) =
-                crate::k8s::call::within(crate::k8s::call::USUAL, "send an Event", sent).await
+                crate::k8s::call::call_api(crate::k8s::call::BACKGROUND, "send an Event", sent)
+                    .await
             {
-                warn!(%error, "an Event was not sent");
+                warn!(%error, "failed to send an Event");
             }
             drop(permit);
         };
@@ -148,7 +153,7 @@ mod tests {
     #[test]
     fn people_are_told_of_what_does_not_pass_by_itself() {
         let said = |code, message: &str| {
-            let status = Status::failure(message, "of the test").with_code(code);
+            let status = Status::failure(message, "test").with_code(code);
             let source = Box::new(kube::Error::Api(status.boxed()));
             let what = "apply Service db-rw".to_owned();
             for_people(&ApiError::Kube { what, source }.into()).map(|notice| notice.message)

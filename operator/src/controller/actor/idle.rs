@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use standby_core::Micros;
-use standby_operator_core::detect::Thresholds;
+use standby_core::detect::Thresholds;
 use standby_operator_core::observe::{Observation, Stream};
 
 use crate::clock::Clock;

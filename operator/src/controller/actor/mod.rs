@@ -21,21 +21,21 @@ use standby_core::{Epoch, Micros};
 use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::Plan;
-use standby_operator_core::validate::{ValidatedCluster, validate, validate_for_failover};
+use standby_operator_core::spec::validate::{ValidatedCluster, validate, validate_for_failover};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span, warn};
 
 use crate::context::{Context, Key};
-use crate::controller::apply::endpoints::Announced;
+use crate::controller::apply::endpoints::Endpoint;
 use crate::controller::apply::view::Held;
 use crate::controller::apply::{StepError, finalizers, pki, view};
 use crate::controller::observe::{self, FirstSeen, Volumes};
-use crate::k8s::cache::Unread;
-use crate::k8s::call::{FIRST, HOT};
+use crate::k8s::cache::InvalidCluster;
+use crate::k8s::call::{FAILOVER, TAKEOVER};
 use crate::limits::{
-    AHEAD_LOOK_MS, DONE_QUEUED_MAX, HOT_RETRY_MAX_MS, MISSING_VIEW_LOOK_MS, RETRY_MAX_MS,
-    RETRY_MIN_MS, WRITERS_FIRST_LOOK_MS,
+    BACKGROUND_DEFERRED_POLL_MS, DONE_QUEUED_MAX, FAILOVER_RETRY_MAX_MS, RETRY_MAX_MS,
+    RETRY_MIN_MS, VIEW_POLL_MS, VIEW_POLL_NODES_AHEAD_MS,
 };
 use crate::nodes::stream::NodeStream;
 use crate::nodes::tls::OperatorTls;
@@ -68,8 +68,8 @@ pub struct Actor {
     /// What is wrong with the specification, as people should read it.
     complaint: Option<String>,
     uid: String,
-    announced: Option<(Announced, Micros)>,
-    slices_listed: u64,
+    announced: Option<(Endpoint, Micros)>,
+    slice_lists: u64,
     background: Background,
     done: mpsc::Receiver<Done>,
     status: Option<StandbyClusterStatus>,
@@ -114,12 +114,12 @@ impl Actor {
             complaint: None,
             uid: String::new(),
             announced: None,
-            slices_listed: 0,
+            slice_lists: 0,
             done,
             status: None,
             told: HashSet::new(),
             measured: None,
-            retry: Retry::up_to(HOT_RETRY_MAX_MS),
+            retry: Retry::up_to(FAILOVER_RETRY_MAX_MS),
             rest: Rest::default(),
         }
     }
@@ -160,7 +160,7 @@ impl Actor {
 
     fn take_in(&mut self, done: Done) {
         match done {
-            Done::Announced(announced, result) => {
+            Done::Endpoint(announced, result) => {
                 self.background.announced(&result);
                 match result {
                     Ok(_) => {
@@ -207,13 +207,13 @@ impl Actor {
             .reconcile_errors
             .with_label_values(&[step])
             .inc();
-        warn!(step, %error, "a step failed; trying again");
+        warn!(step, %error, "reconcile step failed; retrying");
     }
 
     /// One turn.
     async fn turn(&mut self) -> Next {
         self.rest = Rest::default();
-        let object = match self.context.stores.cluster(&self.key) {
+        let object = match self.context.caches.cluster(&self.key) {
             None => return self.end().await,
             Some(Ok(object)) => {
                 self.take_specification(&object);
@@ -245,7 +245,7 @@ impl Actor {
         self.rest = Rest::after(&observation);
         let wait = self.until_next(&plan);
         Next::Wait(if writers_first {
-            wait.min(Micros::from_millis(WRITERS_FIRST_LOOK_MS))
+            wait.min(Micros::from_millis(BACKGROUND_DEFERRED_POLL_MS))
         } else {
             wait
         })
@@ -340,7 +340,7 @@ impl Actor {
     }
 
     /// A resource that cannot even be read, made by another version: its identity is all there is.
-    fn take_unread(&mut self, unread: &Unread) -> StandbyCluster {
+    fn take_unread(&mut self, unread: &InvalidCluster) -> StandbyCluster {
         let mut object = StandbyCluster::new(&self.key.name, StandbyClusterSpec::for_unread());
         object.metadata = unread.metadata.clone();
         self.take_identity(&object);
@@ -360,7 +360,7 @@ impl Actor {
             self.identify(Arc::new(tls));
         }
         let now = self.context.clock.now();
-        let stale = match (&self.recorded, self.context.stores.view_epoch(&self.key)) {
+        let stale = match (&self.recorded, self.context.caches.view_epoch(&self.key)) {
             (Recorded::Unknown, _) | (Recorded::Absent, Some(_)) => true,
             // Somebody else wrote it: another operator, or a person with consent.
             (Recorded::View(view), Some(epoch))
@@ -370,22 +370,26 @@ impl Actor {
             }
             // Nodes have adopted more than we know of: the cache may be behind them.
             (Recorded::View(view), _) if self.reported_above(view.epoch) => {
-                self.looked_before(AHEAD_LOOK_MS)
+                self.looked_before(VIEW_POLL_NODES_AHEAD_MS)
             }
-            (Recorded::View(_), None) => self.looked_before(MISSING_VIEW_LOOK_MS),
+            (Recorded::View(_), None) => self.looked_before(VIEW_POLL_MS),
             // The cache may be behind what was just recorded; or something older was put back.
             (Recorded::View(view), Some(epoch))
                 if u64::try_from(epoch).is_ok_and(|epoch| epoch < view.epoch.0) =>
             {
-                self.looked_before(MISSING_VIEW_LOOK_MS)
+                self.looked_before(VIEW_POLL_MS)
             }
             (Recorded::View(_), Some(_)) | (Recorded::Absent, None) => false,
         };
         if stale {
             // From before the look: what is read live is not older, unless it was put back (V10).
-            let remembered = self.context.stores.remembered(&self.key);
-            let lane = if self.looked.is_none() { FIRST } else { HOT };
-            self.recorded = view::read(&self.context, &self.key, &mut self.held, lane).await?;
+            let remembered = self.context.caches.view_watermark(&self.key);
+            let policy = if self.looked.is_none() {
+                TAKEOVER
+            } else {
+                FAILOVER
+            };
+            self.recorded = view::read(&self.context, &self.key, &mut self.held, policy).await?;
             if let Some(view) = &remembered {
                 self.memory.observe_recorded_view(view);
             }
@@ -421,11 +425,11 @@ impl Actor {
             at.and_then(|at| i64::try_from(at.since(failover.noticed).as_millis()).ok())
         };
         let metrics = &self.context.metrics;
-        metrics.step_done("detected", after(Some(failover.detected)));
-        metrics.step_done("recorded", after(failover.recorded));
-        metrics.step_done("promoted", after(failover.promoted));
-        metrics.step_done("announced", after(failover.published));
-        metrics.step_done("synchronous", after(failover.synchronous));
+        metrics.record_step("detected", after(Some(failover.detected)));
+        metrics.record_step("recorded", after(failover.recorded));
+        metrics.record_step("promoted", after(failover.promoted));
+        metrics.record_step("announced", after(failover.published));
+        metrics.record_step("synchronous", after(failover.synchronous));
         info!(
             from = %failover.old, to = %failover.new, fault = %failover.reason,
             total_ms = after(failover.synchronous), "writes go again"

@@ -64,7 +64,7 @@ mod tests {
     use super::super::Actor;
     use super::*;
     use crate::k8s::call::ApiError;
-    use crate::limits::{HOT_RETRY_MAX_MS, ms};
+    use crate::limits::{FAILOVER_RETRY_MAX_MS, ms};
     use crate::test_support::{context, key};
 
     fn pauses(millis: &[u64]) -> Vec<Micros> {
@@ -101,7 +101,7 @@ mod tests {
             what: "write the slice".into(),
             after: ms(1),
         }));
-        tokio::time::sleep(ms(HOT_RETRY_MAX_MS)).await;
+        tokio::time::sleep(ms(FAILOVER_RETRY_MAX_MS)).await;
         let now = actor.context.clock.now();
         assert_eq!(actor.background.retry_in(now), None);
     }
@@ -111,6 +111,6 @@ mod tests {
         let (context, _server) = context();
         let mut actor = Actor::new(context.into(), key());
         let taken: Vec<_> = (0..4).map(|_| actor.back_off()).collect();
-        assert_eq!(taken, pauses(&[200, 400, 800, HOT_RETRY_MAX_MS]));
+        assert_eq!(taken, pauses(&[200, 400, 800, FAILOVER_RETRY_MAX_MS]));
     }
 }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use standby_api::Client;
 use standby_control::{CLIENT_PORT, CONTROL_PORT, PEER_PORT, v1};
 use standby_core::View;
-use standby_operator_core::build::service::{self, Access};
-use standby_operator_core::build::view::loss_summary;
 use standby_operator_core::observe::{NodeFacts, Observation};
 use standby_operator_core::plan::{Action, Plan};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::service::{self, Access};
+use standby_operator_core::resources::view::loss_summary;
+use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
 use crate::limits::ms;
@@ -155,7 +155,7 @@ mod tests {
 
     use serde_json::json;
     use standby_operator_core::observe::PodFacts;
-    use standby_operator_core::validate::validate;
+    use standby_operator_core::spec::validate::validate;
 
     use super::*;
     use crate::test_support::{context, key, settings};

@@ -1,11 +1,11 @@
-//! A piece of work beside the actor, done step by step. What is done, and when, is decided elsewhere.
+//! Executes one batch of background work, step by step.
 
 use std::sync::Arc;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
 use standby_operator_core::plan::{Action, Notice, PlannedAction};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
 use super::events::for_people;
@@ -15,70 +15,70 @@ use crate::controller::apply::{StepError, actions, pki, status};
 use crate::controller::observe::Volumes;
 use crate::nodes::tls::OperatorTls;
 
-/// What came of a piece of work.
+/// The outcome of a batch of work.
 #[derive(Default)]
 pub(super) struct WorkDone {
     pub(super) tls: Option<Arc<OperatorTls>>,
-    /// The certificates of a paused cluster were looked at.
+    /// The certificates of a paused cluster were checked for renewal.
     pub(super) renewed: bool,
-    /// For what the objects were applied, and whether one was refused.
+    /// The spec for which the objects were applied, and whether any was rejected.
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
-    /// The CA may be another one now: all certificates must be looked at.
+    /// The CA may have changed, so all certificates must be checked.
     pub(super) outdated: bool,
     pub(super) slices: Option<Vec<EndpointSlice>>,
     pub(super) status: Option<StandbyClusterStatus>,
     pub(super) budget: Option<Budget>,
-    /// A slice or the budget was not written, or only perhaps: what stands is not known.
+    /// Writing a slice or the `PodDisruptionBudget` failed, so its current state is unknown.
     pub(super) unsure: bool,
     pub(super) volumes: Volumes,
     pub(super) actions: Vec<PlannedAction>,
-    /// A step that is tried again after a pause.
+    /// The step that failed. The work is retried with backoff.
     pub(super) failed: Option<&'static str>,
-    /// What people must see to.
+    /// Events for errors that need manual intervention.
     pub(super) notices: Vec<Notice>,
 }
 
 impl WorkDone {
-    /// What a step brought. One that failed is tried again after a pause.
-    fn took<T>(
+    /// Returns a step's value, or records its failure so that the work is retried.
+    fn check<T>(
         &mut self,
         context: &Context,
         step: &'static str,
         result: Result<T, impl Into<StepError>>,
     ) -> Option<T> {
         match result {
-            Ok(brought) => Some(brought),
+            Ok(value) => Some(value),
             Err(error) => {
-                self.saw(context, step, &error.into());
+                self.report(context, step, &error.into());
                 self.failed = Some(step);
                 None
             }
         }
     }
 
-    /// Counts a failure, and says so.
-    fn saw(&mut self, context: &Context, step: &'static str, error: &StepError) {
+    /// Counts and logs an error, and queues an Event if it needs manual intervention.
+    fn report(&mut self, context: &Context, step: &'static str, error: &StepError) {
         context
             .metrics
             .reconcile_errors
             .with_label_values(&[step])
             .inc();
-        warn!(step, %error, "a step failed; trying again");
+        warn!(step, %error, "reconcile step failed; retrying");
         self.notices.extend(for_people(error));
     }
 }
 
-/// How many pods a drain must leave; none: it has no say.
+/// `minAvailable` of the `PodDisruptionBudget`, or `None` if the cluster should have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Budget(pub(super) Option<usize>);
 
-/// A piece of work.
+/// A batch of background work.
 pub(super) struct Work {
     pub(super) cluster: Arc<ValidatedCluster>,
-    /// The identity that nodes are shown now.
+    /// The TLS identity that the node streams currently use.
     pub(super) tls: Option<Arc<OperatorTls>>,
     pub(super) actions: Vec<PlannedAction>,
-    /// The pods whose certificates are renewed while the cluster is paused.
+    /// The pods whose certificates to renew while the cluster is paused.
     pub(super) renews: Option<Vec<String>>,
     pub(super) objects: Option<Vec<String>>,
     pub(super) slices: Option<Slices>,
@@ -88,86 +88,87 @@ pub(super) struct Work {
     pub(super) status: Option<StandbyClusterStatus>,
 }
 
-/// Does a piece of work. The status is always written.
+/// Runs a batch of work. The status is written even if earlier steps fail.
 pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
     steps(context, key, &work, &mut done).await;
     if let Some(status) = work.status {
         let written = status::write(context, key, &status).await;
-        if done.took(context, "status", written).is_some() {
-            context.metrics.saw_status(key, &status);
+        if done.check(context, "status", written).is_some() {
+            context.metrics.record_status(key, &status);
             done.status = Some(status);
         }
     }
     done
 }
 
-/// Step by step. One that is refused keeps no later one up: a quota, a webhook or a name that is taken may
-/// stay for long.
+/// Runs the steps in order. A rejected step does not block later ones, because a quota, a webhook
+/// or a name conflict can persist for a long time.
 async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     if let Some(pods) = &work.renews {
-        let made = pki::renew(context, &work.cluster, pods).await;
-        if let Some(made) = done.took(context, "certificates", made) {
-            done.took(context, "certificates", made.failed.map_or(Ok(()), Err));
-            done.tls = made.tls;
+        let outcome = pki::renew(context, &work.cluster, pods).await;
+        if let Some(outcome) = done.check(context, "certificates", outcome) {
+            done.check(context, "certificates", outcome.failed.map_or(Ok(()), Err));
+            done.tls = outcome.tls;
             done.renewed = true;
         }
     }
     if let Some(pods) = &work.objects {
-        let made = actions::objects(context, &work.cluster, pods).await;
-        let Some(made) = done.took(context, "objects", made) else {
+        let outcome = actions::objects(context, &work.cluster, pods).await;
+        let Some(outcome) = done.check(context, "objects", outcome) else {
             return;
         };
-        // They have a pause of their own: pods must not wait for what stays refused.
-        if let Some(error) = &made.failed {
-            done.saw(context, "objects", error);
+        // These objects have their own backoff, so that a persistent rejection does not delay pods.
+        if let Some(error) = &outcome.failed {
+            done.report(context, "objects", error);
         }
-        done.objects = Some((work.cluster.clone(), made.failed.is_some()));
-        done.tls = made.tls;
+        done.objects = Some((work.cluster.clone(), outcome.failed.is_some()));
+        done.tls = outcome.tls;
     }
     if let Some(budget) = work.budget {
         let written = actions::budget(context, &work.cluster, budget.0).await;
-        let unanswered = written.as_ref().is_err_and(|error| !error.is_answer());
-        done.budget = done.took(context, "budget", written).map(|()| budget);
+        let unanswered = written.as_ref().is_err_and(|error| !error.is_rejection());
+        done.budget = done.check(context, "budget", written).map(|()| budget);
         done.unsure |= done.budget.is_none();
-        // Before anything is taken from the cluster: a drain must not take a second.
+        // Remove nothing until the budget is in place, or a drain could evict a second pod.
         if unanswered {
             return;
         }
     }
-    let acted = actions::actions(context, &work.cluster, &work.actions).await;
-    if done.took(context, "actions", acted).is_some() {
+    let result = actions::actions(context, &work.cluster, &work.actions).await;
+    if done.check(context, "actions", result).is_some() {
         done.actions.clone_from(&work.actions);
     }
-    look_at_identity(context, key, work, done).await;
+    reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
         let written = endpoints::read(context, &slices.changed).await;
-        let written = done.took(context, "slices", written);
+        let written = done.check(context, "slices", written);
         done.slices = written.map(|()| slices.all.clone());
         done.unsure |= done.slices.is_none();
     }
     for volume in &work.volumes {
-        let demand = actions::volume_demand(context, volume).await;
-        if let Some(demand) = done.took(context, "volumes", demand) {
-            done.volumes.demands(volume.clone(), demand);
+        let affinity = actions::volume_affinity(context, volume).await;
+        if let Some(affinity) = done.check(context, "volumes", affinity) {
+            done.volumes.set_affinity(volume.clone(), affinity);
         }
     }
     for class in &work.classes {
         let grows = actions::expandable(context, class).await;
-        if let Some(grows) = done.took(context, "classes", grows) {
+        if let Some(grows) = done.check(context, "classes", grows) {
             done.volumes.expandable.insert(class.clone(), grows);
         }
     }
 }
 
-/// With a pod its cluster's CA may have been made anew, if somebody deleted it. Then nodes with new certificates
-/// let in only who shows one of that CA, and the others need new ones too.
-async fn look_at_identity(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
-    let makes_pod = |planned: &PlannedAction| matches!(planned.action, Action::CreatePod { .. });
-    if done.objects.is_some() || !work.actions.iter().any(makes_pod) {
+/// Reloads the TLS identity after creating a pod, because that recreates the CA if it was deleted.
+/// Nodes with new certificates accept only clients of the new CA, and the other nodes need new
+/// certificates too.
+async fn reload_identity(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
+    let creates_pod = |planned: &PlannedAction| matches!(planned.action, Action::CreatePod { .. });
+    if done.objects.is_some() || !work.actions.iter().any(creates_pod) {
         return;
     }
-    // One that cannot be read counts as another one.
+    // Treat an unreadable identity as changed.
     let found = pki::identity(context, key, &work.cluster.uid).await;
     done.tls = found.ok().flatten().map(Arc::new);
     done.outdated = done.tls.is_none() || done.tls != work.tls;

@@ -1,5 +1,5 @@
-//! Everything of a plan that is not on the hot path, and the objects that only follow from the
-//! specification. Safe at any point of interruption: every step is idempotent.
+//! Applies the plan's background actions and the objects derived from the spec. Every step is
+//! idempotent, so it is safe to interrupt at any point.
 
 use std::collections::BTreeSet;
 
@@ -12,61 +12,70 @@ use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
 use standby_api::{NodeRole, StandbyCluster, names};
-use standby_operator_core::build::service::Access;
-use standby_operator_core::build::{
-    meta, network_policy, pod as build_pod, pod_disruption_budget, service, volume_claim,
-};
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::{Action, PlannedAction};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::service::Access;
+use standby_operator_core::resources::{meta, network_policy, pdb, pod as build_pod, pvc, service};
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::{info, warn};
 
-use super::pki::Made;
+use super::pki::ApplyOutcome;
 use super::view::Held;
 use super::{StepError, finalizers, pki, view};
 use crate::context::{Context, Key};
-use crate::k8s::call::{ApiError, MANAGER, MANAGER_ROLE, USUAL, apply, within};
+use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
 
-/// The objects that follow from the specification alone. Applied at the start, when the
-/// specification changed, and now and then. One that is refused keeps no other from being applied. Fails
-/// only when nothing may be made of the cluster yet.
+/// Applies the objects derived from the spec alone. A rejected object does not block the others.
+/// Fails only if the finalizer cannot be added, since nothing may be created before that.
 pub async fn objects(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
-) -> Result<Made, StepError> {
-    // Volumes of a cluster that is not held would be collected with it, wanted or not.
-    hold(context, cluster).await?;
-    // Certificates first: pods do not start without.
-    let certificates = pki::keep(context, cluster, pods).await;
-    let mut made = certificates.unwrap_or_else(Made::from);
+) -> Result<ApplyOutcome, StepError> {
+    // Without the finalizer, deleting the cluster would garbage-collect its volumes regardless of
+    // the deletion policy.
+    add_finalizer(context, cluster).await?;
+    // Certificates come first because pods cannot start without them.
+    let certificates = pki::ensure_all(context, cluster, pods).await;
+    let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
     for access in Access::ALL {
-        made.took(apply(&context.client, &service::service(cluster, access), USUAL).await);
+        outcome.check(
+            apply(
+                &context.client,
+                &service::service(cluster, access),
+                BACKGROUND,
+            )
+            .await,
+        );
     }
-    made.took(match network_policy::network_policy(cluster) {
-        Some(policy) => apply(&context.client, &policy, USUAL).await.map(|_| ()),
+    outcome.check(match network_policy::network_policy(cluster) {
+        Some(wanted) => apply(&context.client, &wanted, BACKGROUND)
+            .await
+            .map(|_| ()),
         None => remove::<NetworkPolicy>(context, cluster).await,
     });
-    Ok(made)
+    Ok(outcome)
 }
 
-/// How many pods a drain must leave; none: it has no say, and there is no budget.
+/// Applies the `PodDisruptionBudget`, or removes it if `min_available` is `None`.
 pub async fn budget(
     context: &Context,
     cluster: &ValidatedCluster,
-    must_stay: Option<usize>,
+    min_available: Option<usize>,
 ) -> Result<(), ApiError> {
-    match must_stay {
+    match min_available {
         Some(pods) => {
-            let budget = pod_disruption_budget::pod_disruption_budget(cluster, pods);
-            apply(&context.client, &budget, USUAL).await.map(|_| ())
+            let budget = pdb::pod_disruption_budget(cluster, pods);
+            apply(&context.client, &budget, BACKGROUND)
+                .await
+                .map(|_| ())
         }
         None => remove::<PodDisruptionBudget>(context, cluster).await,
     }
 }
 
-/// Removes an object named like the cluster that is not wanted any more, if it is ours: people may have made one of their
-/// own in its place.
+/// Deletes the object named after the cluster if the operator manages it. A user may have created
+/// their own instead.
 async fn remove<K>(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError>
 where
     K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
@@ -76,26 +85,33 @@ where
 {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = |verb| format!("{verb} {} {}", K::kind(&()), cluster.name);
-    let found = within(USUAL, what("get"), api.get_metadata_opt(&cluster.name)).await?;
-    let by_us = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(MANAGER);
-    let Some(ours) = found.filter(|found| found.managed_fields().iter().any(by_us)) else {
+    let found = call_api(BACKGROUND, what("get"), api.get_metadata_opt(&cluster.name)).await?;
+    let is_ours = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(MANAGER);
+    let Some(ours) = found.filter(|found| found.managed_fields().iter().any(is_ours)) else {
         return Ok(());
     };
     let exactly = DeleteParams::default().preconditions(Preconditions {
         uid: ours.uid(),
         resource_version: None,
     });
-    gone(within(USUAL, what("delete"), api.delete(&cluster.name, &exactly)).await)
+    ignore_gone(
+        call_api(
+            BACKGROUND,
+            what("delete"),
+            api.delete(&cluster.name, &exactly),
+        )
+        .await,
+    )
 }
 
-/// Holds the cluster's resource by a finalizer, so that its volumes can be let go of before they are
-/// collected with it.
-async fn hold(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError> {
+/// Adds the finalizer to the cluster, so that its PVCs can be retained before they are
+/// garbage-collected.
+async fn add_finalizer(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError> {
     let key = Key {
         namespace: cluster.namespace.clone(),
         name: cluster.name.clone(),
     };
-    let known = context.stores.cluster(&key).and_then(Result::ok);
+    let known = context.caches.cluster(&key).and_then(Result::ok);
     if known.is_some_and(|known| {
         known
             .finalizers()
@@ -112,41 +128,41 @@ async fn hold(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiEr
     }));
     let params = PatchParams::apply(finalizers::MANAGER_FINALIZER).force();
     let call = api.patch_metadata(&cluster.name, &params, &held);
-    within(USUAL, "hold the StandbyCluster", call)
+    call_api(BACKGROUND, "add the finalizer to the StandbyCluster", call)
         .await
         .map(|_| ())
 }
 
-/// Carries out the planned actions that are not hot, in order. One that fails does not keep the
-/// others from being tried: what ails one node must not hold up the rest. The first failure is
-/// returned, and the next turn plans anew.
+/// Executes the plan's background actions in order. A failure does not stop the remaining actions,
+/// so that one node's problem cannot block the others. Returns the first error; the next reconcile
+/// plans again.
 pub async fn actions(
     context: &Context,
     cluster: &ValidatedCluster,
     planned: &[PlannedAction],
 ) -> Result<(), StepError> {
     let mut first = None;
-    let mut unclaimed = BTreeSet::new();
+    let mut without_pvc = BTreeSet::new();
     for PlannedAction { action, why } in planned
         .iter()
         .filter(|planned| !planned.action.is_on_failover_path())
     {
         match action {
-            // Idempotent and repeated in every plan of a deletion.
+            // Not logged: these are idempotent and appear in every plan during deletion.
             Action::Release | Action::RetainPvcs { .. } => {}
             _ => info!(%action, %why, "acting"),
         }
-        // Whatever was to be kept would be collected with the cluster.
+        // PVCs that could not be retained would be garbage-collected with the cluster.
         if *action == Action::Release && first.is_some() {
             break;
         }
-        // It would write to whatever volume has its name.
-        if matches!(action, Action::CreatePod { node } if unclaimed.contains(node)) {
+        // The pod would mount and write to a foreign PVC with the same name.
+        if matches!(action, Action::CreatePod { node } if without_pvc.contains(node)) {
             continue;
         }
-        let failed = one(context, cluster, action).await.err();
+        let failed = execute(context, cluster, action).await.err();
         if let (Action::CreatePvc { node }, Some(_)) = (action, &failed) {
-            unclaimed.insert(node);
+            without_pvc.insert(node);
         }
         if first.is_none() {
             first = failed;
@@ -155,20 +171,21 @@ pub async fn actions(
     first.map_or(Ok(()), Err)
 }
 
-async fn one(
+async fn execute(
     context: &Context,
     cluster: &ValidatedCluster,
     action: &Action,
 ) -> Result<(), StepError> {
     match action {
-        Action::CreatePvc { node } => create_claim(context, cluster, node).await?,
-        Action::OwnPvc { node } => own_claim(context, cluster, node, true).await?,
+        Action::CreatePvc { node } => create_pvc(context, cluster, node).await?,
+        Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
         Action::RetainPvcs { nodes } => {
             for node in nodes {
-                let kept = own_claim(context, cluster, node, false).await;
-                // It takes its volumes along, and has taken our right to keep them.
+                let kept = set_pvc_owner(context, cluster, node, false).await;
+                // Deleting the namespace removes the operator's role, and deletes the PVCs in any
+                // case.
                 if kept.as_ref().is_err_and(ApiError::is_forbidden)
-                    && finalizers::namespace_ends(context, &cluster.namespace).await
+                    && finalizers::namespace_is_terminating(context, &cluster.namespace).await
                 {
                     break;
                 }
@@ -182,8 +199,8 @@ async fn one(
         Action::DeletePod { node, uid, force } => {
             delete_pod(context, cluster, node, uid, *force).await?;
         }
-        Action::DeletePvc { node, uid } => delete_claim(context, cluster, node, uid).await?,
-        Action::ExpandPvc { node, .. } => grow_claim(context, cluster, node).await?,
+        Action::DeletePvc { node, uid } => delete_pvc(context, cluster, node, uid).await?,
+        Action::ExpandPvc { node, .. } => expand_pvc(context, cluster, node).await?,
         Action::LabelPod { node, role } => label_pod(context, cluster, node, role).await?,
         Action::Release => finalizers::release(context, cluster).await?,
         Action::RecordView { .. }
@@ -195,13 +212,13 @@ async fn one(
     Ok(())
 }
 
-async fn create_claim(
+async fn create_pvc(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
 ) -> Result<(), StepError> {
-    let claim = volume_claim::volume_claim(cluster, node);
-    create(context, cluster, node, &claim).await
+    let pvc = pvc::volume_claim(cluster, node);
+    create(context, cluster, node, &pvc).await
 }
 
 async fn create_pod(
@@ -211,30 +228,31 @@ async fn create_pod(
 ) -> Result<(), StepError> {
     let mut pod = build_pod::pod(cluster, node, None::<NodeRole>);
     if let Some(volume) = volume_of(context, cluster, node) {
-        let demand = match volume_demand(context, &volume).await {
-            // Kubernetes knows it anyway, and only misjudges how evenly pods are spread.
+        let affinity = match volume_affinity(context, &volume).await {
+            // The scheduler enforces the affinity anyway. Without the hint it only spreads pods
+            // less accurately.
             Err(error) if error.is_forbidden() => None,
-            demand => demand?,
+            affinity => affinity?,
         };
-        build_pod::pin_to_volume(&mut pod, &volume, demand);
+        build_pod::pin_to_volume(&mut pod, &volume, affinity);
     }
     create(context, cluster, node, &pod).await
 }
 
-/// The volume that a node already has.
+/// The name of the `PersistentVolume` that is bound to a node's PVC.
 fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Option<String> {
     let key = Key {
         namespace: cluster.namespace.clone(),
         name: cluster.name.clone(),
     };
-    let claims = context.stores.claims(&key);
-    let claim = claims.iter().find(|claim| claim.name_any() == node)?;
-    claim.spec.as_ref()?.volume_name.clone()
+    let pvcs = context.caches.pvcs(&key);
+    let pvc = pvcs.iter().find(|pvc| pvc.name_any() == node)?;
+    pvc.spec.as_ref()?.volume_name.clone()
 }
 
-/// Made, not applied: what is there already may be somebody else's, and would go with the cluster. The
-/// caches show only what has the cluster's label, so whoever took a foreign pod for the node's would wait
-/// for it for ever.
+/// Uses create instead of apply, because an existing object may belong to another owner and would
+/// then be deleted with the cluster. The caches hold only labeled objects, so mistaking a foreign
+/// pod for the node's would mean waiting for it forever.
 async fn create<K>(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -254,14 +272,15 @@ where
         ..PostParams::default()
     };
     let what = format!("create {} {node}", K::kind(&()));
-    match within(USUAL, what, api.create(&params, object)).await {
+    match call_api(BACKGROUND, what, api.create(&params, object)).await {
         Err(error) if error.is_conflict() => {}
         other => return Ok(other.map(|_| ())?),
     }
     let what = format!("read {} {node}", K::kind(&()));
-    let there = within(USUAL, what, api.get_metadata_opt(node)).await?;
-    // The cache is behind: it is there already, or just went.
-    let ours = there.is_none_or(|it| it.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
+    let existing = call_api(BACKGROUND, what, api.get_metadata_opt(node)).await?;
+    // If the object is ours or was just deleted, the cache was merely stale.
+    let ours =
+        existing.is_none_or(|it| it.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
     ours.then_some(()).ok_or_else(|| StepError::NameTaken {
         kind: K::kind(&()).into_owned(),
         node: node.to_owned(),
@@ -269,15 +288,15 @@ where
     })
 }
 
-/// Lets a claim go with the cluster, or outlive it. Touches nothing else of it: a claim that was adopted
-/// may differ from what the cluster asks for.
-async fn own_claim(
+/// Sets or clears a PVC's owner reference, which decides whether it is deleted with the cluster.
+/// Changes nothing else, because an adopted PVC may differ from the spec.
+async fn set_pvc_owner(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
     own: bool,
 ) -> Result<(), ApiError> {
-    let claims: Api<PersistentVolumeClaim> =
+    let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let owners = own.then(|| vec![meta::owner(cluster)]);
     let patch = Patch::Merge(json!({"metadata": {"ownerReferences": owners}}));
@@ -285,20 +304,20 @@ async fn own_claim(
         field_manager: Some(MANAGER.into()),
         ..PatchParams::default()
     };
-    let what = format!("{} claim {node}", if own { "own" } else { "retain" });
-    match within(USUAL, what, claims.patch_metadata(node, &params, &patch)).await {
+    let what = format!("{} PVC {node}", if own { "own" } else { "retain" });
+    match call_api(BACKGROUND, what, pvcs.patch_metadata(node, &params, &patch)).await {
         Err(error) if error.is_not_found() => Ok(()),
         other => other.map(|_| ()),
     }
 }
 
-/// Asks for a larger volume. The storage class sees to the rest.
-async fn grow_claim(
+/// Raises a PVC's storage request. The storage driver performs the expansion.
+async fn expand_pvc(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
 ) -> Result<(), ApiError> {
-    let claims: Api<PersistentVolumeClaim> =
+    let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let patch = Patch::Merge(json!({"spec": {"resources": {"requests": {
         "storage": cluster.storage.size
@@ -307,8 +326,8 @@ async fn grow_claim(
         field_manager: Some(MANAGER.into()),
         ..PatchParams::default()
     };
-    let call = claims.patch(node, &params, &patch);
-    gone(within(USUAL, format!("grow claim {node}"), call).await)
+    let call = pvcs.patch(node, &params, &patch);
+    ignore_gone(call_api(BACKGROUND, format!("expand PVC {node}"), call).await)
 }
 
 async fn delete_pod(
@@ -318,16 +337,16 @@ async fn delete_pod(
     uid: &str,
     force: bool,
 ) -> Result<(), StepError> {
-    let claims: Api<PersistentVolumeClaim> =
+    let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read claim {node}");
-    let claim = within(USUAL, what, claims.get_metadata_opt(node)).await?;
-    // With its pod a claim goes that is being deleted, and with that the volume.
-    let ends = claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
-    if ends && needed(context, cluster, node).await? == Some(true) {
+    let what = format!("read PVC {node}");
+    let pvc = call_api(BACKGROUND, what, pvcs.get_metadata_opt(node)).await?;
+    // Deleting the pod lets a terminating PVC, and its volume, be deleted.
+    let terminating = pvc.is_some_and(|pvc| pvc.metadata.deletion_timestamp.is_some());
+    if terminating && view_needs_volume(context, cluster, node).await? == Some(true) {
         warn!(
             node,
-            "the recorded view needs the volume after all: its pod stays"
+            "not deleting the pod: the recorded view needs its volume"
         );
         return Ok(());
     }
@@ -338,14 +357,15 @@ async fn delete_pod(
         ..DeleteParams::default()
     };
     let call = pods.delete(node, &params);
-    Ok(gone(
-        within(USUAL, format!("delete pod {node}"), call).await,
+    Ok(ignore_gone(
+        call_api(BACKGROUND, format!("delete pod {node}"), call).await,
     )?)
 }
 
-/// Whether the view recorded *now* names a node among those that have everything: the plan may be old, because the API was
-/// slow or because this operator leads no more, and the volume the only other complete one. None: there is no view.
-async fn needed(
+/// Whether the live view lists the node in its complete set, or `None` if there is no view. The
+/// plan may be stale, because the API was slow or this replica lost leadership, and the volume may
+/// be the only other complete copy.
+async fn view_needs_volume(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
@@ -354,36 +374,36 @@ async fn needed(
         namespace: cluster.namespace.clone(),
         name: cluster.name.clone(),
     };
-    let recorded = view::read(context, &key, &mut Held::default(), USUAL).await?;
+    let recorded = view::read(context, &key, &mut Held::default(), BACKGROUND).await?;
     Ok(match recorded {
         Recorded::View(view) => Some(view.needs(node)),
         Recorded::Unknown | Recorded::Absent => None,
     })
 }
 
-/// Deletes a claim, unless the view needs it.
-async fn delete_claim(
+/// Deletes a PVC unless the recorded view needs its volume.
+async fn delete_pvc(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
     uid: &str,
 ) -> Result<(), StepError> {
-    if needed(context, cluster, node).await? != Some(false) {
+    if view_needs_volume(context, cluster, node).await? != Some(false) {
         warn!(
             node,
-            "the recorded view needs the volume after all: its claim stays"
+            "not deleting the PVC: the recorded view needs its volume"
         );
         return Ok(());
     }
-    let claims: Api<PersistentVolumeClaim> =
+    let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let params = DeleteParams {
         preconditions: Some(exactly(uid)),
         ..DeleteParams::default()
     };
-    let call = claims.delete(node, &params);
-    Ok(gone(
-        within(USUAL, format!("delete claim {node}"), call).await,
+    let call = pvcs.delete(node, &params);
+    Ok(ignore_gone(
+        call_api(BACKGROUND, format!("delete PVC {node}"), call).await,
     )?)
 }
 
@@ -394,8 +414,8 @@ fn exactly(uid: &str) -> Preconditions {
     }
 }
 
-/// Deleting what is gone, or is another object by now, is done.
-fn gone<T>(result: Result<T, ApiError>) -> Result<(), ApiError> {
+/// Treats a missing or replaced object as success.
+fn ignore_gone<T>(result: Result<T, ApiError>) -> Result<(), ApiError> {
     match result {
         Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
         other => other.map(|_| ()),
@@ -409,32 +429,32 @@ async fn label_pod(
     role: &str,
 ) -> Result<(), ApiError> {
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    // A merge patch: unlike an applied one it never makes a pod that is gone.
+    // Unlike server-side apply, a merge patch cannot recreate a deleted pod.
     let label = Patch::Merge(json!({"metadata": {"labels": {names::LABEL_ROLE: role}}}));
     let params = PatchParams {
         field_manager: Some(MANAGER_ROLE.into()),
         ..PatchParams::default()
     };
     let call = pods.patch_metadata(node, &params, &label);
-    gone(within(USUAL, format!("label pod {node}"), call).await)
+    ignore_gone(call_api(BACKGROUND, format!("label pod {node}"), call).await)
 }
 
-/// What a volume demands of the host it is used on; nothing when any will do, or when it is gone: then its
-/// claim says that it is lost.
-pub async fn volume_demand(
+/// A volume's required node affinity. `None` if it has none, or if the volume is gone, which its
+/// PVC reports as `Lost`.
+pub async fn volume_affinity(
     context: &Context,
     volume: &str,
 ) -> Result<Option<NodeSelector>, ApiError> {
     let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
     let what = format!("read PersistentVolume {volume}");
-    let found = within(USUAL, what, volumes.get_opt(volume)).await?;
+    let found = call_api(BACKGROUND, what, volumes.get_opt(volume)).await?;
     Ok(found.and_then(|volume| volume.spec?.node_affinity?.required))
 }
 
-/// Whether the volumes of a storage class can grow; one that is gone makes none grow.
+/// Whether a storage class allows volume expansion. False if the class does not exist.
 pub async fn expandable(context: &Context, class: &str) -> Result<bool, ApiError> {
     let classes: Api<StorageClass> = Api::all(context.client.clone());
     let what = format!("read StorageClass {class}");
-    let found = within(USUAL, what, classes.get_opt(class)).await?;
+    let found = call_api(BACKGROUND, what, classes.get_opt(class)).await?;
     Ok(found.is_some_and(|class| class.allow_volume_expansion == Some(true)))
 }

@@ -1,21 +1,21 @@
-//! The slices of endpoints: the read-write one in one update, the moment a view is recorded; the read ones
-//! with the slower work.
+//! Writes the `EndpointSlice` objects. The read-write slice is updated as soon as a view is
+//! recorded, and the read slices as part of background work.
 
 use std::net::IpAddr;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_operator_core::build::endpoint_slice::{self, Family, Target};
-use standby_operator_core::build::service::Access;
 use standby_operator_core::observe::{Observation, role_in};
 use standby_operator_core::readers;
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
+use standby_operator_core::resources::service::Access;
+use standby_operator_core::spec::validate::ValidatedCluster;
 
 use crate::context::Context;
-use crate::k8s::call::{ApiError, Lane, USUAL, apply};
+use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, apply};
 
 /// Whom the read-write Service leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announced {
+pub struct Endpoint {
     /// The primary; none: nobody.
     pub primary: Option<Target>,
     /// The family of addresses the slice is of.
@@ -49,20 +49,19 @@ pub fn family(observation: &Observation) -> Family {
         .unwrap_or_default()
 }
 
-/// Writes the read-write slice, and returns its new version. With the `version` this operator wrote
-/// last, it is written only over that: a write that arrives late, ours or that of an operator that
-/// leads no more, must not put an old address back.
+/// Writes the read-write slice and returns its new `resourceVersion`. If `version` is given, the
+/// write is conditional on it, so that a delayed write from this or a former leader cannot restore
+/// an old address.
 pub async fn read_write(
     context: &Context,
     cluster: &ValidatedCluster,
-    announced: &Announced,
+    endpoint: &Endpoint,
     version: Option<String>,
-    lane: Lane,
+    policy: CallPolicy,
 ) -> Result<Option<String>, ApiError> {
-    let mut slice =
-        endpoint_slice::read_write(cluster, announced.family, announced.primary.as_ref());
+    let mut slice = endpoint_slice::read_write(cluster, endpoint.family, endpoint.primary.as_ref());
     slice.metadata.resource_version = version;
-    let written = apply(&context.client, &slice, lane).await?;
+    let written = apply(&context.client, &slice, policy).await?;
     Ok(written.metadata.resource_version)
 }
 
@@ -83,15 +82,14 @@ pub fn read_slices(cluster: &ValidatedCluster, observation: &Observation) -> Vec
 
 /// The slices of the read Services.
 pub struct Slices {
-    /// As they should be.
+    /// The desired slices.
     pub all: Vec<EndpointSlice>,
-    /// Those that differ from what was written last.
+    /// The slices that differ from what was last written.
     pub changed: Vec<EndpointSlice>,
 }
 
 impl Slices {
-    /// What has to be written of `all`: everything when it is not known what stands, or when it is time to
-    /// write it anew.
+    /// Selects the slices that differ from `written`, or all of them if `written` is `None`.
     #[must_use]
     pub fn to_write(all: Vec<EndpointSlice>, written: Option<&[EndpointSlice]>) -> Self {
         let written = written.unwrap_or_default();
@@ -106,7 +104,7 @@ impl Slices {
 /// Writes the slices of the read Services.
 pub async fn read(context: &Context, slices: &[EndpointSlice]) -> Result<(), ApiError> {
     for slice in slices {
-        apply(&context.client, slice, USUAL).await?;
+        apply(&context.client, slice, BACKGROUND).await?;
     }
     Ok(())
 }
@@ -116,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slices_that_stand_are_written_again_only_when_it_is_time() {
+    fn only_changed_slices_are_written() {
         let slice = |kind: &str| EndpointSlice {
             address_type: kind.to_owned(),
             ..EndpointSlice::default()

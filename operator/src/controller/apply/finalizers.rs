@@ -1,22 +1,22 @@
-//! Letting go of a deleted cluster: its view's finalizer, then its own. What Kubernetes owns through
-//! the cluster it collects by itself.
+//! Removes the finalizers of a deleted cluster, first the view's and then its own. Kubernetes
+//! garbage-collects the remaining objects.
 
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 use standby_api::{StandbyCluster, StandbyView, names};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
 use crate::context::{Context, Key};
-use crate::k8s::call::{ApiError, USUAL, within};
+use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 
-/// The field manager of finalizers.
+/// Field manager for finalizers.
 pub const MANAGER_FINALIZER: &str = "standby-operator-finalizer";
 
-/// Lets go of a cluster that is being deleted.
+/// Removes the finalizers of a cluster that is being deleted.
 pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let key = Key {
         namespace: cluster.namespace.clone(),
@@ -24,13 +24,13 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     };
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
     let read = clusters.get_opt(&key.name);
-    let Some(found) = within(USUAL, "read the StandbyCluster", read).await? else {
+    let Some(found) = call_api(BACKGROUND, "read the StandbyCluster", read).await? else {
         return Ok(());
     };
     if found.metadata.deletion_timestamp.is_none() || found.uid().as_deref() != Some(&cluster.uid) {
         return Ok(());
     }
-    // Only now: the cache may show an earlier resource of this name.
+    // Only after the live check above: the cache may show an earlier resource with this name.
     release_view(context, &key).await?;
     if drop_finalizer(&clusters, &key, &found).await? {
         info!("released the cluster");
@@ -38,11 +38,11 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     Ok(())
 }
 
-/// Lets go of a view whose cluster is being deleted, or is gone.
+/// Removes the finalizer of a view whose cluster is terminating or deleted.
 pub async fn release_view(context: &Context, key: &Key) -> Result<(), StepError> {
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
     let read = views.get_opt(&key.name);
-    let Some(view) = within(USUAL, "read the StandbyView", read).await? else {
+    let Some(view) = call_api(BACKGROUND, "read the StandbyView", read).await? else {
         return Ok(());
     };
     if drop_finalizer(&views, key, &view).await? {
@@ -51,42 +51,43 @@ pub async fn release_view(context: &Context, key: &Key) -> Result<(), StepError>
     Ok(())
 }
 
-/// Lets go of a view that was deleted and whose cluster went while no operator ran.
+/// Removes the finalizer of a terminating view whose cluster was deleted while no operator was
+/// running.
 pub async fn release_orphan(context: &Context, key: &Key) -> Result<(), StepError> {
     if !is_orphan(context, key).await? {
         return Ok(());
     }
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
     let read = views.get_opt(&key.name);
-    let Some(view) = within(USUAL, "read the StandbyView", read).await? else {
+    let Some(view) = call_api(BACKGROUND, "read the StandbyView", read).await? else {
         return Ok(());
     };
-    // A new cluster may have taken the name since: its view is not being deleted, and stays held.
+    // A new cluster may have taken the name. Its view is not terminating and keeps the finalizer.
     if view.metadata.deletion_timestamp.is_some() && drop_finalizer(&views, key, &view).await? {
         info!(namespace = %key.namespace, cluster = %key.name, epoch = view.spec.epoch,
-            "released a view whose cluster is gone");
+            "released the view of a deleted cluster");
     }
     Ok(())
 }
 
-/// Whether the view of `key` may go: nobody's view may while its cluster lives.
+/// Whether the cluster no longer exists. A view must not be released before then.
 pub async fn is_orphan(context: &Context, key: &Key) -> Result<bool, StepError> {
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
     let read = clusters.get_metadata_opt(&key.name);
-    Ok(within(USUAL, "read the StandbyCluster", read)
+    Ok(call_api(BACKGROUND, "read the StandbyCluster", read)
         .await?
         .is_none())
 }
 
-/// Whether a namespace is being deleted, with everything in it. No, when that cannot be read.
-pub async fn namespace_ends(context: &Context, name: &str) -> bool {
+/// Whether a namespace is terminating or gone. False if it cannot be read.
+pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(context.client.clone());
     let read = namespaces.get_metadata_opt(name);
-    let found = within(USUAL, format!("read namespace {name}"), read).await;
+    let found = call_api(BACKGROUND, format!("read namespace {name}"), read).await;
     found.is_ok_and(|found| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some()))
 }
 
-/// Removes our finalizer, if it is there, against the version that was read.
+/// Removes the operator's finalizer if present, conditional on the object's `resourceVersion`.
 async fn drop_finalizer<K>(api: &Api<K>, key: &Key, object: &K) -> Result<bool, ApiError>
 where
     K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
@@ -108,7 +109,7 @@ where
         ..PatchParams::default()
     };
     let call = api.patch_metadata(&key.name, &params, &patch);
-    within(USUAL, format!("release {}", key.name), call)
+    call_api(BACKGROUND, format!("release {}", key.name), call)
         .await
         .map(|_| true)
 }

@@ -1,6 +1,6 @@
-//! Reconcile = dereference → validate → plan → apply → status, one file a step. The hot path of a
-//! failover (views, orders to nodes, the read-write address) runs in the actor itself; everything
-//! slower runs beside it, so that no report ever waits for it.
+//! The controller's writes to the Kubernetes API. The actor records views itself and runs
+//! everything else in background tasks, so that slow calls never delay its reaction to a node's
+//! report.
 
 pub mod actions;
 pub mod endpoints;
@@ -13,60 +13,60 @@ pub mod view;
 mod tests;
 
 use crate::k8s::call::ApiError;
-use standby_operator_core::build::pki::PkiError;
+use standby_operator_core::resources::pki::PkiError;
 
-/// A step that failed.
+/// A failed reconcile step.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// The API.
+    /// A Kubernetes API call failed.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// Certificates.
+    /// Issuing or parsing a certificate failed.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// The recorded view cannot be read.
+    /// The recorded view is invalid.
     #[error("StandbyView {name}: {source}")]
     View {
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// Why not.
+        /// The parse error.
         source: standby_api::SpecError,
     },
-    /// What stands beside the recorded view of past losses cannot be read.
+    /// The view's data-loss annotation is invalid.
     #[error("StandbyView {name}: annotation standby.dev/data-loss: {source}")]
     Losses {
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// Why not.
+        /// The parse error.
         source: serde_json::Error,
     },
-    /// Somebody else's pod or claim has the name that a node's must have.
+    /// A foreign pod or PVC has the name that a node needs.
     #[error(
-        "{node} cannot be made: there is a {kind} {node} that is not of this cluster. It is left as it is. \
-         Delete it if nobody needs it, or give the cluster another name; if it is the claim of a volume of \
-         this cluster, label it standby.dev/cluster={cluster}"
+        "cannot create {node}: a {kind} named {node} exists that does not belong to this cluster, and the operator \
+leaves it alone. Delete it if it is unused, or rename the cluster. If it is a PVC of this cluster, \
+label it standby.dev/cluster={cluster}"
     )]
     NameTaken {
-        /// What has the name.
+        /// The kind of the foreign object.
         kind: String,
-        /// The node.
+        /// The node's name.
         node: String,
-        /// The cluster.
+        /// The cluster's name.
         cluster: String,
     },
-    /// A Secret of an earlier cluster with the same name is still there.
+    /// A Secret of an earlier cluster with the same name still exists.
     #[error(
-        "Secret {secret} belongs to an earlier cluster of this name, and Kubernetes has not removed it yet; \
-         delete it if it stays"
+        "Secret {secret} belongs to an earlier cluster with this name and has not been garbage-collected yet; \
+delete it if it remains"
     )]
     LeftOver {
-        /// Its name.
+        /// The object's name.
         secret: String,
     },
-    /// Something else was recorded meanwhile: plan anew.
-    #[error("the recorded view changed meanwhile")]
+    /// A different view was recorded in the meantime, so the plan is stale.
+    #[error("the recorded view has changed")]
     Superseded,
-    /// A view that no rule allows: a defect of the planner, caught before it was written.
+    /// The planned view breaks a rule. This is a planner bug, caught before the write.
     #[error("refused to record a view: {0}")]
     Rule(#[from] standby_core::ViewError),
 }

@@ -1,5 +1,5 @@
-//! Certificates: made when they are missing, renewed when two thirds of their life have passed. What
-//! they say is decided in the core; this step reads and writes Secrets.
+//! Creates missing certificates and renews them after two thirds of their lifetime. The core
+//! defines their contents; this module reads and writes the Secrets.
 
 use std::sync::Arc;
 
@@ -7,35 +7,35 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
-use standby_operator_core::build::pki::{Authority, Issued, Subject};
-use standby_operator_core::build::{rotation, secret};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::pki::{Authority, Issued, Subject};
+use standby_operator_core::resources::{ca_rotation, secret};
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
 use crate::context::{Context, Key};
-use crate::k8s::call::{ApiError, FIRST, MANAGER, USUAL, apply, within};
+use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, TAKEOVER, apply, call_api};
 use crate::nodes::tls::OperatorTls;
 
-/// What came of making several objects. One that is refused may be so for long, and keeps no other from being
-/// made.
+/// The outcome of applying several objects. A rejection may persist, so it does not block the other
+/// objects.
 #[derive(Debug, Default)]
-pub struct Made {
-    /// The operator's identity, if it could be made or read.
+pub struct ApplyOutcome {
+    /// The operator's TLS identity, if it was issued or read.
     pub tls: Option<Arc<OperatorTls>>,
-    /// The first failure.
+    /// The first error.
     pub failed: Option<StepError>,
     /// A certificate was issued.
-    anew: bool,
-    /// A pod that was asked for has no certificate.
-    lacking: bool,
+    issued_any: bool,
+    /// One of the requested pods has no certificate.
+    pod_without_certificate: bool,
 }
 
-impl Made {
-    /// What the making of one of them brought. Keeps its failure, if it is the first.
-    pub fn took<T>(&mut self, result: Result<T, impl Into<StepError>>) -> Option<T> {
+impl ApplyOutcome {
+    /// Returns the value of one result, keeping its error if it is the first.
+    pub fn check<T>(&mut self, result: Result<T, impl Into<StepError>>) -> Option<T> {
         match result {
-            Ok(made) => Some(made),
+            Ok(outcome) => Some(outcome),
             Err(error) => {
                 self.failed.get_or_insert_with(|| error.into());
                 None
@@ -44,8 +44,8 @@ impl Made {
     }
 }
 
-/// Nothing but a failure.
-impl From<StepError> for Made {
+/// An outcome that holds only an error.
+impl From<StepError> for ApplyOutcome {
     fn from(error: StepError) -> Self {
         Self {
             failed: Some(error),
@@ -56,11 +56,16 @@ impl From<StepError> for Made {
 
 async fn get(context: &Context, namespace: &str, name: &str) -> Result<Option<Secret>, StepError> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    Ok(within(USUAL, format!("read Secret {name}"), secrets.get_opt(name)).await?)
+    Ok(call_api(
+        BACKGROUND,
+        format!("read Secret {name}"),
+        secrets.get_opt(name),
+    )
+    .await?)
 }
 
-/// Made, not applied: of two operators one must lose. And a Secret that an earlier cluster left is in the way
-/// until Kubernetes has collected it: what was written over it could go with it.
+/// Uses create instead of apply, so that only one of two racing operators succeeds. This also
+/// avoids overwriting an earlier cluster's Secret, which is about to be garbage-collected.
 async fn create(context: &Context, secret: &Secret) -> Result<Secret, ApiError> {
     let namespace = secret.namespace().unwrap_or_default();
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
@@ -69,10 +74,11 @@ async fn create(context: &Context, secret: &Secret) -> Result<Secret, ApiError> 
         ..PostParams::default()
     };
     let what = format!("create Secret {}", secret.name_any());
-    within(USUAL, what, secrets.create(&params, secret)).await
+    call_api(BACKGROUND, what, secrets.create(&params, secret)).await
 }
 
-/// Whether a Secret goes with an earlier cluster of the same name, and not with the one of this `uid`.
+/// Whether a Secret is owned by an earlier cluster with the same name instead of the one with this
+/// `uid`.
 fn is_left_over(secret: &Secret, uid: &str) -> bool {
     let owners = secret.owner_references().iter();
     let clusters = owners.filter(|owner| owner.kind == "StandbyCluster");
@@ -80,8 +86,8 @@ fn is_left_over(secret: &Secret, uid: &str) -> bool {
     !uids.is_empty() && !uids.contains(&uid)
 }
 
-/// The operator's identity towards the cluster of this `uid`, if it was made before: what a new leader needs
-/// first.
+/// Reads the operator's TLS identity for the cluster with this `uid`, if it exists. A new leader
+/// needs it first.
 pub async fn identity(
     context: &Context,
     key: &Key,
@@ -89,50 +95,55 @@ pub async fn identity(
 ) -> Result<Option<OperatorTls>, StepError> {
     let name = secret::operator_name(&key.name);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &key.namespace);
-    let found = within(FIRST, format!("read Secret {name}"), secrets.get_opt(&name)).await?;
+    let found = call_api(
+        TAKEOVER,
+        format!("read Secret {name}"),
+        secrets.get_opt(&name),
+    )
+    .await?;
     let ours = found.filter(|found| !is_left_over(found, uid));
     Ok(ours.as_ref().and_then(OperatorTls::from_secret))
 }
 
-/// Sees to the certificates of pods that are about to be made. Fails when one of them would have none: it
-/// could not start. What else is refused keeps no pod from being made.
+/// Ensures certificates for pods that are about to be created. Fails only if one of these pods
+/// would have none and so could not start.
 pub async fn ensure(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<(), StepError> {
     let (authority, _) = authority(context, cluster).await?;
-    let made = leaves(context, cluster, &authority, pods).await;
-    match made.failed {
-        Some(error) if made.lacking => Err(error),
+    let outcome = leaves(context, cluster, &authority, pods).await;
+    match outcome.failed {
+        Some(error) if outcome.pod_without_certificate => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Sees to every certificate of the cluster, of all `pods` there should be, and takes the next step of a new CA
-/// when all of them agree with the last one. Fails when there is no CA to issue any.
-pub async fn keep(
+/// Ensures all of the cluster's certificates, and advances a CA rotation once all of them reflect
+/// its previous step. Fails if no CA is available.
+pub async fn ensure_all(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
-) -> Result<Made, StepError> {
+) -> Result<ApplyOutcome, StepError> {
     let (authority, stored) = authority(context, cluster).await?;
-    let mut made = leaves(context, cluster, &authority, pods).await;
-    let agree = !made.anew && made.failed.is_none();
-    if let Some(stored) = stored.filter(|_| agree) {
-        made.took(rotate(context, cluster, &stored).await);
+    let mut outcome = leaves(context, cluster, &authority, pods).await;
+    let all_current = !outcome.issued_any && outcome.failed.is_none();
+    if let Some(stored) = stored.filter(|_| all_current) {
+        outcome.check(rotate(context, cluster, &stored).await);
     }
-    Ok(made)
+    Ok(outcome)
 }
 
-/// Renews the certificates of a cluster that is paused, and makes none that is missing: whoever paused it may be
-/// about to put Secrets back.
+/// Renews the certificates of a paused cluster. Missing ones are not created, because the
+/// administrator may be about to restore the Secrets.
 pub async fn renew(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
-) -> Result<Made, StepError> {
-    let stands = async |name: String| {
+) -> Result<ApplyOutcome, StepError> {
+    let exists = async |name: String| {
         let found = get(context, &cluster.namespace, &name).await?;
         Ok::<_, StepError>(found.is_some_and(|found| !is_left_over(&found, &cluster.uid)))
     };
@@ -141,33 +152,33 @@ pub async fn renew(
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),
     ] {
-        if !stands(name).await? {
-            return Ok(Made::default());
+        if !exists(name).await? {
+            return Ok(ApplyOutcome::default());
         }
     }
-    let mut standing = Vec::new();
+    let mut with_secret = Vec::new();
     for pod in pods {
-        if stands(secret::node_name(pod)).await? {
-            standing.push(pod.clone());
+        if exists(secret::node_name(pod)).await? {
+            with_secret.push(pod.clone());
         }
     }
     let (authority, _) = authority(context, cluster).await?;
-    Ok(leaves(context, cluster, &authority, &standing).await)
+    Ok(leaves(context, cluster, &authority, &with_secret).await)
 }
 
-/// Takes the next step of a new CA, if one is due.
+/// Performs the next step of a CA rotation, if one is due.
 async fn rotate(
     context: &Context,
     cluster: &ValidatedCluster,
     stored: &Secret,
 ) -> Result<(), StepError> {
     let now = Timestamp::now();
-    let Some(step) = rotation::due(stored, now) else {
+    let Some(step) = ca_rotation::due(stored, now) else {
         return Ok(());
     };
     let name = secret::authority_name(&cluster.name);
-    let patch = rotation::patch(stored, step, &cluster.name, &cluster.namespace, now)?;
-    info!(secret = name, ?step, "a new CA takes the old one's place");
+    let patch = ca_rotation::patch(stored, step, &cluster.name, &cluster.namespace, now)?;
+    info!(secret = name, ?step, "rotating the CA");
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
@@ -175,26 +186,26 @@ async fn rotate(
     };
     let patch = Patch::Merge(patch);
     let call = secrets.patch_metadata(&name, &params, &patch);
-    match within(USUAL, format!("rotate {name}"), call).await {
-        // Somebody else took the step: the next look sees it.
+    match call_api(BACKGROUND, format!("rotate {name}"), call).await {
+        // Another writer performed the step. The next reconcile sees the result.
         Err(error) if error.is_conflict() => Ok(()),
         other => Ok(other.map(|_| ())?),
     }
 }
 
-/// Sees to the certificates below the CA.
+/// Ensures the client, node and operator certificates.
 async fn leaves(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Authority,
     pods: &[String],
-) -> Made {
-    let mut made = Made::default();
+) -> ApplyOutcome {
+    let mut outcome = ApplyOutcome::default();
     let name = secret::client_name(&cluster.name);
     let client = |issued: &Issued| secret::client(cluster, issued);
     let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
-    if let Some((_, anew)) = made.took(client) {
-        made.anew |= anew;
+    if let Some((_, issued_any)) = outcome.check(client) {
+        outcome.issued_any |= issued_any;
     }
     for pod in pods {
         let subject = Subject::Node {
@@ -205,26 +216,26 @@ async fn leaves(
         let name = secret::node_name(pod);
         let node = |issued: &Issued| secret::node(cluster, pod, issued);
         let node = leaf(context, cluster, authority, &name, &subject, node).await;
-        match made.took(node) {
-            Some((_, anew)) => made.anew |= anew,
-            None => made.lacking = true,
+        match outcome.check(node) {
+            Some((_, issued_any)) => outcome.issued_any |= issued_any,
+            None => outcome.pod_without_certificate = true,
         }
     }
     let name = secret::operator_name(&cluster.name);
     let operator = |issued: &Issued| secret::operator(cluster, issued);
     let subject = Subject::Operator;
     let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
-    if let Some((own, anew)) = made.took(operator) {
-        made.anew |= anew;
+    if let Some((own, issued_any)) = outcome.check(operator) {
+        outcome.issued_any |= issued_any;
         let tls = OperatorTls::from_secret(&own)
-            .expect("a certificate that needs no renewal, or was just issued, is whole");
-        made.tls = Some(Arc::new(tls));
+            .expect("a valid or newly issued certificate Secret has all keys");
+        outcome.tls = Some(Arc::new(tls));
     }
-    made
+    outcome
 }
 
-/// The CA, and as what it is stored if it was: never made anew while there is one, since every
-/// certificate hangs on it. That of an earlier cluster is waited for until it is gone.
+/// Returns the CA, and its Secret if that already existed. An existing CA is never replaced,
+/// because all certificates depend on it. Fails while an earlier cluster's CA Secret still exists.
 async fn authority(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -235,16 +246,16 @@ async fn authority(
     if let Some(found) = found.filter(ours) {
         return Ok((Authority::from_secret(&found)?, Some(found)));
     }
-    let made = Authority::new(&cluster.name, &cluster.namespace, Timestamp::now())?;
-    match create(context, &secret::authority(cluster, &made)).await {
+    let outcome = Authority::new(&cluster.name, &cluster.namespace, Timestamp::now())?;
+    match create(context, &secret::authority(cluster, &outcome)).await {
         Ok(_) => {
-            info!("made the cluster's CA");
-            return Ok((made, None));
+            info!("created the cluster's CA");
+            return Ok((outcome, None));
         }
         Err(error) if error.is_conflict() => {}
         Err(error) => return Err(error.into()),
     }
-    // Another operator may have made it meanwhile.
+    // Another operator replica may have created it in the meantime.
     let found = get(context, &cluster.namespace, &name).await?;
     let found = found.filter(ours);
     let found = found.ok_or(StepError::LeftOver { secret: name })?;
@@ -265,17 +276,17 @@ async fn leaf(
         .as_ref()
         .is_some_and(|found| is_left_over(found, &cluster.uid));
     let why = match found {
-        Some(_) if left_over => "there is only that of an earlier cluster".to_owned(),
+        Some(_) if left_over => "the existing one belongs to an earlier cluster".to_owned(),
         Some(secret) => match authority.renewal(&secret, subject, now) {
             None => return Ok((secret, false)),
             Some(renewal) => renewal.to_string(),
         },
-        None => "there was none".to_owned(),
+        None => "none exists".to_owned(),
     };
     info!(secret = name, %why, "issuing a certificate");
     let secret = build(&authority.issue(subject, now)?);
     if !left_over {
-        return Ok((apply(&context.client, &secret, USUAL).await?, true));
+        return Ok((apply(&context.client, &secret, BACKGROUND).await?, true));
     }
     let secret = create(context, &secret).await;
     let secret = secret.map_err(|error| {
@@ -298,7 +309,7 @@ mod tests {
     use super::*;
     use crate::test_support::{cluster, context, failure, key, serve};
 
-    /// A cluster of the same name that was deleted a moment ago.
+    /// A recently deleted cluster with the same name.
     fn earlier() -> ValidatedCluster {
         let mut earlier = cluster();
         earlier.uid = "earlier".into();
@@ -306,33 +317,36 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_ca_of_an_earlier_cluster_is_waited_for() {
+    async fn ca_of_an_earlier_cluster_is_not_reused() {
         let (context, mut server) = context();
         let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
         let stored = json!(secret::authority(&earlier(), &ca));
         let run = tokio::spawn(async move { ensure(&context, &cluster(), &[]).await });
         serve(&mut server, 200, stored.clone()).await;
         let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
-        assert_eq!(method, Method::POST, "it is made, never changed");
+        assert_eq!(method, Method::POST, "must create, not update");
         serve(&mut server, 200, stored).await;
-        let error = run.await.expect("it ends").expect_err("it is there still");
+        let error = run
+            .await
+            .expect("task finishes")
+            .expect_err("the old Secret still exists");
         assert!(matches!(error, StepError::LeftOver { .. }), "{error}");
         let more = server.next_request().await;
-        assert!(more.is_none(), "nothing is issued by it");
+        assert!(more.is_none(), "the old CA issues nothing");
     }
 
     #[tokio::test]
-    async fn a_secret_that_is_missing_while_the_cluster_is_paused_is_not_made() {
+    async fn missing_secret_is_not_created_while_paused() {
         let (context, mut server) = context();
         let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
         let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
         serve(&mut server, 200, json!(secret::authority(&cluster(), &ca))).await;
         let (method, _) = serve(&mut server, 404, failure(404, "NotFound")).await;
         assert_eq!(method, Method::GET);
-        let made = run.await.expect("it ends").expect("nothing failed");
-        assert!(made.tls.is_none() && made.failed.is_none());
+        let outcome = run.await.expect("task finishes").expect("no error");
+        assert!(outcome.tls.is_none() && outcome.failed.is_none());
         let more = server.next_request().await;
-        assert!(more.is_none(), "nothing is made");
+        assert!(more.is_none(), "nothing is created");
     }
 
     #[tokio::test]
@@ -341,7 +355,7 @@ mod tests {
         let now = Timestamp::now();
         let ca = Authority::new("db", "shop", now).expect("a CA");
         let long_ago = now - SignedDuration::from_hours(24 * 3 * 365);
-        let issue = |subject, at| ca.issue(subject, at).expect("it is issued");
+        let issue = |subject, at| ca.issue(subject, at).expect("certificate is issued");
         let stored = json!(secret::authority(&cluster(), &ca));
         let client = json!(secret::client(
             &cluster(),
@@ -356,18 +370,14 @@ mod tests {
             serve(&mut server, 200, secret.clone()).await;
         }
         let (method, _) = serve(&mut server, 200, client).await;
-        assert_eq!(
-            method,
-            Method::PATCH,
-            "the client's certificate had expired"
-        );
+        assert_eq!(method, Method::PATCH, "the client certificate had expired");
         serve(&mut server, 200, operator).await;
-        let made = run.await.expect("it ends").expect("nothing failed");
-        assert!(made.anew && made.failed.is_none());
+        let outcome = run.await.expect("task finishes").expect("no error");
+        assert!(outcome.issued_any && outcome.failed.is_none());
     }
 
     #[tokio::test]
-    async fn no_certificate_is_written_over_one_of_an_earlier_cluster() {
+    async fn secret_of_an_earlier_cluster_is_not_overwritten() {
         let (context, mut server) = context();
         let now = Timestamp::now();
         let ca = Authority::new("db", "shop", now).expect("a CA");
@@ -376,7 +386,7 @@ mod tests {
             namespace: "shop",
             pod: "db-1",
         };
-        let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("it is issued");
+        let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
         let client = json!(secret::client(&cluster(), &issue(&Subject::Client)));
         let node = json!(secret::node(&earlier(), "db-1", &issue(&subject)));
         let operator = json!(secret::operator(&cluster(), &issue(&Subject::Operator)));
@@ -387,24 +397,26 @@ mod tests {
         serve(&mut server, 200, client).await;
         serve(&mut server, 200, node).await;
         let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
-        assert_eq!(method, Method::POST, "it is made, never changed");
+        assert_eq!(method, Method::POST, "must create, not update");
         serve(&mut server, 200, operator).await;
-        let made = run.await.expect("it ends");
-        made.expect_err("a pod would start with what is about to go");
+        let outcome = run.await.expect("task finishes");
+        outcome.expect_err("the pod must not start with a Secret that is about to be deleted");
     }
 
     #[tokio::test]
-    async fn the_identity_of_an_earlier_cluster_is_not_taken() {
+    async fn identity_of_an_earlier_cluster_is_ignored() {
         let now = Timestamp::now();
         let ca = Authority::new("db", "shop", now).expect("a CA");
-        let issued = ca.issue(&Subject::Operator, now).expect("it is issued");
+        let issued = ca
+            .issue(&Subject::Operator, now)
+            .expect("certificate is issued");
         let stored = |cluster: &ValidatedCluster| json!(secret::operator(cluster, &issued));
         for (stored, taken) in [(stored(&earlier()), false), (stored(&cluster()), true)] {
             let (context, mut server) = context();
             let uid = cluster().uid;
             let run = tokio::spawn(async move { identity(&context, &key(), &uid).await });
             serve(&mut server, 200, stored).await;
-            let found = run.await.expect("it ends").expect("it was read");
+            let found = run.await.expect("task finishes").expect("read succeeds");
             assert_eq!(found.is_some(), taken);
         }
     }

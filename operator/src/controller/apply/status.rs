@@ -1,13 +1,13 @@
-//! Writing the status: the last step, and the only one that nothing depends on.
+//! Writes a cluster's status. This is the last step, and no other step depends on it.
 
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use crate::context::{Context, Key};
-use crate::k8s::call::{ApiError, MANAGER, USUAL, within};
+use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
 
-/// Applies the whole status: what is not in it any more goes away.
+/// Applies the whole status, which removes fields that are no longer set.
 pub async fn write(
     context: &Context,
     key: &Key,
@@ -22,7 +22,7 @@ pub async fn write(
     }));
     let params = PatchParams::apply(MANAGER).force();
     let call = clusters.patch_status(&key.name, &params, &object);
-    match within(USUAL, "write the status", call).await {
+    match call_api(BACKGROUND, "write the status", call).await {
         Err(error) if error.is_not_found() => Ok(()),
         other => other.map(|_| ()),
     }

@@ -1,20 +1,20 @@
-//! The shell's safety-relevant calls against a scripted API server.
+//! Tests of the safety-relevant API calls against a mock API server.
 
 use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 use standby_api::DataLoss;
 use standby_core::{ClusterId, NodeId, View, ViewChange};
-use standby_operator_core::build::endpoint_slice::Family;
-use standby_operator_core::build::pki::{Authority, Subject};
-use standby_operator_core::build::secret;
 use standby_operator_core::plan::{Action, PlannedAction, Precondition, Recovery};
+use standby_operator_core::resources::endpoint_slice::Family;
+use standby_operator_core::resources::pki::{Authority, Subject};
+use standby_operator_core::resources::secret;
 
 use super::view::Held;
 use super::{StepError, actions, endpoints, pki, view};
 use crate::context::Context;
 use crate::k8s::call;
-use crate::test_support::{Server, cluster, context, failure, key, serve, serve_back};
+use crate::test_support::{Server, cluster, context, failure, key, serve, serve_echo};
 
 fn node(serial: u32) -> NodeId {
     NodeId::new(format!("db-{serial}"), format!("{serial:016x}"))
@@ -37,7 +37,7 @@ fn stored(view: &View, version: &str) -> Value {
     })
 }
 
-/// Records with nothing in hand: the object is read live first.
+/// Records a view without a previous read, so the object is read live first.
 async fn record_once(
     context: &Context,
     next: &View,
@@ -56,11 +56,11 @@ async fn record_once(
 }
 
 #[tokio::test]
-async fn a_second_view_is_written_against_the_answer_to_the_first_without_another_read() {
+async fn second_view_is_written_without_another_read() {
     let (context, mut server) = context();
     let first_next = healthy().promote(node(2));
     let second_next = first_next.with_synchronous([node(1)].into());
-    let (one, two) = (first_next.clone(), second_next.clone());
+    let (execute, two) = (first_next.clone(), second_next.clone());
     let run = tokio::spawn(async move {
         let mut held = Held::default();
         let precondition = Precondition::View(healthy());
@@ -69,11 +69,11 @@ async fn a_second_view_is_written_against_the_answer_to_the_first_without_anothe
             &key(),
             &cluster(),
             &mut held,
-            (&one, &precondition),
+            (&execute, &precondition),
             &[],
         )
         .await?;
-        let precondition = Precondition::View(one);
+        let precondition = Precondition::View(execute);
         view::record(
             &context,
             &key(),
@@ -89,12 +89,12 @@ async fn a_second_view_is_written_against_the_answer_to_the_first_without_anothe
     let (method, written) = serve(&mut server, 200, stored(&second_next, "43")).await;
     assert_eq!(method, Method::PUT);
     assert_eq!(written["metadata"]["resourceVersion"], "42");
-    run.await.expect("it ends").expect("it is recorded");
+    run.await.expect("task finishes").expect("view is recorded");
 }
 
-/// Its definitions are older than this operator: they know no `run`.
+/// The installed CRD is older than the operator and has no `run` field.
 #[tokio::test]
-async fn what_the_api_server_left_out_is_told_to_nobody() {
+async fn fields_dropped_by_the_api_server_are_not_part_of_the_recorded_view() {
     let (context, mut server) = context();
     let next = healthy().promote(node(2));
     let planned = next.clone().led_by("run-1");
@@ -106,20 +106,20 @@ async fn what_the_api_server_left_out_is_told_to_nobody() {
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     serve(&mut server, 200, stored(&next, "42")).await;
-    let (_, recorded) = run.await.expect("it ends").expect("it is recorded");
+    let (_, recorded) = run.await.expect("task finishes").expect("view is recorded");
     assert_eq!(recorded, next);
 }
 
 #[tokio::test]
-async fn an_accepted_loss_is_written_with_its_view_and_stays_beside_every_later_one() {
+async fn approved_loss_is_written_to_the_view_and_its_annotation() {
     let (context, mut server) = context();
     let lost = DataLoss {
         epoch: 3,
         node: "db-3".into(),
         from: 90,
         loses_up_to: Some(100),
-        by: "a person".into(),
-        why: "both disks burned".into(),
+        by: "admin".into(),
+        why: "both disks failed".into(),
         time: k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(jiff::Timestamp::UNIX_EPOCH),
     };
     let next = healthy()
@@ -137,18 +137,18 @@ async fn an_accepted_loss_is_written_with_its_view_and_stays_beside_every_later_
         (change, held.losses().to_vec())
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
-    let (_, written) = serve_back(&mut server).await;
+    let (_, written) = serve_echo(&mut server).await;
     assert_eq!(written["spec"]["consent"]["kind"], "acceptDataLoss");
-    assert_eq!(written["spec"]["consent"]["by"], "a person");
+    assert_eq!(written["spec"]["consent"]["by"], "admin");
     let kept = &written["metadata"]["annotations"]["standby.dev/data-loss"];
-    assert!(kept.as_str().expect("kept").contains("both disks burned"));
-    let (change, losses) = run.await.expect("it ends");
-    change.expect("it is recorded");
+    assert!(kept.as_str().expect("kept").contains("both disks failed"));
+    let (change, losses) = run.await.expect("task finishes");
+    change.expect("view is recorded");
     assert_eq!(losses, [lost]);
 }
 
 #[tokio::test]
-async fn a_promotion_is_written_against_the_version_that_was_read_live() {
+async fn promotion_is_conditional_on_the_live_version() {
     let (context, mut server) = context();
     let next = healthy().promote(node(2));
     let planned = next.clone();
@@ -162,12 +162,12 @@ async fn a_promotion_is_written_against_the_version_that_was_read_live() {
     assert_eq!(written["metadata"]["resourceVersion"], "41");
     assert_eq!(written["spec"]["epoch"], 3);
     assert_eq!(written["spec"]["primary"], node(2).to_string());
-    let change = run.await.expect("it ends").expect("it is recorded");
+    let change = run.await.expect("task finishes").expect("view is recorded");
     assert_eq!(change, ViewChange::Promoted);
 }
 
 #[tokio::test]
-async fn nothing_is_written_when_something_else_is_recorded_than_was_planned_with() {
+async fn stale_plan_is_not_written() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let next = healthy().promote(node(2));
@@ -175,13 +175,19 @@ async fn nothing_is_written_when_something_else_is_recorded_than_was_planned_wit
     });
     let other = healthy().promote(node(1));
     serve(&mut server, 200, stored(&other, "42")).await;
-    let error = run.await.expect("it ends").expect_err("the plan is void");
+    let error = run
+        .await
+        .expect("task finishes")
+        .expect_err("the plan is stale");
     assert!(matches!(error, StepError::Superseded), "{error}");
-    assert!(server.next_request().await.is_none(), "no write was tried");
+    assert!(
+        server.next_request().await.is_none(),
+        "no write was attempted"
+    );
 }
 
 #[tokio::test]
-async fn a_write_that_lost_the_race_is_planned_anew() {
+async fn write_conflict_supersedes_the_plan() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let next = healthy().promote(node(2));
@@ -191,13 +197,13 @@ async fn a_write_that_lost_the_race_is_planned_anew() {
     serve(&mut server, 409, failure(409, "Conflict")).await;
     let error = run
         .await
-        .expect("it ends")
-        .expect_err("somebody was faster");
+        .expect("task finishes")
+        .expect_err("another writer was first");
     assert!(matches!(error, StepError::Superseded), "{error}");
 }
 
 #[tokio::test]
-async fn a_first_view_is_created_and_never_written_over_another() {
+async fn first_view_is_created_and_never_overwrites() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let once = record_once(&context, &first(), &Precondition::NoView)
@@ -211,24 +217,27 @@ async fn a_first_view_is_created_and_never_written_over_another() {
     assert_eq!(method, Method::POST);
     assert_eq!(made["metadata"]["finalizers"], json!(["standby.dev/view"]));
     serve(&mut server, 200, stored(&first(), "1")).await;
-    let (once, twice) = run.await.expect("it ends");
+    let (once, twice) = run.await.expect("task finishes");
     assert!(once);
     assert!(matches!(twice, Err(StepError::Superseded)));
 }
 
 #[tokio::test]
-async fn a_first_view_that_another_operator_made_meanwhile_is_planned_anew() {
+async fn create_conflict_supersedes_the_plan() {
     let (context, mut server) = context();
     let run =
         tokio::spawn(async move { record_once(&context, &first(), &Precondition::NoView).await });
     serve(&mut server, 404, failure(404, "NotFound")).await;
     serve(&mut server, 409, failure(409, "AlreadyExists")).await;
-    let error = run.await.expect("it ends").expect_err("it is there");
+    let error = run
+        .await
+        .expect("task finishes")
+        .expect_err("the view already exists");
     assert!(matches!(error, StepError::Superseded), "{error}");
 }
 
 #[tokio::test]
-async fn a_continued_view_names_its_evidence() {
+async fn recovered_view_lists_its_evidence() {
     let (context, mut server) = context();
     let next = healthy().promote(node(1));
     let planned = next.clone();
@@ -251,69 +260,71 @@ async fn a_continued_view_names_its_evidence() {
     assert_eq!(made["spec"]["consent"]["kind"], "recovery");
     assert_eq!(made["spec"]["consent"]["epoch"], 3);
     assert_eq!(made["spec"]["consent"]["mayLose"], "nothing: db-1 epoch 2");
-    run.await.expect("it ends").expect("it is recorded");
+    run.await.expect("task finishes").expect("view is recorded");
 }
 
-async fn carry_out(context: &Context, actions: &[Action]) -> Result<(), StepError> {
+async fn execute(context: &Context, actions: &[Action]) -> Result<(), StepError> {
     let planned: Vec<PlannedAction> = actions
         .iter()
         .map(|action| PlannedAction {
             action: action.clone(),
-            why: "of the test".into(),
+            why: "test".into(),
         })
         .collect();
     actions::actions(context, &cluster(), &planned).await
 }
 
 #[tokio::test]
-async fn a_claim_that_the_view_recorded_now_needs_is_not_deleted() {
+async fn pvc_needed_by_the_live_view_is_not_deleted() {
     let (context, mut server) = context();
     let delete = Action::DeletePvc {
         node: "db-2".into(),
         uid: "claim-2".into(),
     };
-    let run = tokio::spawn(async move { carry_out(&context, &[delete]).await });
+    let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     let (method, _) = serve(&mut server, 200, stored(&healthy(), "41")).await;
     assert_eq!(method, Method::GET);
-    run.await.expect("it ends").expect("nothing fails");
+    run.await.expect("task finishes").expect("no error");
     assert!(server.next_request().await.is_none(), "nothing is deleted");
 }
 
 #[tokio::test]
-async fn exactly_the_claim_that_was_planned_is_deleted() {
+async fn pvc_deletion_is_conditional_on_its_uid() {
     let (context, mut server) = context();
     let delete = Action::DeletePvc {
         node: "db-3".into(),
         uid: "claim-3".into(),
     };
-    let run = tokio::spawn(async move { carry_out(&context, &[delete]).await });
+    let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     let (method, body) = serve(&mut server, 409, failure(409, "Conflict")).await;
     assert_eq!(method, Method::DELETE);
     assert_eq!(body["preconditions"]["uid"], "claim-3");
     run.await
-        .expect("it ends")
-        .expect("another claim is not ours to delete");
+        .expect("task finishes")
+        .expect("a PVC with another UID is left alone");
 }
 
 #[tokio::test]
-async fn a_cluster_is_not_released_while_its_volumes_could_not_be_kept() {
+async fn cluster_is_not_released_if_retaining_pvcs_failed() {
     let (context, mut server) = context();
-    let keep = Action::RetainPvcs {
+    let ensure_all = Action::RetainPvcs {
         nodes: vec!["db-1".into()],
     };
-    let run = tokio::spawn(async move { carry_out(&context, &[keep, Action::Release]).await });
+    let run = tokio::spawn(async move { execute(&context, &[ensure_all, Action::Release]).await });
     let (method, body) = serve(&mut server, 500, failure(500, "InternalError")).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["metadata"]["ownerReferences"], Value::Null);
-    run.await.expect("it ends").expect_err("it failed");
+    run.await
+        .expect("task finishes")
+        .expect_err("retaining failed");
     assert!(server.next_request().await.is_none(), "nothing is released");
 }
 
 #[tokio::test]
-async fn an_address_is_written_over_the_version_this_operator_wrote_last() {
+async fn endpoint_write_is_conditional_on_the_last_written_version() {
     let (context, mut server) = context();
-    let announced = endpoints::Announced {
+    let endpoint = endpoints::Endpoint {
         primary: None,
         family: Family::default(),
     };
@@ -321,9 +332,9 @@ async fn an_address_is_written_over_the_version_this_operator_wrote_last() {
         endpoints::read_write(
             &context,
             &cluster(),
-            &announced,
+            &endpoint,
             Some("7".into()),
-            call::HOT,
+            call::FAILOVER,
         )
         .await
     });
@@ -332,47 +343,50 @@ async fn an_address_is_written_over_the_version_this_operator_wrote_last() {
     assert_eq!(body["metadata"]["resourceVersion"], "7");
     assert!(
         run.await
-            .expect("it ends")
-            .expect_err("too late")
+            .expect("task finishes")
+            .expect_err("the version is stale")
             .is_conflict()
     );
 }
 
 #[tokio::test]
-async fn a_claim_of_somebody_else_is_left_alone_and_no_pod_uses_it() {
+async fn foreign_pvc_is_neither_modified_nor_mounted() {
     let (context, mut server) = context();
     let node = || "db-1".to_owned();
     let make = [
         Action::CreatePvc { node: node() },
         Action::CreatePod { node: node() },
     ];
-    let run = tokio::spawn(async move { carry_out(&context, &make).await });
+    let run = tokio::spawn(async move { execute(&context, &make).await });
     let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
-    assert_eq!(method, Method::POST, "it is made, never changed");
+    assert_eq!(method, Method::POST, "must create, not update");
     let theirs = json!({"metadata": {"name": "db-1", "labels": {"app": "shop"}}});
     serve(&mut server, 200, theirs).await;
-    let error = run.await.expect("it ends").expect_err("the name is taken");
+    let error = run
+        .await
+        .expect("task finishes")
+        .expect_err("the name is taken");
     assert!(matches!(error, StepError::NameTaken { .. }), "{error}");
-    assert!(server.next_request().await.is_none(), "no pod is made");
+    assert!(server.next_request().await.is_none(), "no pod is created");
 }
 
 #[tokio::test]
-async fn a_claim_that_was_made_a_moment_ago_is_no_failure() {
+async fn recently_created_pvc_is_not_an_error() {
     let (context, mut server) = context();
     let node = "db-1".to_owned();
     let make = Action::CreatePvc { node };
-    let run = tokio::spawn(async move { carry_out(&context, &[make]).await });
+    let run = tokio::spawn(async move { execute(&context, &[make]).await });
     serve(&mut server, 409, failure(409, "AlreadyExists")).await;
     let ours = json!({"metadata": {"name": "db-1", "labels": {"standby.dev/cluster": "db"}}});
     serve(&mut server, 200, ours).await;
-    run.await.expect("it ends").expect("nothing fails");
+    run.await.expect("task finishes").expect("no error");
 }
 
-/// Answers whoever sees to a node's certificates: all are there.
+/// Serves a valid Secret for each certificate that creating `pod` checks.
 async fn serve_certificates(server: &mut Server, pod: &str) {
     let now = jiff::Timestamp::now();
     let ca = Authority::new("db", "shop", now).expect("a CA");
-    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("it is issued");
+    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
     let node = Subject::Node {
         cluster: "db",
         namespace: "shop",
@@ -389,20 +403,20 @@ async fn serve_certificates(server: &mut Server, pod: &str) {
     }
 }
 
-/// As when a cluster is moved from an etcd whose `StatefulSet` has the same name.
+/// For example, when migrating from an etcd `StatefulSet` with the same name.
 #[tokio::test]
-async fn a_pod_of_somebody_else_is_never_taken_for_the_nodes() {
+async fn foreign_pod_is_not_adopted() {
     for (label, ours) in [("app", false), ("standby.dev/cluster", true)] {
         let (context, mut server) = context();
         let node = "db-1".to_owned();
         let make = Action::CreatePod { node };
-        let run = tokio::spawn(async move { carry_out(&context, &[make]).await });
+        let run = tokio::spawn(async move { execute(&context, &[make]).await });
         serve_certificates(&mut server, "db-1").await;
         let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
-        assert_eq!(method, Method::POST, "it is made, never changed");
-        let there = json!({"metadata": {"name": "db-1", "labels": {label: "db"}}});
-        serve(&mut server, 200, there).await;
-        match run.await.expect("it ends") {
+        assert_eq!(method, Method::POST, "must create, not update");
+        let existing = json!({"metadata": {"name": "db-1", "labels": {label: "db"}}});
+        serve(&mut server, 200, existing).await;
+        match run.await.expect("task finishes") {
             Ok(()) => assert!(ours, "the name is taken"),
             Err(error) => assert!(
                 !ours && matches!(error, StepError::NameTaken { .. }),
@@ -413,21 +427,21 @@ async fn a_pod_of_somebody_else_is_never_taken_for_the_nodes() {
 }
 
 #[tokio::test]
-async fn a_claim_grows_to_what_the_specification_says() {
+async fn pvc_expands_to_the_size_in_the_spec() {
     let (context, mut server) = context();
     let grow = Action::ExpandPvc {
         node: "db-1".into(),
         bytes: 1 << 30,
     };
-    let run = tokio::spawn(async move { carry_out(&context, &[grow]).await });
+    let run = tokio::spawn(async move { execute(&context, &[grow]).await });
     let (method, body) = serve(&mut server, 200, json!({"metadata": {"name": "db-1"}})).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["spec"]["resources"]["requests"]["storage"], "1Gi");
-    run.await.expect("it ends").expect("nothing fails");
+    run.await.expect("task finishes").expect("no error");
 }
 
 #[tokio::test]
-async fn the_budget_says_how_many_must_stay_and_a_cluster_of_one_has_none() {
+async fn budget_is_applied_or_removed() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         actions::budget(&context, &cluster(), Some(3)).await?;
@@ -437,30 +451,32 @@ async fn the_budget_says_how_many_must_stay_and_a_cluster_of_one_has_none() {
     let (method, body) = serve(&mut server, 200, written).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["spec"]["minAvailable"], 3);
-    let (method, _) = serve(&mut server, 200, made_by(call::MANAGER)).await;
+    let (method, _) = serve(&mut server, 200, managed_by(call::MANAGER)).await;
     assert_eq!(method, Method::GET);
     let (method, body) = serve(&mut server, 404, failure(404, "NotFound")).await;
     assert_eq!(method, Method::DELETE);
     assert_eq!(body["preconditions"]["uid"], "b");
-    run.await.expect("it ends").expect("nothing fails");
+    run.await.expect("task finishes").expect("no error");
 }
 
-fn made_by(manager: &str) -> Value {
+fn managed_by(manager: &str) -> Value {
     json!({"metadata": {"name": "db", "uid": "b", "managedFields": [
         {"manager": manager, "operation": "Apply"}]}})
 }
 
 #[tokio::test]
-async fn a_budget_that_somebody_made_for_a_cluster_of_one_stays() {
+async fn user_created_budget_is_not_removed() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move { actions::budget(&context, &cluster(), None).await });
-    let (method, _) = serve(&mut server, 200, made_by("kubectl-client-side-apply")).await;
+    let (method, _) = serve(&mut server, 200, managed_by("kubectl-client-side-apply")).await;
     assert_eq!(method, Method::GET);
-    run.await.expect("it ends").expect("nothing else is asked");
+    run.await
+        .expect("task finishes")
+        .expect("no further requests");
 }
 
 #[tokio::test]
-async fn a_storage_class_that_is_gone_grows_nothing() {
+async fn missing_storage_class_is_not_expandable() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let grows = actions::expandable(&context, "fast").await;
@@ -470,13 +486,13 @@ async fn a_storage_class_that_is_gone_grows_nothing() {
         "allowVolumeExpansion": true});
     serve(&mut server, 200, class).await;
     serve(&mut server, 404, failure(404, "NotFound")).await;
-    let (grows, gone) = run.await.expect("it ends");
-    assert!(grows.expect("it was read"));
-    assert!(!gone.expect("it was asked for"));
+    let (grows, ignore_gone) = run.await.expect("task finishes");
+    assert!(grows.expect("read succeeds"));
+    assert!(!ignore_gone.expect("a missing class is not an error"));
 }
 
 #[tokio::test]
-async fn a_step_of_a_new_ca_is_taken_against_the_version_that_was_read() {
+async fn ca_rotation_step_uses_compare_and_swap() {
     let (context, mut server) = context();
     let now = jiff::Timestamp::now();
     let ca = Authority::new("db", "shop", now).expect("a CA");
@@ -484,10 +500,11 @@ async fn a_step_of_a_new_ca_is_taken_against_the_version_that_was_read() {
     stored.metadata.resource_version = Some("7".into());
     let asked = stored.metadata.annotations.get_or_insert_default();
     asked.insert("standby.dev/rotate-ca".into(), "true".into());
-    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("it is issued");
+    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
     let client = secret::client(&cluster(), &issue(&Subject::Client));
     let operator = secret::operator(&cluster(), &issue(&Subject::Operator));
-    let run = tokio::spawn(async move { pki::keep(&context, &cluster(), &[]).await.map(|_| ()) });
+    let run =
+        tokio::spawn(async move { pki::ensure_all(&context, &cluster(), &[]).await.map(|_| ()) });
     let json = |secret: &Secret| serde_json::to_value(secret).expect("json");
     serve(&mut server, 200, json(&stored)).await;
     serve(&mut server, 200, json(&client)).await;
@@ -497,5 +514,5 @@ async fn a_step_of_a_new_ca_is_taken_against_the_version_that_was_read() {
     assert_eq!(patch["metadata"]["resourceVersion"], "7");
     assert!(patch["data"]["next.crt"].is_string(), "{patch}");
     assert!(patch["data"].get("tls.crt").is_none(), "{patch}");
-    run.await.expect("it ends").expect("nothing fails");
+    run.await.expect("task finishes").expect("no error");
 }

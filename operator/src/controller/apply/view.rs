@@ -1,26 +1,30 @@
-//! The recorded view: read live, written by compare-and-swap. Never from a cache.
+//! Reads the recorded view live, never from a cache, and writes it with compare-and-swap.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, PostParams};
 use standby_api::{ConsentKind, DataLoss, StandbyView, StandbyViewSpec};
 use standby_core::{View, ViewChange};
-use standby_operator_core::build::view::{losses, merge_losses, set_losses, view as build};
 use standby_operator_core::observe::Recorded;
 use standby_operator_core::plan::{Precondition, check_record};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::resources::view::{losses, merge_losses, set_losses, view as build};
+use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::StepError;
 use crate::context::{Context, Key};
-use crate::k8s::call::{HOT, Lane, insist, within};
+use crate::k8s::call::{CallPolicy, FAILOVER, call_api, call_hedged};
 
-/// The longest text of what may be lost: the schema's limit.
+/// The schema's maximum length for the description of a data loss.
 const MAY_LOSE_LENGTH_MAX: usize = 1_000;
 
 /// Reads the live object.
-async fn live(context: &Context, key: &Key, lane: Lane) -> Result<Option<StandbyView>, StepError> {
+async fn live(
+    context: &Context,
+    key: &Key,
+    policy: CallPolicy,
+) -> Result<Option<StandbyView>, StepError> {
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
-    Ok(insist(lane, "read the StandbyView", || views.get_opt(&key.name)).await?)
+    Ok(call_hedged(policy, "read the StandbyView", || views.get_opt(&key.name)).await?)
 }
 
 fn parse(key: &Key, spec: &StandbyViewSpec) -> Result<View, StepError> {
@@ -30,18 +34,18 @@ fn parse(key: &Key, spec: &StandbyViewSpec) -> Result<View, StepError> {
     })
 }
 
-/// The view object as it was read live or written last, with its `resourceVersion`. A change that is
-/// based on it is refused by the API server if anything has changed since: so it spares a failover the
-/// read before each write, and can never make a stale change succeed.
+/// The view object as last read or written, including its `resourceVersion`. Writing against it
+/// saves a read on the failover path. This is safe because the API server rejects the write if the
+/// object has changed.
 #[derive(Default)]
 pub struct Held {
     object: Option<StandbyView>,
-    /// Every loss that was ever consented to, as it stands beside the view.
+    /// All approved data losses, from the view's annotation.
     losses: Vec<DataLoss>,
 }
 
 impl Held {
-    /// Every loss that was ever consented to, as far as the view object knows.
+    /// All approved data losses that the view object lists.
     #[must_use]
     pub fn losses(&self) -> &[DataLoss] {
         &self.losses
@@ -54,7 +58,7 @@ impl Held {
                 source,
             })?;
             self.losses = merge_losses(&losses, &self.losses);
-            // A person may have changed the view by hand, with consent: that is kept too.
+            // Also keep a loss that an administrator approved by editing the view directly.
             self.losses = merge_losses(&self.losses, by_hand(object).as_slice());
         }
         self.object = object;
@@ -62,7 +66,7 @@ impl Held {
     }
 }
 
-/// The loss that the view's own consent tells of.
+/// The data loss described by the view's own `consent` field.
 fn by_hand(object: &StandbyView) -> Option<DataLoss> {
     let spec = &object.spec;
     let consent = spec.consent.as_ref()?;
@@ -81,27 +85,28 @@ fn by_hand(object: &StandbyView) -> Option<DataLoss> {
     })
 }
 
-/// What is recorded now, read live.
+/// Reads the recorded view live.
 pub async fn read(
     context: &Context,
     key: &Key,
     held: &mut Held,
-    lane: Lane,
+    policy: CallPolicy,
 ) -> Result<Recorded, StepError> {
     held.object = None;
-    held.take(key, live(context, key, lane).await?)?;
+    held.take(key, live(context, key, policy).await?)?;
     Ok(match &held.object {
         Some(object) => Recorded::View(parse(key, &object.spec)?),
         None => Recorded::Absent,
     })
 }
 
-/// Records `next`, if exactly `precondition` is recorded at this moment, and returns what the API server holds then: it
-/// leaves out what its definitions do not know yet. `known`: every loss that is known of, kept beside the view
-/// with the one that comes with it.
+/// Records `next` if the recorded view is exactly `precondition`, and returns the view as stored: the API
+/// server drops fields that its CRD does not know. The losses in `known`, and any new one, are
+/// written to the view's annotation.
 ///
 /// # Errors
-/// [`StepError::Superseded`] when something else is recorded: the caller reads and plans anew.
+/// [`StepError::Superseded`] if a different view is recorded. The caller must read it and plan
+/// again.
 pub async fn record(
     context: &Context,
     key: &Key,
@@ -113,7 +118,7 @@ pub async fn record(
     let (next, precondition) = planned;
     let object = match held.object.take() {
         Some(object) => Some(object),
-        None => live(context, key, HOT).await?,
+        None => live(context, key, FAILOVER).await?,
     };
     let recorded = object
         .as_ref()
@@ -124,8 +129,8 @@ pub async fn record(
     }
     let change = check_record(precondition, next)?;
     if let (Precondition::View(_), Some(recorded)) = (precondition, &recorded) {
-        // Against what the API server holds now, not against what was planned with: a breach would
-        // lose acknowledged writes.
+        // Check against the stored view, not the planner's copy, because a violation would lose
+        // acknowledged writes.
         let checked = recorded.check_successor(next);
         assert!(
             checked.is_ok(),
@@ -153,7 +158,7 @@ async fn write(
         dry_run: false,
     };
     let written = if let Some(mut object) = object {
-        // With the resourceVersion of the live object: the compare-and-swap.
+        // Keeping the live object's resourceVersion makes this a compare-and-swap.
         object.spec = made.spec;
         for (name, value) in made.metadata.annotations.into_iter().flatten() {
             object
@@ -162,7 +167,7 @@ async fn write(
                 .get_or_insert_default()
                 .insert(name, value);
         }
-        // One whose resource was deleted without it is taken over by the next of that name.
+        // Adopt a view that was orphaned by an earlier cluster with this name.
         object.metadata.owner_references = made.metadata.owner_references;
         let finalizers = object.metadata.finalizers.get_or_insert_default();
         for finalizer in made.metadata.finalizers.into_iter().flatten() {
@@ -171,9 +176,14 @@ async fn write(
             }
         }
         let call = || views.replace(&key.name, &params, &object);
-        insist(HOT, "record the view", call).await
+        call_hedged(FAILOVER, "record the view", call).await
     } else {
-        within(HOT, "record the first view", views.create(&params, &made)).await
+        call_api(
+            FAILOVER,
+            "record the first view",
+            views.create(&params, &made),
+        )
+        .await
     };
     match written {
         Ok(object) => Ok(object),

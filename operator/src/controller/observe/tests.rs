@@ -1,37 +1,37 @@
-//! From objects to facts.
+//! Tests of deriving facts from Kubernetes objects.
 
 use k8s_openapi::api::core::v1::{NodeSelector, Taint, Toleration};
 
 use std::sync::Arc;
 
 use standby_api::StandbyCluster;
-use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
+use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
-use super::hosts::tolerates;
 use super::*;
+use crate::k8s::host::{cordoned, tolerates};
 use serde_json::json;
 
 #[test]
-fn a_claim_of_an_earlier_resource_is_about_to_go() {
-    let claim: PersistentVolumeClaim = serde_json::from_value(json!({
+fn pvc_of_an_earlier_resource_counts_as_terminating() {
+    let pvc: PersistentVolumeClaim = serde_json::from_value(json!({
         "metadata": {"name": "db-1", "uid": "c", "ownerReferences": [
             {"apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster", "name": "db",
              "uid": "old"}
         ]}
     }))
-    .expect("a claim");
-    let facts = claim_facts(&claim, "new", &Volumes::default());
+    .expect("a PVC");
+    let facts = pvc_facts(&pvc, "new", &Volumes::default());
     assert!(facts.deleting && !facts.owned);
-    let facts = claim_facts(&claim, "old", &Volumes::default());
+    let facts = pvc_facts(&pvc, "old", &Volumes::default());
     assert!(!facts.deleting && facts.owned);
 }
 
 #[test]
-fn a_cluster_keeps_the_identity_that_is_recorded_whatever_volumes_there_are() {
-    let claim = |serial: u32, id: &str| -> Arc<PersistentVolumeClaim> {
-        let claim = json!({"metadata": {"name": format!("db-{serial}"),
+fn recorded_cluster_id_takes_precedence_over_pvcs() {
+    let pvc = |serial: u32, id: &str| -> Arc<PersistentVolumeClaim> {
+        let pvc = json!({"metadata": {"name": format!("db-{serial}"),
             "annotations": {"standby.dev/cluster-id": id}}});
-        Arc::new(serde_json::from_value(claim).expect("a claim"))
+        Arc::new(serde_json::from_value(pvc).expect("a PVC"))
     };
     let view = |owner: &str| -> DeserializeGuard<StandbyView> {
         serde_json::from_value(json!({
@@ -45,12 +45,12 @@ fn a_cluster_keeps_the_identity_that_is_recorded_whatever_volumes_there_are() {
         }))
         .expect("a view")
     };
-    let claims = [claim(1, "kept"), claim(2, "another")];
-    let id = |view: Option<&_>, claims: &[_]| identity(view, claims, "db", "new").map(|id| id.0);
-    assert_eq!(id(Some(&view("new")), &claims).as_deref(), Some("kept"));
-    // One that goes with an earlier resource of this name says nothing of the new one.
-    assert_eq!(id(Some(&view("old")), &claims), None);
-    assert_eq!(id(None, &claims[1..]).as_deref(), Some("another"));
+    let pvcs = [pvc(1, "kept"), pvc(2, "another")];
+    let id = |view: Option<&_>, pvcs: &[_]| identity(view, pvcs, "db", "new").map(|id| id.0);
+    assert_eq!(id(Some(&view("new")), &pvcs).as_deref(), Some("kept"));
+    // A view owned by an earlier resource with this name is ignored.
+    assert_eq!(id(Some(&view("old")), &pvcs), None);
+    assert_eq!(id(None, &pvcs[1..]).as_deref(), Some("another"));
 }
 
 fn pod(state: &serde_json::Value, last: &serde_json::Value) -> Pod {
@@ -65,12 +65,12 @@ fn pod(state: &serde_json::Value, last: &serde_json::Value) -> Pod {
 }
 
 #[test]
-fn a_container_that_waits_for_its_restart_has_ended() {
-    let ended = json!({"terminated": {"exitCode": 137, "reason": "Error",
+fn container_in_crash_loop_backoff_has_exited() {
+    let exited = json!({"terminated": {"exitCode": 137, "reason": "Error",
         "containerID": "containerd://one"}});
     let facts = container(&pod(
         &json!({"waiting": {"reason": "CrashLoopBackOff"}}),
-        &ended,
+        &exited,
     ));
     assert!(facts.exited);
     assert_eq!(facts.exit_reason, "Error, exit code 137");
@@ -78,29 +78,29 @@ fn a_container_that_waits_for_its_restart_has_ended() {
 }
 
 #[test]
-fn the_last_words_of_a_node_that_ended_are_read_from_the_end_of_its_log() {
-    let said = |log: &str| {
-        let ended = json!({"terminated": {"exitCode": 1, "message": log}});
-        container(&pod(&ended, &json!({}))).termination_message
+fn last_log_message_is_read_from_the_termination_message() {
+    let message = |log: &str| {
+        let exited = json!({"terminated": {"exitCode": 1, "message": log}});
+        container(&pod(&exited, &json!({}))).termination_message
     };
     let log = "{\"level\":\"INFO\",\"message\":\"hello\"}\n{\"level\":\"ERROR\",\"message\":\"no disk\"}\n";
-    assert_eq!(said(log), "no disk");
-    assert_eq!(said("killed\n"), "killed");
-    assert_eq!(said(""), "");
+    assert_eq!(message(log), "no disk");
+    assert_eq!(message("killed\n"), "killed");
+    assert_eq!(message(""), "");
 }
 
 #[test]
-fn a_container_that_runs_again_has_not_ended_but_the_one_before_has() {
-    let ended = json!({"terminated": {"exitCode": 137, "containerID": "containerd://one"}});
+fn restarted_container_is_running_and_its_predecessor_terminated() {
+    let exited = json!({"terminated": {"exitCode": 137, "containerID": "containerd://one"}});
     let running = json!({"running": {"startedAt": "2026-01-01T00:00:00Z"}});
-    let facts = container(&pod(&running, &ended));
+    let facts = container(&pod(&running, &exited));
     assert!(!facts.exited);
     assert_eq!(facts.running.as_deref(), Some("containerd://two"));
     assert!(facts.terminated.contains("containerd://one"));
 }
 
 #[test]
-fn a_first_container_that_waits_for_its_image_has_not_ended() {
+fn container_being_created_has_not_exited() {
     let waiting = json!({"waiting": {"reason": "ContainerCreating"}});
     assert!(!container(&pod(&waiting, &json!({}))).exited);
 }
@@ -110,7 +110,7 @@ fn host(spec: &serde_json::Value) -> Node {
 }
 
 #[test]
-fn a_host_that_is_about_to_be_emptied_counts_as_cordoned() {
+fn host_about_to_be_drained_counts_as_cordoned() {
     for spec in [
         json!({"unschedulable": true}),
         json!({"taints": [{"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}]}),
@@ -127,17 +127,17 @@ fn a_host_that_is_about_to_be_emptied_counts_as_cordoned() {
 }
 
 #[test]
-fn a_host_is_not_cordoned_for_pods_that_would_come_back_to_it() {
+fn host_is_not_cordoned_for_pods_that_tolerate_it() {
     let everything = Toleration {
         operator: Some("Exists".into()),
         ..Toleration::default()
     };
-    let empties = host(&json!({"unschedulable": true}));
-    assert!(!hosts::cordons(&empties, &[everything]));
+    let drained = host(&json!({"unschedulable": true}));
+    assert!(!cordons(&drained, &[everything]));
 }
 
 #[test]
-fn a_taint_is_tolerated_as_the_scheduler_does() {
+fn tolerations_match_as_in_the_scheduler() {
     let taint = |value: &str| Taint {
         key: "disk".into(),
         value: Some(value.into()),
@@ -172,25 +172,28 @@ fn a_taint_is_tolerated_as_the_scheduler_does() {
 }
 
 #[test]
-fn why_a_pod_does_not_run_is_taken_over_in_kubernetes_words() {
+fn waiting_reason_is_copied_from_kubernetes() {
     let pull = json!({"waiting": {"reason": "ImagePullBackOff", "message": "no such image"}});
     assert_eq!(
-        waits(&pod(&pull, &json!({}))),
+        waiting_reason(&pod(&pull, &json!({}))),
         "ImagePullBackOff: no such image"
     );
     let creating = json!({"waiting": {"reason": "ContainerCreating"}});
-    assert_eq!(waits(&pod(&creating, &json!({}))), "");
-    let unplaced: Pod = serde_json::from_value(json!({"status": {"conditions": [
+    assert_eq!(waiting_reason(&pod(&creating, &json!({}))), "");
+    let unschedulable: Pod = serde_json::from_value(json!({"status": {"conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable",
          "message": "0/3 nodes are available"}
     ]}}))
     .expect("a pod");
-    assert_eq!(waits(&unplaced), "Unschedulable: 0/3 nodes are available");
+    assert_eq!(
+        waiting_reason(&unschedulable),
+        "Unschedulable: 0/3 nodes are available"
+    );
 }
 
 #[test]
-fn a_claim_says_how_large_it_is_whether_it_can_grow_and_whether_it_is_lost() {
-    let claim: PersistentVolumeClaim = serde_json::from_value(json!({
+fn pvc_facts_include_size_expandability_and_loss() {
+    let pvc: PersistentVolumeClaim = serde_json::from_value(json!({
         "metadata": {"name": "db-1", "uid": "c"},
         "spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "2Gi"}}},
         "status": {"phase": "Lost", "conditions": [
@@ -198,51 +201,54 @@ fn a_claim_says_how_large_it_is_whether_it_can_grow_and_whether_it_is_lost() {
              "lastTransitionTime": "2026-01-01T00:00:00Z"}
         ]}
     }))
-    .expect("a claim");
+    .expect("a PVC");
     let mut volumes = Volumes::default();
-    let facts = claim_facts(&claim, "", &volumes);
+    let facts = pvc_facts(&pvc, "", &volumes);
     assert_eq!((facts.requested_bytes, facts.expandable), (2 << 30, None));
     let grown = "2026-01-01T00:00:00Z".parse().expect("a time");
     assert!(facts.lost && facts.resize_pending_since == Some(grown));
     volumes.expandable.insert("fast".into(), true);
-    assert_eq!(claim_facts(&claim, "", &volumes).expandable, Some(true));
-    let by_hand = PersistentVolumeClaim::default();
-    assert_eq!(claim_facts(&by_hand, "", &volumes).expandable, Some(false));
+    assert_eq!(pvc_facts(&pvc, "", &volumes).expandable, Some(true));
+    let manual = PersistentVolumeClaim::default();
+    assert_eq!(pvc_facts(&manual, "", &volumes).expandable, Some(false));
 }
 
 #[test]
-fn a_pod_is_unprepared_from_the_moment_a_ready_host_says_so_until_it_says_otherwise() {
+fn pod_is_unprepared_only_while_a_ready_host_reports_it() {
     let mut seen = FirstSeen::default();
     let at = Micros::from_millis;
-    let mut unprepared = |host, status: &str, millis| {
+    let mut sandbox_pending = |host, status: &str, millis| {
         let pod = json!({"metadata": {"uid": "u"},
             "status": {"conditions": [{"type": "PodReadyToStartContainers", "status": status}]}});
         let pod = serde_json::from_value(pod).expect("a pod");
-        unprepared_since(&pod, host, &mut seen, at(millis))
+        sandbox_pending_since(&pod, host, &mut seen, at(millis))
     };
-    assert_eq!(unprepared(HostFacts::Unknown, "False", 1), None);
-    assert_eq!(unprepared(HostFacts::Ready, "False", 2), Some(at(2)));
-    assert_eq!(unprepared(HostFacts::Ready, "False", 3), Some(at(2)));
-    assert_eq!(unprepared(HostFacts::Ready, "True", 4), None);
-    assert_eq!(unprepared(HostFacts::Ready, "False", 5), Some(at(5)));
-    assert_eq!(unprepared(HostFacts::NotReady(at(6)), "False", 6), None);
+    assert_eq!(sandbox_pending(HostFacts::Unknown, "False", 1), None);
+    assert_eq!(sandbox_pending(HostFacts::Ready, "False", 2), Some(at(2)));
+    assert_eq!(sandbox_pending(HostFacts::Ready, "False", 3), Some(at(2)));
+    assert_eq!(sandbox_pending(HostFacts::Ready, "True", 4), None);
+    assert_eq!(sandbox_pending(HostFacts::Ready, "False", 5), Some(at(5)));
+    assert_eq!(
+        sandbox_pending(HostFacts::NotReady(at(6)), "False", 6),
+        None
+    );
 }
 
 #[test]
-fn pods_that_are_no_more_are_forgotten() {
+fn deleted_pods_are_dropped() {
     let mut seen = FirstSeen::default();
     let at = |millis| Micros::from_millis(millis);
     seen.since("pod/one".into(), at(1));
     seen.since("deleting/two".into(), at(1));
     seen.since("away/host".into(), at(1));
-    seen.keep_pods(&["one"].into());
+    seen.retain_pods(&["one"].into());
     assert_eq!(seen.since("pod/one".into(), at(9)), at(1));
     assert_eq!(seen.since("deleting/two".into(), at(9)), at(9));
     assert_eq!(seen.since("away/host".into(), at(9)), at(1));
 }
 
 #[test]
-fn what_was_first_seen_is_timed_until_it_is_over() {
+fn first_seen_time_resets_when_the_condition_clears() {
     let mut seen = FirstSeen::default();
     let at = |millis| Micros::from_millis(millis);
     assert_eq!(
@@ -263,7 +269,7 @@ fn what_was_first_seen_is_timed_until_it_is_over() {
     );
 }
 
-fn apart() -> Arc<ValidatedCluster> {
+fn one_node_per_host() -> Arc<ValidatedCluster> {
     let cluster: StandbyCluster = serde_json::from_value(json!({
         "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
         "metadata": {"name": "db", "namespace": "shop", "uid": "u", "generation": 1},
@@ -279,7 +285,7 @@ fn apart() -> Arc<ValidatedCluster> {
 }
 
 #[test]
-fn a_pod_can_leave_a_cordoned_host_for_one_that_takes_it_and_its_volume() {
+fn pod_can_leave_a_cordoned_host_only_if_its_volume_fits_elsewhere() {
     let host = |name: &str, zone: &str| -> Arc<Node> {
         let host = json!({"metadata": {"name": name, "labels": {"zone": zone}}});
         Arc::new(serde_json::from_value(host).expect("a host"))
@@ -289,9 +295,9 @@ fn a_pod_can_leave_a_cordoned_host_for_one_that_takes_it_and_its_volume() {
         {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["a"]}]}]}))
     .expect("a selector");
     let mut volumes = Volumes::default();
-    volumes.demands("anywhere".into(), None);
-    volumes.demands("zonal".into(), Some(zone));
-    // Only the first pod is on a host that is cordoned.
+    volumes.set_affinity("anywhere".into(), None);
+    volumes.set_affinity("zonal".into(), Some(zone));
+    // Only the first pod is on a cordoned host.
     let could_leave = |volume: &str, hosts: &[Arc<Node>]| {
         let node = |on: &str, cordoned| {
             let mut facts = NodeFacts::default();
@@ -305,15 +311,20 @@ fn a_pod_can_leave_a_cordoned_host_for_one_that_takes_it_and_its_volume() {
             ("db-2".into(), node("h2", false)),
         ]
         .into();
-        note_room(|| hosts.to_vec(), &volumes, &apart(), &mut nodes);
-        let claim = nodes["db-1"].pvc.as_ref();
-        claim.expect("it has one").schedulable_elsewhere
+        mark_movable(
+            || hosts.to_vec(),
+            &volumes,
+            &one_node_per_host(),
+            &mut nodes,
+        );
+        let pvc = nodes["db-1"].pvc.as_ref();
+        pvc.expect("has a PVC").schedulable_elsewhere
     };
     assert!(could_leave("anywhere", &all));
     assert!(!could_leave("zonal", &all), "no other host is in its zone");
     assert!(
         !could_leave("anywhere", &all[..2]),
-        "the other host has a node already"
+        "the other host already runs a node"
     );
-    assert!(!could_leave("not looked at yet", &all));
+    assert!(!could_leave("not looked up yet", &all));
 }

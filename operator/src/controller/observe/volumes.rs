@@ -1,5 +1,5 @@
-//! On which hosts volumes can be used, by the labels of the hosts there are: each driver of local volumes
-//! binds them by a label of its own.
+//! Determines on which hosts a volume can be used by matching its node affinity against host
+//! labels. Each local volume driver uses its own label.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,17 +7,18 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use kube::ResourceExt;
 
-/// The label that Kubernetes' own local volumes are bound by. Its value may differ from the host's name.
+/// The label used by Kubernetes' built-in local volumes. Its value may differ from the host's name.
 const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// What was looked up about volumes. It does not change while they live; the hosts they fit do.
+/// Properties of volumes and storage classes. A volume's affinity is immutable, but the hosts that
+/// match it change.
 #[derive(Debug, Default)]
 pub struct Volumes {
-    /// What volumes demand of a host; nothing of those that can be used on any.
-    demands: BTreeMap<String, Option<NodeSelector>>,
-    /// Whether the volumes of a storage class can grow.
+    /// Each volume's required node affinity, or `None` if it can be used on any host.
+    affinities: BTreeMap<String, Option<NodeSelector>>,
+    /// Whether each storage class allows volume expansion.
     pub expandable: BTreeMap<String, bool>,
-    /// Where that leaves them, and the version of the hosts it was made from.
+    /// Where each volume can be used, computed for the host version in `placed`.
     places: BTreeMap<String, Place>,
     placed: Option<u64>,
 }
@@ -27,82 +28,87 @@ pub struct Volumes {
 enum Place {
     /// On several hosts.
     Anywhere,
-    /// On this one alone.
+    /// On this host only.
     On(String),
-    /// On none that there is.
+    /// On no existing host.
     Nowhere(NodeSelector),
 }
 
 impl Volumes {
-    /// Takes in what a volume demands of a host.
-    pub fn demands(&mut self, volume: String, demand: Option<NodeSelector>) {
-        self.demands.insert(volume, demand);
+    /// Stores a volume's node affinity.
+    pub fn set_affinity(&mut self, volume: String, affinity: Option<NodeSelector>) {
+        self.affinities.insert(volume, affinity);
         self.placed = None;
     }
 
-    /// Takes in what others have looked up.
+    /// Merges in the results of other lookups.
     pub fn extend(&mut self, others: Self) {
         self.expandable.extend(others.expandable);
-        for (volume, demand) in others.demands {
-            self.demands(volume, demand);
+        for (volume, affinity) in others.affinities {
+            self.set_affinity(volume, affinity);
         }
     }
 
-    /// Whether it is known what a volume demands.
+    /// Whether a volume's node affinity has been looked up.
     #[must_use]
-    pub fn know(&self, volume: &str) -> bool {
-        self.demands.contains_key(volume)
+    pub fn is_known(&self, volume: &str) -> bool {
+        self.affinities.contains_key(volume)
     }
 
-    /// Finds the hosts that volumes fit, again only when a host or what is known of volumes changed.
-    /// `version` changes with anything that matters of `hosts`.
+    /// Matches volumes to hosts, unless neither has changed. `version` must change with every
+    /// relevant change to `hosts`.
     pub fn place(&mut self, version: u64, hosts: impl FnOnce() -> Vec<Arc<Node>>) {
-        if self.demands.is_empty() || self.placed == Some(version) {
+        if self.affinities.is_empty() || self.placed == Some(version) {
             return;
         }
         let hosts = hosts();
-        let place = |(volume, demand): (&String, &Option<NodeSelector>)| {
-            (volume.clone(), place(demand.as_ref(), &hosts))
+        let place = |(volume, affinity): (&String, &Option<NodeSelector>)| {
+            (volume.clone(), place(affinity.as_ref(), &hosts))
         };
-        self.places = self.demands.iter().map(place).collect();
+        self.places = self.affinities.iter().map(place).collect();
         self.placed = Some(version);
     }
 
-    /// Whether a volume can be used on a host; not as long as it has not been looked at.
+    /// Whether a volume can be used on a host. False until its affinity has been looked up.
     #[must_use]
     pub fn fits(&self, volume: Option<&str>, host: &Node) -> bool {
-        let demand = volume.and_then(|volume| self.demands.get(volume));
-        demand.is_some_and(|demand| demand.as_ref().is_none_or(|demand| fits(demand, host)))
+        let affinity = volume.and_then(|volume| self.affinities.get(volume));
+        affinity.is_some_and(|affinity| {
+            affinity
+                .as_ref()
+                .is_none_or(|affinity| fits(affinity, host))
+        })
     }
 
-    /// The only host that a volume can be used on; none when there are others. `selected`: the host it was
-    /// made for, which counts as the only one until the volume has been looked at.
+    /// The only host on which a volume can be used, or `None` if there are several. Until the
+    /// affinity has been looked up, this is `selected`, the host for which the volume was
+    /// provisioned.
     #[must_use]
     pub fn only_host(&self, volume: Option<&String>, selected: Option<&String>) -> Option<String> {
         match volume.and_then(|volume| self.places.get(volume)) {
             None => selected.cloned(),
             Some(Place::Anywhere) => None,
             Some(Place::On(host)) => Some(host.clone()),
-            Some(Place::Nowhere(demand)) => gone(demand, selected),
+            Some(Place::Nowhere(affinity)) => deleted_host(affinity, selected),
         }
     }
 }
 
-fn place(demand: Option<&NodeSelector>, hosts: &[Arc<Node>]) -> Place {
-    let Some(demand) = demand else {
+fn place(affinity: Option<&NodeSelector>, hosts: &[Arc<Node>]) -> Place {
+    let Some(affinity) = affinity else {
         return Place::Anywhere;
     };
-    let mut fitting = hosts.iter().filter(|host| fits(demand, host));
+    let mut fitting = hosts.iter().filter(|host| fits(affinity, host));
     match (fitting.next(), fitting.next()) {
-        (None, _) => Place::Nowhere(demand.clone()),
-        (Some(host), None) if names(demand, host) => Place::On(host.name_any()),
-        // A zone may have one host today and another tomorrow.
+        (None, _) => Place::Nowhere(affinity.clone()),
+        (Some(host), None) if names_host(affinity, host) => Place::On(host.name_any()),
+        // A zone that has a single host today may gain another.
         (Some(_), _) => Place::Anywhere,
     }
 }
 
-/// Whether a volume asks for this very host.
-fn names(demand: &NodeSelector, host: &Node) -> bool {
+/// Whether the affinity names this specific host.
+fn names_host(affinity: &NodeSelector, host: &Node) -> bool {
     let (name, hostname) = (host.name_any(), host.labels().get(LABEL_HOSTNAME));
     let of = |term: &NodeSelectorTerm| {
         let fields = term.match_fields.iter().flatten();
@@ -111,17 +117,17 @@ fn names(demand: &NodeSelector, host: &Node) -> bool {
             .cloned()
             .collect::<Vec<_>>()
     };
-    let asked = demand.node_selector_terms.iter().flat_map(of);
-    asked
+    let requirements = affinity.node_selector_terms.iter().flat_map(of);
+    requirements
         .flat_map(|one| one.values.unwrap_or_default())
         .any(|value| value == name || Some(&value) == hostname)
 }
 
-/// The host that took the volume with it: one that the volume names. A volume that names a zone waits for
-/// the next host there.
-fn gone(demand: &NodeSelector, selected: Option<&String>) -> Option<String> {
+/// The deleted host that the affinity names. `None` for a zonal volume, which can wait for a new
+/// host in its zone.
+fn deleted_host(affinity: &NodeSelector, selected: Option<&String>) -> Option<String> {
     let requirements = || {
-        let terms = demand.node_selector_terms.iter();
+        let terms = affinity.node_selector_terms.iter();
         terms.flat_map(|term| term.match_expressions.iter().flatten())
     };
     let values = |one: &NodeSelectorRequirement| one.values.clone().unwrap_or_default();
@@ -132,12 +138,12 @@ fn gone(demand: &NodeSelector, selected: Option<&String>) -> Option<String> {
     named.cloned().or_else(|| hostnames.next())
 }
 
-fn fits(demand: &NodeSelector, host: &Node) -> bool {
+fn fits(affinity: &NodeSelector, host: &Node) -> bool {
     let name = host.name_any();
-    demand.node_selector_terms.iter().any(|term| {
+    affinity.node_selector_terms.iter().any(|term| {
         let mut labels = term.match_expressions.iter().flatten();
         let mut fields = term.match_fields.iter().flatten();
-        // The only field that there is names the host.
+        // The only supported field is the host's name.
         labels.all(|one| meets(host.labels().get(&one.key), one))
             && fields.all(|one| meets(Some(&name), one))
     })
@@ -153,7 +159,7 @@ fn meets(value: Option<&String>, requirement: &NodeSelectorRequirement) -> bool 
         "NotIn" => !listed(),
         "Exists" => value.is_some(),
         "DoesNotExist" => value.is_none(),
-        // `Gt` and `Lt`, by which no driver binds: such a volume counts as one that can move.
+        // No driver uses `Gt` or `Lt`. Treat such a volume as movable.
         _ => true,
     }
 }
@@ -169,22 +175,22 @@ mod tests {
         Arc::new(serde_json::from_value(host).expect("a host"))
     }
 
-    /// One term for each: the label, and the values that fit.
+    /// Builds an affinity with one term per label and list of values.
     fn bound(terms: &[(&str, &[&str])]) -> Option<NodeSelector> {
         let term = |(key, values): &(&str, &[&str])| json!({"matchExpressions": [{"key": key, "operator": "In", "values": values}]});
         let terms: Vec<Value> = terms.iter().map(term).collect();
         serde_json::from_value(json!({"nodeSelectorTerms": terms})).expect("a selector")
     }
 
-    /// The only host of a volume that was made for `h1`.
-    fn only(demand: Option<NodeSelector>, hosts: &[Arc<Node>]) -> Option<String> {
+    /// The only host of a volume that was provisioned for `h1`.
+    fn only(affinity: Option<NodeSelector>, hosts: &[Arc<Node>]) -> Option<String> {
         let (mut volumes, volume) = (Volumes::default(), "pv".to_owned());
-        volumes.demands(volume.clone(), demand);
+        volumes.set_affinity(volume.clone(), affinity);
         volumes.place(1, || hosts.to_vec());
         volumes.only_host(Some(&volume), Some(&"h1".to_owned()))
     }
 
-    /// Three hosts with the labels of some drivers; the first two are in the same zone.
+    /// Three hosts with the labels of several drivers. The first two share a zone.
     fn hosts() -> Vec<Arc<Node>> {
         let labels = |name: &str, zone: &str| {
             json!({LABEL_HOSTNAME: format!("{name}.example"), "topology.topolvm.io/node": name,
@@ -197,12 +203,16 @@ mod tests {
     }
 
     #[test]
-    fn a_local_volume_is_bound_to_its_host_by_whatever_label_its_driver_uses() {
+    fn local_volume_is_bound_to_its_host_by_any_driver_label() {
         let all = hosts();
         for label in ["topology.topolvm.io/node", "linbit.com/hostname"] {
-            let demand = bound(&[(label, &["h1"])]);
-            assert_eq!(only(demand.clone(), &all).as_deref(), Some("h1"), "{label}");
-            let left = only(demand, &all[1..]);
+            let affinity = bound(&[(label, &["h1"])]);
+            assert_eq!(
+                only(affinity.clone(), &all).as_deref(),
+                Some("h1"),
+                "{label}"
+            );
+            let left = only(affinity, &all[1..]);
             assert_eq!(left.as_deref(), Some("h1"), "{label}: its host is gone");
         }
         let by_hostname = bound(&[(LABEL_HOSTNAME, &["h1.example"])]);
@@ -212,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_several_hosts_can_use_is_bound_to_none() {
+    fn volume_usable_on_several_hosts_is_not_bound() {
         let all = hosts();
         assert_eq!(only(None, &all), None);
         let copies = bound(&[
@@ -223,12 +233,12 @@ mod tests {
         assert_eq!(
             only(copies, &all[1..]).as_deref(),
             Some("h3"),
-            "one is left"
+            "one replica remains"
         );
     }
 
     #[test]
-    fn a_volume_of_a_zone_is_bound_to_no_host_of_it() {
+    fn zonal_volume_is_not_bound_to_a_host() {
         let all = hosts();
         let zone = bound(&[("topology.kubernetes.io/zone", &["a"])]);
         assert_eq!(only(zone.clone(), &all), None);
@@ -246,7 +256,7 @@ mod tests {
             volumes.only_host(Some(&volume), Some(&volume)),
             Some(volume.clone())
         );
-        volumes.demands(
+        volumes.set_affinity(
             volume.clone(),
             bound(&[("topology.topolvm.io/node", &["h2"])]),
         );

@@ -1,4 +1,4 @@
-//! The supervisor with caches that a scripted API server fills.
+//! Tests of the supervisor against a mock API server.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use tokio::time::timeout;
 use tower_test::mock::SendResponse;
 
 use super::*;
-use crate::k8s::cache::Stores;
-use crate::k8s::cache::view_watermark::Remembered;
-use crate::test_support::{Server, answer, answering, context_of, context_with, failure, server};
+use crate::k8s::cache::Caches;
+use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::test_support::{Server, answer, context_of, context_with, failure, mock_client, server};
 
-/// Far above anything these tests wait for.
+/// Generous timeout for everything these tests wait for.
 const LIMIT: Duration = Duration::from_secs(20);
-/// Each keeps a call for `API_CALL_MS`: together far longer than the limit.
+/// Each orphan blocks a call for `API_TIMEOUT_MS`, so together they take far longer than `LIMIT`.
 const ORPHANS: usize = 50;
 
 fn lists(uri: &Uri, plural: &str) -> bool {
@@ -40,11 +40,11 @@ fn orphans() -> Vec<Value> {
     (0..ORPHANS).map(orphan).collect()
 }
 
-/// Fills the caches: no cluster, and views that are being deleted. Hands out how to answer the watch of
-/// clusters; the other watches stay open.
-async fn fill(server: &mut Server) -> (SendResponse<http::Response<Body>>, Vec<impl Sized>) {
-    let (mut clusters, mut open, mut filled) = (None, Vec::new(), 0);
-    while clusters.is_none() || filled < 6 {
+/// Syncs the caches with no clusters and many terminating views. Returns the responder for the
+/// cluster watch, and the other open watches.
+async fn sync_caches(server: &mut Server) -> (SendResponse<http::Response<Body>>, Vec<impl Sized>) {
+    let (mut clusters, mut open, mut listed) = (None, Vec::new(), 0);
+    while clusters.is_none() || listed < 6 {
         let (request, send) = server.next_request().await.expect("a request");
         let uri = request.uri().clone();
         if uri.query().is_some_and(|query| query.contains("watch=")) {
@@ -60,24 +60,26 @@ async fn fill(server: &mut Server) -> (SendResponse<http::Response<Body>>, Vec<i
         } else {
             Vec::new()
         };
-        filled += 1;
+        listed += 1;
         answer(send, 200, &list("Some", &items));
     }
     (clusters.expect("a watch"), open)
 }
 
 #[tokio::test]
-async fn a_new_cluster_does_not_wait_for_views_of_old_ones_to_be_let_go() {
-    let (client, mut caches) = server("shop");
+async fn new_cluster_does_not_wait_for_orphaned_views() {
+    let (client, mut watches) = server("shop");
     let stop = CancellationToken::new();
-    let stores = Stores::start(&client, &[], Remembered::default(), &stop);
-    let (context, mut api) = context_with(stores);
+    let caches = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
+    let (context, mut api) = context_with(caches);
     let context = Arc::new(context);
-    let (clusters, _open) = timeout(LIMIT, fill(&mut caches)).await.expect("in time");
-    let ready = context.stores.ready(&context.readiness);
+    let (clusters, _open) = timeout(LIMIT, sync_caches(&mut watches))
+        .await
+        .expect("in time");
+    let ready = context.caches.ready(&context.readiness);
     timeout(LIMIT, ready).await.expect("in time");
     let leading = tokio::spawn(run(context.clone(), stop.clone()));
-    // It is not answered: the API server has much to do.
+    // Leave the request unanswered, as an overloaded API server would.
     let (first, _unanswered) = api.next_request().await.expect("a request");
     assert!(first.uri().path().contains("/gone-"), "{}", first.uri());
     answer(
@@ -90,7 +92,7 @@ async fn a_new_cluster_does_not_wait_for_views_of_old_ones_to_be_let_go() {
             "spec": {"storage": {"size": "1Gi"}}}}),
     );
     let mut unanswered = Vec::new();
-    let asked = async {
+    let reconciled = async {
         loop {
             let (request, send) = api.next_request().await.expect("a request");
             if request.uri().path().contains("/fresh") {
@@ -99,13 +101,15 @@ async fn a_new_cluster_does_not_wait_for_views_of_old_ones_to_be_let_go() {
             unanswered.push(send);
         }
     };
-    timeout(LIMIT, asked).await.expect("its actor began");
+    timeout(LIMIT, reconciled)
+        .await
+        .expect("the new cluster's actor starts");
     leading.abort();
     stop.cancel();
 }
 
-/// A cluster whose namespace is being deleted, and what it holds there.
-fn going(kind: &str) -> Value {
+/// The cluster or view object in a terminating namespace.
+fn terminating(kind: &str) -> Value {
     let mut object = json!({"apiVersion": "standby.dev/v1alpha1", "kind": kind,
         "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee", "resourceVersion": "2",
             "finalizers": ["standby.dev/view"], "deletionTimestamp": "2026-01-01T00:00:00Z"}});
@@ -120,42 +124,42 @@ fn going(kind: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_is_let_go_of_when_its_namespace_took_our_role_there_along() {
-    let caches = answering(|_, uri, _| {
-        let claim = json!({"metadata": {"name": "db-1", "namespace": "shop",
+async fn cluster_is_released_after_namespace_deletion_removed_the_role() {
+    let watches = mock_client(|_, uri, _| {
+        let pvc = json!({"metadata": {"name": "db-1", "namespace": "shop",
             "labels": {"standby.dev/cluster": "db"}}});
         let items = match uri {
             uri if uri.contains("watch=") => return None,
-            uri if uri.contains("/standbyclusters") => vec![going("StandbyCluster")],
-            uri if uri.contains("/standbyviews") => vec![going("StandbyView")],
-            uri if uri.contains("/persistentvolumeclaims") => vec![claim],
+            uri if uri.contains("/standbyclusters") => vec![terminating("StandbyCluster")],
+            uri if uri.contains("/standbyviews") => vec![terminating("StandbyView")],
+            uri if uri.contains("/persistentvolumeclaims") => vec![pvc],
             _ => Vec::new(),
         };
         Some((200, list("Some", &items)))
     });
     let (send, mut released) = mpsc::unbounded_channel();
-    // What the chart lets the operator do everywhere.
-    let calls = answering(move |method, uri, sent| {
+    // Allows only what the chart's cluster-wide role allows.
+    let calls = mock_client(move |method, uri, sent| {
         let path = uri.split('?').next().unwrap_or_default();
         let object = match path {
-            path if path.ends_with("/standbyclusters/db") => going("StandbyCluster"),
-            path if path.ends_with("/standbyviews/db") => going("StandbyView"),
+            path if path.ends_with("/standbyclusters/db") => terminating("StandbyCluster"),
+            path if path.ends_with("/standbyviews/db") => terminating("StandbyView"),
             "/api/v1/namespaces/shop" => json!({"metadata":
                 {"name": "shop", "deletionTimestamp": "2026-01-01T00:00:00Z"}}),
             _ => return Some((403, failure(403, "Forbidden"))),
         };
         if method == Method::PATCH {
             let kind = object["kind"].to_string();
-            // Fails only when the test has ended.
+            // Fails only after the test has finished.
             let _ = send.send((kind, sent["metadata"]["finalizers"].clone()));
         }
         Some((200, object))
     });
     let stop = CancellationToken::new();
     let namespaces = ["shop".to_owned()];
-    let stores = Stores::start(&caches, &namespaces, Remembered::default(), &stop);
-    let context = Arc::new(context_of(calls, stores));
-    context.stores.ready(&context.readiness).await;
+    let caches = Caches::start(&watches, &namespaces, ViewWatermarks::default(), &stop);
+    let context = Arc::new(context_of(calls, caches));
+    context.caches.ready(&context.readiness).await;
     let leading = tokio::spawn(run(context, stop.clone()));
     for kind in ["\"StandbyView\"", "\"StandbyCluster\""] {
         let next = timeout(LIMIT, released.recv()).await.expect("in time");

@@ -1,6 +1,6 @@
-//! Caches of what the API server holds, filled by watches. Good for facts on which no safety rests;
-//! the recorded view is never read from here. Everything is found by its name: a turn of one cluster must
-//! not cost more because there are a thousand others.
+//! Watch caches of Kubernetes objects. They may be stale, so safety never depends on them and the
+//! recorded view is always read live. Lookups are by name, so that a reconcile costs the same
+//! however many clusters exist.
 
 mod prune;
 mod synced;
@@ -22,38 +22,38 @@ use kube::{Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use standby_api::{StandbyCluster, StandbyView, names};
 use standby_core::View;
-use standby_operator_core::build::endpoint_slice::{self, Family};
-use standby_operator_core::build::service::Access;
+use standby_operator_core::resources::endpoint_slice::{self, Family};
+use standby_operator_core::resources::service::Access;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::context::Key;
-use crate::controller::observe::cordoned;
 use crate::http::Readiness;
-use crate::k8s::cache::view_watermark::Remembered;
+use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::k8s::host::{cordoned, host_ready};
 use crate::limits::CHANGES_QUEUED_MAX;
 
-use synced::Filled;
+use synced::SyncTracker;
 use watch::Watch;
 
-/// What readiness waits for here.
+/// Readiness topic for the caches.
 pub const TOPIC: &str = "caches";
-/// The label of a host that volumes are bound by.
+/// The host label that local volumes use for node affinity.
 const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// Something changed.
+/// A change notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Of this cluster: its resource, view, a pod, a claim, a Service, or where its writers are led to.
+    /// This cluster's resource, view, pods, PVCs, Services or read-write slice changed.
     Cluster(Key),
     /// A host.
     Host,
-    /// A cache was filled anew: anything may have changed.
+    /// A cache was relisted, so anything may have changed.
     Everything,
 }
 
-/// Objects by namespace scope: one store per watched namespace, or one for all.
+/// One store per watched namespace, or a single store for all namespaces.
 #[derive(Clone)]
 struct Scoped<K>(Vec<Store<K>>)
 where
@@ -74,14 +74,15 @@ where
     }
 }
 
-/// The names of the labelled objects of each cluster. It may name what is gone, never the other way round.
+/// Index of each cluster's labeled objects by name. It may list deleted objects but never omits an
+/// existing one.
 #[derive(Clone, Default)]
-struct Names(Arc<Mutex<HashMap<Key, BTreeSet<String>>>>);
+struct NameIndex(Arc<Mutex<HashMap<Key, BTreeSet<String>>>>);
 
-impl Names {
-    /// The cluster of an object that is there, or has gone.
+impl NameIndex {
+    /// Indexes an added or deleted object and returns its cluster.
     fn saw<K: Resource<DynamicType = ()>>(&self, object: &K, gone: bool) -> Option<Key> {
-        let key = labelled_with(object)?;
+        let key = cluster_of(object)?;
         let mut all = self.0.lock();
         let names = all.entry(key.clone()).or_default();
         if gone {
@@ -103,181 +104,182 @@ impl Names {
         names
             .iter()
             .filter_map(|name| stored.get(&key.namespace, name))
-            .filter(|object| labelled_with(&**object).as_ref() == Some(key))
+            .filter(|object| cluster_of(&**object).as_ref() == Some(key))
             .collect()
     }
 }
 
-/// The caches.
-pub struct Stores {
+/// The operator's watch caches.
+pub struct Caches {
     clusters: Scoped<DeserializeGuard<StandbyCluster>>,
     views: Scoped<DeserializeGuard<StandbyView>>,
     pods: Scoped<Pod>,
-    claims: Scoped<PersistentVolumeClaim>,
+    pvcs: Scoped<PersistentVolumeClaim>,
     slices: Scoped<EndpointSlice>,
     services: Scoped<Service>,
     hosts: Store<Node>,
-    pods_of: Names,
-    claims_of: Names,
-    remembered: Remembered,
-    /// Counts the changes of hosts that matter.
-    hosts_changed: Arc<AtomicU64>,
-    slices_listed: Arc<AtomicU64>,
+    pods_of: NameIndex,
+    pvcs_of: NameIndex,
+    watermarks: ViewWatermarks,
+    /// Counts relevant changes to hosts.
+    hosts_version: Arc<AtomicU64>,
+    slice_lists: Arc<AtomicU64>,
     changes: broadcast::Sender<Change>,
-    filled: Filled,
+    synced: SyncTracker,
 }
 
-/// A `StandbyCluster` that cannot be read.
+/// A `StandbyCluster` that could not be deserialized.
 #[derive(Clone, Debug)]
-pub struct Unread {
-    /// Why not.
+pub struct InvalidCluster {
+    /// The deserialization error.
     pub error: String,
-    /// What every object has.
+    /// The object's metadata.
     pub metadata: ObjectMeta,
 }
 
-impl Stores {
-    /// Starts the watches. `namespaces` empty: all. `remembered`: views that were seen before.
+impl Caches {
+    /// Starts the watches, in all namespaces if `namespaces` is empty. Observed views are added to
+    /// `watermarks`.
     #[must_use]
     pub fn start(
         client: &Client,
         namespaces: &[String],
-        remembered: Remembered,
+        watermarks: ViewWatermarks,
         stop: &CancellationToken,
     ) -> Self {
         let (changes, _) = broadcast::channel(CHANGES_QUEUED_MAX);
-        let filled = Filled::default();
-        let labelled = watcher::Config::default().labels(names::LABEL_CLUSTER);
+        let synced = SyncTracker::default();
+        let labeled = watcher::Config::default().labels(names::LABEL_CLUSTER);
         let watch = Watch {
             client,
             namespaces,
             stop,
             changes: &changes,
-            filled: &filled,
+            synced: &synced,
         };
-        let (pods_of, claims_of) = (Names::default(), Names::default());
-        let (pods, claims) = (pods_of.clone(), claims_of.clone());
-        let (of_gone, of_views) = (remembered.clone(), remembered.clone());
-        let hosts_changed = Arc::new(AtomicU64::new(0));
+        let (pods_of, pvcs_of) = (NameIndex::default(), NameIndex::default());
+        let (pods, pvcs) = (pods_of.clone(), pvcs_of.clone());
+        let (cluster_watermarks, view_watermarks) = (watermarks.clone(), watermarks.clone());
+        let hosts_version = Arc::new(AtomicU64::new(0));
         let clusters = watch.scoped(
             &watcher::Config::default(),
             &Arc::default(),
             move |o, gone| {
                 if gone {
-                    of_gone.forget(&named(o));
+                    cluster_watermarks.forget(&key_of(o));
                 }
-                Some(named(o))
+                Some(key_of(o))
             },
         );
         let known = clusters.clone();
-        let slices_listed: Arc<AtomicU64> = Arc::default();
+        let slice_lists: Arc<AtomicU64> = Arc::default();
         Self {
             views: watch.scoped(
                 &watcher::Config::default(),
                 &Arc::default(),
                 move |o, gone| {
-                    let key = named(o);
-                    // It goes with its cluster, or was lost.
-                    let alone = known.get(&key.namespace, &key.name).is_none();
-                    if gone && alone {
-                        of_views.forget(&key);
+                    let key = key_of(o);
+                    // Drop the watermark only if the cluster is gone too. Otherwise the view was
+                    // lost and is still needed.
+                    let cluster_gone = known.get(&key.namespace, &key.name).is_none();
+                    if gone && cluster_gone {
+                        view_watermarks.forget(&key);
                     } else {
-                        remember(&of_views, o);
+                        raise_watermark(&view_watermarks, o);
                     }
                     Some(key)
                 },
             ),
-            slices: watch.scoped(&labelled, &slices_listed, |slice: &EndpointSlice, _| {
-                labelled_with(slice).filter(|key| is_read_write(key, slice))
+            slices: watch.scoped(&labeled, &slice_lists, |slice: &EndpointSlice, _| {
+                cluster_of(slice).filter(|key| is_read_write(key, slice))
             }),
-            slices_listed,
+            slice_lists,
             clusters,
-            pods: watch.scoped(&labelled, &Arc::default(), move |o, gone| pods.saw(o, gone)),
-            claims: watch.scoped(&labelled, &Arc::default(), move |o, gone| {
-                claims.saw(o, gone)
-            }),
-            hosts: watch.hosts(hosts_changed.clone()),
-            services: services(&watch, &labelled),
+            pods: watch.scoped(&labeled, &Arc::default(), move |o, gone| pods.saw(o, gone)),
+            pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
+            hosts: watch.hosts(hosts_version.clone()),
+            services: services(&watch, &labeled),
             pods_of,
-            claims_of,
-            remembered,
-            hosts_changed,
+            pvcs_of,
+            watermarks,
+            hosts_version,
             changes,
-            filled,
+            synced,
         }
     }
 
-    /// Changes from now on.
+    /// Subscribes to future changes.
     #[must_use]
     pub fn changes(&self) -> broadcast::Receiver<Change> {
         self.changes.subscribe()
     }
 
-    /// Waits until every cache has been filled once, and says meanwhile which is not. A namespace that the API
-    /// server refuses to show for long is left out: nobody looks after its clusters until it does.
+    /// Waits until every cache has synced, reporting progress through `readiness`. A namespace that
+    /// the operator remains forbidden to list is skipped, and its clusters are not reconciled until
+    /// it can be listed.
     pub async fn ready(&self, readiness: &Readiness) {
-        let waits = |why| readiness.wait(TOPIC, why);
-        for namespace in self.filled.all(waits).await {
+        let report = |why| readiness.wait(TOPIC, why);
+        for namespace in self.synced.all(report).await {
             warn!(
                 namespace,
-                "may not be listed: its clusters are not looked after until it may"
+                "listing is forbidden; clusters in this namespace are not reconciled until it is \
+                 allowed"
             );
         }
         readiness.ready(TOPIC);
     }
 
-    /// Every cluster there is, also those whose specification cannot be read. None of a namespace of which not
-    /// everything has been listed.
+    /// All clusters in fully synced namespaces, including those whose spec cannot be deserialized.
     #[must_use]
     pub fn keys(&self) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.clusters.all().map(|it| named(&*it)).collect();
-        keys.retain(|key| self.filled.is_whole(&key.namespace));
+        let mut keys: Vec<Key> = self.clusters.all().map(|it| key_of(&*it)).collect();
+        keys.retain(|key| self.synced.is_synced(&key.namespace));
         keys
     }
 
-    /// How many clusters there are.
+    /// The number of clusters.
     #[must_use]
     pub fn count(&self) -> usize {
         self.clusters.0.iter().map(Store::len).sum()
     }
 
-    /// A cluster, as [`Stores::keys`] tells of it; an error when its specification cannot be read.
+    /// A cluster in a fully synced namespace, or an error if it cannot be deserialized.
     #[must_use]
-    pub fn cluster(&self, key: &Key) -> Option<Result<StandbyCluster, Box<Unread>>> {
-        if !self.filled.is_whole(&key.namespace) {
+    pub fn cluster(&self, key: &Key) -> Option<Result<StandbyCluster, Box<InvalidCluster>>> {
+        if !self.synced.is_synced(&key.namespace) {
             return None;
         }
         let found = self.clusters.get(&key.namespace, &key.name)?;
         Some(match &found.0 {
             Ok(cluster) => Ok(cluster.clone()),
-            Err(unread) => Err(Box::new(Unread {
-                error: unread.error.clone(),
-                metadata: unread.metadata.clone(),
+            Err(invalid) => Err(Box::new(InvalidCluster {
+                error: invalid.error.clone(),
+                metadata: invalid.metadata.clone(),
             })),
         })
     }
 
-    /// A view in the cache: only good for what never changes of it.
+    /// The cached view object. Use it only for immutable fields.
     #[must_use]
     pub fn view(&self, key: &Key) -> Option<Arc<DeserializeGuard<StandbyView>>> {
         self.views.get(&key.namespace, &key.name)
     }
 
-    /// The epoch of a view in the cache: only good for noticing that somebody else wrote it.
+    /// The epoch of the cached view. Use it only to detect that another client wrote the view.
     #[must_use]
     pub fn view_epoch(&self, key: &Key) -> Option<i64> {
         let found = self.view(key)?;
         found.0.as_ref().ok().map(|view| view.spec.epoch)
     }
 
-    /// The highest view that this process has ever seen recorded. What is read live afterwards is not
-    /// older, unless the API server's store was put back.
+    /// The highest recorded view that this pod has seen. A later live read returns an older view
+    /// only if the API server's store was restored from a backup.
     #[must_use]
-    pub fn remembered(&self, key: &Key) -> Option<View> {
-        self.remembered.highest(key)
+    pub fn view_watermark(&self, key: &Key) -> Option<View> {
+        self.watermarks.highest(key)
     }
 
-    /// The version of a cluster's read-write slice; none: there is none.
+    /// The `resourceVersion` of a cluster's read-write slice, if the slice exists.
     #[must_use]
     pub fn slice_version(&self, key: &Key, family: Family) -> Option<String> {
         let name = endpoint_slice::name(&key.name, Access::ReadWrite, family);
@@ -285,32 +287,33 @@ impl Stores {
         slice.metadata.resource_version.clone()
     }
 
-    /// Whether a Service is as the operator sets it; none: it is not there, or we may not see it.
+    /// Whether a Service has the type and ports that the operator sets. `None` if it is missing or
+    /// cannot be listed.
     #[must_use]
-    pub fn stands(&self, wanted: &Service) -> Option<bool> {
-        let key = named(wanted);
+    pub fn service_matches(&self, wanted: &Service) -> Option<bool> {
+        let key = key_of(wanted);
         let found = self.services.get(&key.namespace, &key.name)?;
         let (found, wanted) = (found.spec.as_ref()?, wanted.spec.as_ref()?);
         let ports = found.ports.as_deref().unwrap_or_default();
-        // Others may have added some of their own.
+        // Users may have added ports of their own.
         let mut ours = wanted.ports.iter().flatten();
         Some(found.type_ == wanted.type_ && ours.all(|port| ports.contains(port)))
     }
 
-    /// Changes whenever the slices were listed anew: the watch had broken, as it does when the API server's
-    /// store is put back to a backup. Whatever this process wrote before may be gone with it.
+    /// How often the slices have been listed. A relist follows a broken watch, for example after
+    /// the API server's store was restored, so earlier writes may have been lost.
     #[must_use]
-    pub fn slices_listed(&self) -> u64 {
-        self.slices_listed.load(Ordering::Acquire)
+    pub fn slice_lists(&self) -> u64 {
+        self.slice_lists.load(Ordering::Acquire)
     }
 
     /// Views that are being deleted.
     #[must_use]
-    pub fn views_ending(&self) -> Vec<Key> {
+    pub fn terminating_views(&self) -> Vec<Key> {
         self.views
             .all()
             .filter(|view| view.meta().deletion_timestamp.is_some())
-            .map(|view| named(&*view))
+            .map(|view| key_of(&*view))
             .collect()
     }
 
@@ -320,10 +323,10 @@ impl Stores {
         self.pods_of.objects(key, &self.pods)
     }
 
-    /// The claims of a cluster.
+    /// The PVCs of a cluster.
     #[must_use]
-    pub fn claims(&self, key: &Key) -> Vec<Arc<PersistentVolumeClaim>> {
-        self.claims_of.objects(key, &self.claims)
+    pub fn pvcs(&self, key: &Key) -> Vec<Arc<PersistentVolumeClaim>> {
+        self.pvcs_of.objects(key, &self.pvcs)
     }
 
     /// A host.
@@ -332,9 +335,9 @@ impl Stores {
         self.hosts.get(&ObjectRef::new(name))
     }
 
-    /// The host that volumes call so: by its name, or by the label that they are bound by.
+    /// Finds a host by its name or its hostname label, since volumes may refer to either.
     #[must_use]
-    pub fn host_called(&self, name: &str) -> Option<Arc<Node>> {
+    pub fn host_by_name_or_label(&self, name: &str) -> Option<Arc<Node>> {
         self.host(name).or_else(|| {
             self.hosts().find(|host| {
                 let label = host.labels().get(LABEL_HOSTNAME);
@@ -343,48 +346,48 @@ impl Stores {
         })
     }
 
-    /// Changes whenever something about a host that matters has.
+    /// A counter that increases with every relevant change to a host.
     #[must_use]
     pub fn hosts_version(&self) -> u64 {
-        self.hosts_changed.load(Ordering::Acquire)
+        self.hosts_version.load(Ordering::Acquire)
     }
 
-    /// Every host.
+    /// All hosts.
     pub fn hosts(&self) -> impl Iterator<Item = Arc<Node>> {
         self.hosts.state().into_iter()
     }
 }
 
-/// Nobody waits for Services: an operator whose role was made by hand for an earlier version may not list them,
-/// and goes on without.
-fn services(watch: &Watch<'_>, labelled: &watcher::Config) -> Scoped<Service> {
+/// Watches Services without making readiness depend on it: a hand-written role for an earlier
+/// version may not allow listing them, and the operator works without this cache.
+fn services(watch: &Watch<'_>, labeled: &watcher::Config) -> Scoped<Service> {
     let watch = Watch {
-        filled: &Filled::default(),
+        synced: &SyncTracker::default(),
         ..*watch
     };
-    watch.scoped(labelled, &Arc::default(), |service: &Service, _| {
-        served_by(service)
+    watch.scoped(labeled, &Arc::default(), |service: &Service, _| {
+        cluster_of_service(service)
     })
 }
 
-/// The cluster an object is, or is named like.
-fn named<K: Resource<DynamicType = ()>>(object: &K) -> Key {
+/// The key of the cluster that has the same namespace and name as `object`.
+fn key_of<K: Resource<DynamicType = ()>>(object: &K) -> Key {
     Key {
         namespace: ResourceExt::namespace(object).unwrap_or_default(),
         name: object.name_any(),
     }
 }
 
-/// A view that cannot be read is nothing to remember: reading it live says what is wrong.
-fn remember(views: &Remembered, object: &DeserializeGuard<StandbyView>) {
+/// Skips an invalid view. The live read reports the error.
+fn raise_watermark(views: &ViewWatermarks, object: &DeserializeGuard<StandbyView>) {
     let read = object.0.as_ref().ok();
     if let Some(view) = read.and_then(|object| View::try_from(&object.spec).ok()) {
-        views.saw(&named(object), view);
+        views.saw(&key_of(object), view);
     }
 }
 
-/// The cluster an object is labelled with.
-fn labelled_with<K: Resource<DynamicType = ()>>(object: &K) -> Option<Key> {
+/// The cluster named by an object's label.
+fn cluster_of<K: Resource<DynamicType = ()>>(object: &K) -> Option<Key> {
     let name = object.labels().get(names::LABEL_CLUSTER)?.clone();
     Some(Key {
         namespace: ResourceExt::namespace(object).unwrap_or_default(),
@@ -392,9 +395,9 @@ fn labelled_with<K: Resource<DynamicType = ()>>(object: &K) -> Option<Key> {
     })
 }
 
-/// The cluster whose Service this is, by its name.
-fn served_by(service: &Service) -> Option<Key> {
-    let Key { namespace, name } = named(service);
+/// The cluster that a Service belongs to, derived from the Service's name.
+fn cluster_of_service(service: &Service) -> Option<Key> {
+    let Key { namespace, name } = key_of(service);
     let cluster = Access::ALL.iter().find_map(|access| {
         let cluster = name.strip_suffix(access.suffix())?;
         cluster.strip_suffix('-')
@@ -405,7 +408,7 @@ fn served_by(service: &Service) -> Option<Key> {
     })
 }
 
-/// Whether it is where the cluster's writers are led to. Of the others no change has to be noticed.
+/// Whether this is the cluster's read-write slice, the only slice whose changes matter.
 fn is_read_write(key: &Key, slice: &EndpointSlice) -> bool {
     let name = slice.name_any();
     [Family::V4, Family::V6]
@@ -413,27 +416,17 @@ fn is_read_write(key: &Key, slice: &EndpointSlice) -> bool {
         .any(|family| endpoint_slice::name(&key.name, Access::ReadWrite, family) == name)
 }
 
-/// What of a host that is there decides whether it takes which pods, as one number.
-fn what_matters(host: &Node) -> u64 {
-    let going = host.metadata.deletion_timestamp.is_some();
+/// Hash of the host fields that affect scheduling.
+fn scheduling_hash(host: &Node) -> u64 {
+    let terminating = host.metadata.deletion_timestamp.is_some();
     let mut hasher = DefaultHasher::new();
-    (host_ready(host) && !going, cordoned(host)).hash(&mut hasher);
+    (host_ready(host) && !terminating, cordoned(host)).hash(&mut hasher);
     host.labels().hash(&mut hasher);
     let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
     for taint in taints.into_iter().flatten() {
         (&taint.key, &taint.value, &taint.effect).hash(&mut hasher);
     }
     hasher.finish()
-}
-
-/// Whether the kubelet of a host calls it ready.
-#[must_use]
-pub fn host_ready(host: &Node) -> bool {
-    host.status
-        .as_ref()
-        .and_then(|status| status.conditions.as_ref())
-        .and_then(|conditions| conditions.iter().find(|c| c.type_ == "Ready"))
-        .is_none_or(|ready| ready.status == "True")
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! What of an object is kept in a cache: with thousands of pods, what nobody asks for is most of the
-//! memory. Whoever needs another field adds it here.
+//! Removes unused fields from cached objects. With thousands of pods they would take most of the
+//! memory. Code that needs another field must add it here.
 
 use std::fmt::Debug;
 
@@ -14,62 +14,62 @@ use kube::core::DeserializeGuard;
 use serde::de::DeserializeOwned;
 use standby_api::{StandbyCluster, StandbyView};
 
-/// What can be kept in a cache.
-pub(super) trait Kept:
+/// An object that can be cached.
+pub(super) trait Prune:
     Resource<DynamicType = ()> + DeserializeOwned + Clone + Debug + Send + Sync + 'static
 {
-    /// Takes off what nobody asks for.
-    fn slim(&mut self) {}
+    /// Removes the fields that the operator does not read.
+    fn prune(&mut self) {}
 }
 
-impl Kept for DeserializeGuard<StandbyCluster> {}
+impl Prune for DeserializeGuard<StandbyCluster> {}
 
-impl Kept for DeserializeGuard<StandbyView> {}
+impl Prune for DeserializeGuard<StandbyView> {}
 
-impl Kept for PersistentVolumeClaim {}
+impl Prune for PersistentVolumeClaim {}
 
-/// Where it runs and may run, and how it fares; what it shall run is told by an annotation (`built-from`).
-impl Kept for Pod {
-    fn slim(&mut self) {
-        // Of `NoExecute` they say nothing about where it may be put.
-        let placing = |all: Vec<Toleration>| -> Vec<Toleration> {
+/// Keeps placement and status. The `built-from` annotation stands in for the rest of the spec.
+impl Prune for Pod {
+    fn prune(&mut self) {
+        // `NoExecute` tolerations do not affect scheduling.
+        let for_scheduling = |all: Vec<Toleration>| -> Vec<Toleration> {
             let all = all.into_iter();
             all.filter(|it| it.effect.as_deref() != Some("NoExecute"))
                 .collect()
         };
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
-            tolerations: spec.tolerations.map(placing).map(tight),
+            tolerations: spec.tolerations.map(for_scheduling).map(shrink),
             ..PodSpec::default()
         });
         self.status = self.status.take().map(|status| PodStatus {
             phase: status.phase,
             pod_ip: status.pod_ip,
-            conditions: status.conditions.map(tight),
-            container_statuses: status.container_statuses.map(tight),
+            conditions: status.conditions.map(shrink),
+            container_statuses: status.container_statuses.map(shrink),
             ..PodStatus::default()
         });
     }
 }
 
-/// A list that was read has room for four at least.
-fn tight<T>(mut list: Vec<T>) -> Vec<T> {
+/// Frees spare capacity. A deserialized list has space for at least four elements.
+fn shrink<T>(mut list: Vec<T>) -> Vec<T> {
     list.shrink_to_fit();
     list
 }
 
-/// Which version of it stands there.
-impl Kept for EndpointSlice {
-    fn slim(&mut self) {
+/// Only the name and `resourceVersion` are needed.
+impl Prune for EndpointSlice {
+    fn prune(&mut self) {
         self.endpoints = Vec::new();
         self.ports = None;
         self.metadata.owner_references = None;
     }
 }
 
-/// Its name, and of what the operator sets only that which clients depend on.
-impl Kept for Service {
-    fn slim(&mut self) {
+/// Keeps the name, and the operator-managed fields that clients depend on.
+impl Prune for Service {
+    fn prune(&mut self) {
         self.metadata = ObjectMeta {
             name: self.metadata.name.take(),
             namespace: self.metadata.namespace.take(),
@@ -79,15 +79,15 @@ impl Kept for Service {
             type_: spec.type_,
             ports: spec
                 .ports
-                .map(|ports| ports.into_iter().map(as_set).collect()),
+                .map(|ports| ports.into_iter().map(managed_port_fields).collect()),
             ..ServiceSpec::default()
         });
         self.status = None;
     }
 }
 
-/// What the operator sets of a port.
-fn as_set(port: ServicePort) -> ServicePort {
+/// Keeps only the port fields that the operator sets.
+fn managed_port_fields(port: ServicePort) -> ServicePort {
     ServicePort {
         node_port: None,
         app_protocol: None,
@@ -95,9 +95,9 @@ fn as_set(port: ServicePort) -> ServicePort {
     }
 }
 
-/// Whether it takes pods; not which images it holds, which is most of it.
-impl Kept for Node {
-    fn slim(&mut self) {
+/// Keeps what affects scheduling. The image list, which is most of the object, is dropped.
+impl Prune for Node {
+    fn prune(&mut self) {
         self.spec = self.spec.take().map(|spec| NodeSpec {
             taints: spec.taints,
             unschedulable: spec.unschedulable,
@@ -117,13 +117,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_pod_it_is_kept_which_hosts_it_may_be_put_on() {
+    fn pod_keeps_its_host_and_scheduling_tolerations() {
         let everywhere = json!({"operator": "Exists"});
         let stays = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"});
         let pod = json!({"spec": {"nodeName": "h1", "containers": [], "tolerations": [everywhere, stays]}});
         let mut pod: Pod = serde_json::from_value(pod).expect("a pod");
-        pod.slim();
-        let spec = pod.spec.expect("it has one");
+        pod.prune();
+        let spec = pod.spec.expect("has a spec");
         assert_eq!(spec.node_name.as_deref(), Some("h1"));
         assert_eq!(json!(spec.tolerations), json!([everywhere]));
     }

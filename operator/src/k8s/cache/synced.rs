@@ -1,99 +1,103 @@
-//! Which caches have been filled, by namespace: one that is gone must not keep the operator from looking after
-//! the others. A cache that was filled once counts for good, however old it is.
+//! Tracks per namespace which caches have synced, so that a deleted namespace does not block the
+//! others. A cache stays synced after its first complete list.
 
 use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::limits::{NAMESPACE_REFUSED_MS, ms};
+use crate::limits::{NAMESPACE_FORBIDDEN_MS, ms};
 
-/// How far the cache of one kind is.
+/// Sync state of the cache for one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fill {
-    NotYet,
-    /// The API server says no.
-    Refused,
-    Once,
+enum SyncState {
+    Pending,
+    /// The operator is forbidden to list the kind.
+    Forbidden,
+    Synced,
 }
 
-/// The caches of each namespace, by kind; those of everything there is belong to none.
-type Caches = BTreeMap<Option<String>, BTreeMap<String, Fill>>;
+/// Sync state by namespace and kind. Cluster-wide caches have no namespace.
+type SyncStates = BTreeMap<Option<String>, BTreeMap<String, SyncState>>;
 
-/// Which caches have been filled; copies share it.
+/// Sync state of all caches. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Filled(watch::Sender<Caches>);
+pub(super) struct SyncTracker(watch::Sender<SyncStates>);
 
-/// One cache.
-pub(super) struct Filling {
-    all: Filled,
+/// Reports the sync state of one cache.
+pub(super) struct SyncHandle {
+    all: SyncTracker,
     namespace: Option<String>,
     kind: String,
 }
 
-impl Filled {
-    /// One more cache, to be filled.
-    pub fn expect(&self, namespace: Option<&str>, kind: &str) -> Filling {
-        let filling = Filling {
+impl SyncTracker {
+    /// Registers a cache that has yet to sync.
+    pub fn expect(&self, namespace: Option<&str>, kind: &str) -> SyncHandle {
+        let sync = SyncHandle {
             all: self.clone(),
             namespace: namespace.map(ToOwned::to_owned),
             kind: kind.to_owned(),
         };
-        filling.is(Fill::NotYet);
-        filling
+        sync.set(SyncState::Pending);
+        sync
     }
 
-    /// Whether everything of a namespace has been listed: half of it would look like losses.
-    pub fn is_whole(&self, namespace: &str) -> bool {
+    /// Whether all of a namespace's caches have synced. With partial caches, objects would appear
+    /// to be lost.
+    pub fn is_synced(&self, namespace: &str) -> bool {
         let caches = self.0.borrow();
         let kinds = caches.get(&Some(namespace.to_owned()));
         kinds.is_none_or(|kinds| missing(kinds).is_none())
     }
 
-    /// Waits until all are filled, but for those of namespaces that the API server refuses to list: these are
-    /// waited for only so long, and returned. Says meanwhile what is missing.
-    pub async fn all(&self, says: impl Fn(String)) -> Vec<String> {
-        let mut news = self.0.subscribe();
-        let whole = |caches: &Caches| {
+    /// Waits until all caches have synced, passing what is still missing to `report`. Namespaces
+    /// that cannot be listed are skipped after a timeout and returned.
+    pub async fn all(&self, report: impl Fn(String)) -> Vec<String> {
+        let mut updates = self.0.subscribe();
+        let all_synced = |caches: &SyncStates| {
             let first = caches.iter().find_map(first_missing);
             first.is_none_or(|first| {
-                says(format!("{first} have not been listed yet"));
+                report(format!("{first} have not been listed yet"));
                 false
             })
         };
-        let patience = ms(NAMESPACE_REFUSED_MS);
-        if timeout(patience, news.wait_for(whole)).await.is_ok() {
+        let grace_period = ms(NAMESPACE_FORBIDDEN_MS);
+        if timeout(grace_period, updates.wait_for(all_synced))
+            .await
+            .is_ok()
+        {
             return Vec::new();
         }
-        let but_refused = |caches: &Caches| {
-            whole(caches)
+        let synced_or_forbidden = |caches: &SyncStates| {
+            all_synced(caches)
                 || caches.iter().all(|(namespace, kinds)| {
-                    missing(kinds).is_none() || (namespace.is_some() && refused(kinds))
+                    missing(kinds).is_none() || (namespace.is_some() && forbidden(kinds))
                 })
         };
-        let caches = news.wait_for(but_refused).await;
-        let caches = caches.expect("its sender is ours");
-        let left_out = caches.iter().filter(|(_, kinds)| missing(kinds).is_some());
-        left_out.filter_map(|(name, _)| name.clone()).collect()
+        let caches = updates.wait_for(synced_or_forbidden).await;
+        let caches = caches.expect("self holds the sender");
+        let skipped = caches.iter().filter(|(_, kinds)| missing(kinds).is_some());
+        skipped.filter_map(|(name, _)| name.clone()).collect()
     }
 }
 
-impl Filling {
-    /// It was listed.
+impl SyncHandle {
+    /// Marks the cache as synced.
     pub fn done(&self) {
-        self.is(Fill::Once);
+        self.set(SyncState::Synced);
     }
 
-    /// The API server refuses to list it.
-    pub fn refused(&self) {
-        self.is(Fill::Refused);
+    /// Marks the cache as forbidden.
+    pub fn forbidden(&self) {
+        self.set(SyncState::Forbidden);
     }
 
-    fn is(&self, now: Fill) {
+    fn set(&self, now: SyncState) {
         self.all.0.send_if_modified(|caches| {
             let kinds = caches.entry(self.namespace.clone()).or_default();
             let before = kinds.get(&self.kind).copied();
-            let changed = before != Some(now) && before != Some(Fill::Once);
+            let changed = before != Some(now) && before != Some(SyncState::Synced);
             if changed {
                 kinds.insert(self.kind.clone(), now);
             }
@@ -102,12 +106,16 @@ impl Filling {
     }
 }
 
-fn missing(kinds: &BTreeMap<String, Fill>) -> Option<&str> {
-    let mut missing = kinds.iter().filter(|(_, fill)| **fill != Fill::Once);
+fn missing(kinds: &BTreeMap<String, SyncState>) -> Option<&str> {
+    let mut missing = kinds
+        .iter()
+        .filter(|(_, state)| **state != SyncState::Synced);
     missing.next().map(|(kind, _)| kind.as_str())
 }
 
-fn first_missing((namespace, kinds): (&Option<String>, &BTreeMap<String, Fill>)) -> Option<String> {
+fn first_missing(
+    (namespace, kinds): (&Option<String>, &BTreeMap<String, SyncState>),
+) -> Option<String> {
     let kind = missing(kinds)?;
     Some(match namespace {
         Some(namespace) => format!("{kind} of namespace {namespace}"),
@@ -115,6 +123,6 @@ fn first_missing((namespace, kinds): (&Option<String>, &BTreeMap<String, Fill>))
     })
 }
 
-fn refused(kinds: &BTreeMap<String, Fill>) -> bool {
-    kinds.values().any(|fill| *fill == Fill::Refused)
+fn forbidden(kinds: &BTreeMap<String, SyncState>) -> bool {
+    kinds.values().any(|state| *state == SyncState::Forbidden)
 }

@@ -1,14 +1,14 @@
-//! Caches of what is there, and of what the API server does not show.
+//! Tests of the caches, including with missing list permissions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
-use standby_operator_core::build::service;
+use standby_operator_core::resources::service;
 
 use super::*;
-use crate::limits::{NAMESPACE_REFUSED_MS, ms};
-use crate::test_support::{answering, cluster, failure};
+use crate::limits::{NAMESPACE_FORBIDDEN_MS, ms};
+use crate::test_support::{cluster, failure, mock_client};
 
 fn key(namespace: &str) -> Key {
     Key {
@@ -27,11 +27,11 @@ fn list(namespace: &str, plural: &str) -> Value {
     json!({"metadata": {"resourceVersion": "1"}, "items": if some { &clusters[..] } else { &[] }})
 }
 
-/// Caches of the namespaces `gone` and `shop`. Of the first, clusters are shown and the rest is refused, until
-/// it is `back`.
-fn caches(back: &Arc<AtomicBool>) -> Stores {
+/// Caches for the namespaces `gone` and `shop`. In `gone`, only clusters can be listed until `back`
+/// is set.
+fn start_caches(back: &Arc<AtomicBool>) -> Caches {
     let back = back.clone();
-    let client = answering(move |_, uri, _| {
+    let client = mock_client(move |_, uri, _| {
         if uri.contains("watch=") {
             return None;
         }
@@ -45,36 +45,36 @@ fn caches(back: &Arc<AtomicBool>) -> Stores {
     });
     let namespaces = ["gone".to_owned(), "shop".to_owned()];
     let stop = CancellationToken::new();
-    Stores::start(&client, &namespaces, Remembered::default(), &stop)
+    Caches::start(&client, &namespaces, ViewWatermarks::default(), &stop)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_namespace_that_is_gone_keeps_nobody_from_looking_after_the_others() {
+async fn forbidden_namespace_does_not_block_the_others() {
     let back = Arc::new(AtomicBool::new(false));
-    let (stores, readiness) = (caches(&back), Readiness::default());
-    let mut changes = stores.changes();
-    let patience = ms(NAMESPACE_REFUSED_MS);
-    let ready = tokio::time::timeout(patience * 2, stores.ready(&readiness));
-    ready.await.expect("it goes on without the namespace");
+    let (caches, readiness) = (start_caches(&back), Readiness::default());
+    let mut changes = caches.changes();
+    let grace_period = ms(NAMESPACE_FORBIDDEN_MS);
+    let ready = tokio::time::timeout(grace_period * 2, caches.ready(&readiness));
+    ready.await.expect("becomes ready without the namespace");
     assert_eq!(readiness.missing(), Vec::<String>::new());
-    // Its clusters without their pods would look as if they had lost them.
-    assert_eq!(stores.keys(), [key("shop")]);
-    assert!(stores.cluster(&key("gone")).is_none());
+    // Without their pods, its clusters would appear to have lost them.
+    assert_eq!(caches.keys(), [key("shop")]);
+    assert!(caches.cluster(&key("gone")).is_none());
 
     back.store(true, Ordering::Release);
-    while stores.keys().len() < 2 {
-        changes.recv().await.expect("it is told of what is listed");
+    while caches.keys().len() < 2 {
+        changes.recv().await.expect("a change follows each list");
     }
-    assert!(stores.cluster(&key("gone")).is_some());
+    assert!(caches.cluster(&key("gone")).is_some());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_namespace_that_is_refused_only_at_first_is_waited_for() {
+async fn briefly_forbidden_namespace_is_awaited() {
     let back = Arc::new(AtomicBool::new(false));
-    let (stores, readiness) = (caches(&back), Readiness::default());
-    let ready = stores.ready(&readiness);
+    let (caches, readiness) = (start_caches(&back), Readiness::default());
+    let ready = caches.ready(&readiness);
     let repair = async {
-        // Before it is asked for again.
+        // Before the list is retried.
         tokio::time::sleep(ms(500)).await;
         let missing = readiness.missing().join("\n");
         assert!(
@@ -84,46 +84,46 @@ async fn a_namespace_that_is_refused_only_at_first_is_waited_for() {
         back.store(true, Ordering::Release);
     };
     tokio::join!(ready, repair);
-    assert_eq!(stores.keys().len(), 2);
+    assert_eq!(caches.keys().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn clusters_are_looked_after_without_the_right_to_list_services() {
-    let client = answering(|_, uri, _| match uri {
+async fn caches_become_ready_without_permission_to_list_services() {
+    let client = mock_client(|_, uri, _| match uri {
         uri if uri.contains("watch=") => None,
         uri if uri.contains("/services") => Some((403, failure(403, "Forbidden"))),
         uri if uri.contains("/standbyclusters") => Some((200, list("shop", "standbyclusters"))),
         _ => Some((200, list("shop", "others"))),
     });
     let stop = CancellationToken::new();
-    let stores = Stores::start(&client, &[], Remembered::default(), &stop);
+    let caches = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
     let readiness = Readiness::default();
-    let ready = tokio::time::timeout(ms(NAMESPACE_REFUSED_MS), stores.ready(&readiness));
-    ready.await.expect("nobody waits for them");
-    assert_eq!(stores.keys(), [key("shop")]);
+    let ready = tokio::time::timeout(ms(NAMESPACE_FORBIDDEN_MS), caches.ready(&readiness));
+    ready.await.expect("readiness does not wait for Services");
+    assert_eq!(caches.keys(), [key("shop")]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_stands_as_long_as_nobody_changes_what_the_operator_sets() {
+async fn service_matches_unless_a_managed_field_changed() {
     let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster(), access));
     let (mut used, mut altered) = (json!(rw), json!(ro));
     used["spec"]["clusterIP"] = json!("10.96.0.7");
     used["metadata"]["annotations"] = json!({"somebody": "else"});
     altered["spec"]["type"] = json!("LoadBalancer");
     let listed = json!({"metadata": {"resourceVersion": "1"}, "items": [used, altered]});
-    let client = answering(move |_, uri, _| {
+    let client = mock_client(move |_, uri, _| {
         let services = uri.contains("/services") && !uri.contains("watch=");
         services.then(|| (200, listed.clone()))
     });
     let stop = CancellationToken::new();
-    let started = Stores::start(&client, &[], Remembered::default(), &stop);
+    let started = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
     let mut changes = started.changes();
     for _ in 0..2 {
         let woken = changes.recv().await;
         assert_eq!(woken, Ok(Change::Cluster(key("shop"))));
     }
-    // Told when the list is whole.
+    // Sent when the list is complete.
     assert_eq!(changes.recv().await, Ok(Change::Everything));
-    let stand = [&rw, &ro, &r].map(|wanted| started.stands(wanted));
-    assert_eq!(stand, [Some(true), Some(false), None]);
+    let matches_spec = [&rw, &ro, &r].map(|wanted| started.service_matches(wanted));
+    assert_eq!(matches_spec, [Some(true), Some(false), None]);
 }

@@ -1,6 +1,7 @@
-//! The highest view of each cluster that this process, or one before it in the same pod, has ever seen
-//! recorded, whether it led or not. It outlives an API server whose store is put back to an earlier state
-//! (V10), where everything that is written down goes back together. Never says what is recorded now.
+//! The highest recorded view of each cluster that this pod has seen, as leader or not.
+//!
+//! Restoring the API server's store from a backup rolls back every object at once. This watermark
+//! survives that and reveals it (V10). It is a lower bound, not the current view.
 
 use std::collections::HashMap;
 use std::fs;
@@ -15,90 +16,94 @@ use tracing::warn;
 
 use crate::context::Key;
 
-/// The views; copies share them.
+/// The highest view seen per cluster. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct Remembered(Arc<Mutex<Known>>);
+pub struct ViewWatermarks(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct Inner {
     views: HashMap<Key, View>,
-    /// Where they are kept for the next process: one file a cluster, in a folder for its namespace.
-    folder: Option<PathBuf>,
+    /// Where views are persisted across restarts, as `<namespace>/<cluster>.json`.
+    directory: Option<PathBuf>,
 }
 
-impl Remembered {
-    /// What a process before this one left in `folder`. What cannot be read there is not known.
+impl ViewWatermarks {
+    /// Loads the views that an earlier process persisted in `directory`, skipping unreadable files.
     #[must_use]
-    pub fn in_folder(folder: &Path) -> Self {
-        let views = load(folder).unwrap_or_else(|error| {
-            warn!(folder = %folder.display(), %error, "what was remembered cannot be read");
+    pub fn load_from(directory: &Path) -> Self {
+        let views = load(directory).unwrap_or_else(|error| {
+            warn!(directory = %directory.display(), %error, "failed to load the view watermarks");
             HashMap::new()
         });
-        Self(Arc::new(Mutex::new(Known {
+        Self(Arc::new(Mutex::new(Inner {
             views,
-            folder: Some(folder.to_owned()),
+            directory: Some(directory.to_owned()),
         })))
     }
 
-    /// A view was seen recorded. One of another identity takes the place of an earlier cluster's.
+    /// Raises the watermark to `view`. A view with a different cluster ID replaces the earlier
+    /// cluster's.
     pub fn saw(&self, key: &Key, view: View) {
         let mut all = self.0.lock();
         let known = all.views.get(key);
         if known.is_none_or(|known| view.supersedes(known)) {
-            all.keep(key, &view);
+            all.persist(key, &view);
             all.views.insert(key.clone(), view);
         }
     }
 
-    /// The highest view.
+    /// The highest view seen for a cluster.
     #[must_use]
     pub fn highest(&self, key: &Key) -> Option<View> {
         self.0.lock().views.get(key).cloned()
     }
 
-    /// The cluster is gone.
+    /// Removes the watermark of a deleted cluster.
     pub fn forget(&self, key: &Key) {
         let mut all = self.0.lock();
         all.views.remove(key);
-        if let Some(folder) = &all.folder {
-            // What is left does no harm: a later cluster of this name has another identity, or goes on with
-            // volumes that were kept, and then above this view.
-            let _ = fs::remove_file(file(folder, key));
+        if let Some(directory) = &all.directory {
+            // A leftover file is harmless: a later cluster with this name either has a different
+            // ID, or adopts the retained volumes and continues above this view.
+            let _ = fs::remove_file(file(directory, key));
         }
     }
 }
 
-impl Known {
-    /// Best effort: this process knows it anyway. In the chart the folder is in memory, so nothing hangs.
-    fn keep(&self, key: &Key, view: &View) {
-        let Some(folder) = &self.folder else { return };
-        let path = file(folder, key);
+impl Inner {
+    /// Best effort, since the view is also in memory. The chart mounts a tmpfs here, so the write
+    /// cannot block.
+    fn persist(&self, key: &Key, view: &View) {
+        let Some(directory) = &self.directory else {
+            return;
+        };
+        let path = file(directory, key);
         if let Err(error) = write(&path, view) {
-            warn!(file = %path.display(), %error, "a view is not remembered beyond this process");
+            warn!(file = %path.display(), %error, "failed to persist a view watermark");
         }
     }
 }
 
-fn file(folder: &Path, key: &Key) -> PathBuf {
-    folder
+fn file(directory: &Path, key: &Key) -> PathBuf {
+    directory
         .join(&key.namespace)
         .join(format!("{}.json", key.name))
 }
 
-/// A process that ends in the middle leaves the file as it was.
+/// Writes atomically, so that a crash leaves the previous contents.
 fn write(path: &Path, view: &View) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory)?;
     }
     let next = path.with_extension("next");
     fs::write(&next, serde_json::to_vec(&StandbyViewSpec::from(view))?)?;
     fs::rename(&next, path)
 }
 
-fn load(folder: &Path) -> io::Result<HashMap<Key, View>> {
-    fs::create_dir_all(folder)?;
+fn load(directory: &Path) -> io::Result<HashMap<Key, View>> {
+    fs::create_dir_all(directory)?;
     let mut views = HashMap::new();
-    for namespace in fs::read_dir(folder)? {
+    for namespace in fs::read_dir(directory)? {
         let namespace = namespace?;
         if !namespace.file_type()?.is_dir() {
             continue;
@@ -142,8 +147,8 @@ mod tests {
     }
 
     #[test]
-    fn an_older_view_changes_nothing_and_another_clusters_does() {
-        let views = Remembered::default();
+    fn older_view_is_ignored_but_another_cluster_id_replaces() {
+        let views = ViewWatermarks::default();
         let later = first("c1").promote(node());
         views.saw(&key(), later.clone());
         views.saw(&key(), first("c1"));
@@ -155,26 +160,29 @@ mod tests {
     }
 
     #[test]
-    fn the_next_process_of_the_same_pod_knows_what_this_one_saw() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let place = folder.path().join("views");
+    fn watermark_survives_a_restart() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = directory.path().join("views");
         let later = first("c1").promote(node());
-        let views = Remembered::in_folder(&place);
+        let views = ViewWatermarks::load_from(&place);
         views.saw(&key(), first("c1"));
         views.saw(&key(), later.clone());
         drop(views);
-        let next = Remembered::in_folder(&place);
+        let next = ViewWatermarks::load_from(&place);
         assert_eq!(next.highest(&key()), Some(later));
         next.forget(&key());
-        assert_eq!(Remembered::in_folder(&place).highest(&key()), None);
+        assert_eq!(ViewWatermarks::load_from(&place).highest(&key()), None);
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_is_nothing_to_remember() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = file(folder.path(), &key());
-        fs::create_dir_all(path.parent().expect("a folder")).expect("made");
+    fn corrupt_file_is_skipped() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = file(directory.path(), &key());
+        fs::create_dir_all(path.parent().expect("a directory")).expect("made");
         fs::write(&path, "half a vi").expect("written");
-        assert_eq!(Remembered::in_folder(folder.path()).highest(&key()), None);
+        assert_eq!(
+            ViewWatermarks::load_from(directory.path()).highest(&key()),
+            None
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The watches that fill the caches. Never decides what a change means.
+//! The watches that feed the caches.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -20,16 +20,16 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::prune::Kept;
-use super::synced::Filled;
-use super::{Change, Scoped, what_matters};
+use super::prune::Prune;
+use super::synced::SyncTracker;
+use super::{Change, Scoped, scheduling_hash};
 use crate::context::Key;
 use crate::limits::{API_LIST_MS, WATCH_SECONDS, ms};
 
-/// A watch that begins anew with a list after every failure. Going on where it was would be cheaper, but
-/// a store that was put back to an earlier backup counts its versions from there again: the API server
-/// would say nothing until they have caught up with what was seen before. A list that is not answered is a
-/// failure too.
+/// A watch that relists after every failure, including a list that times out.
+///
+/// Resuming would be cheaper, but a store restored from a backup reuses old resource versions, and
+/// a resumed watch would stay silent until they caught up.
 fn relisting<K>(
     api: Api<K>,
     config: watcher::Config,
@@ -43,7 +43,7 @@ where
         async move {
             let event = if listing {
                 let page = timeout(ms(API_LIST_MS), events.next()).await;
-                page.unwrap_or_else(|late| Some(Err(unanswered(late))))?
+                page.unwrap_or_else(|late| Some(Err(list_timeout(late))))?
             } else {
                 events.next().await?
             };
@@ -52,32 +52,33 @@ where
                 Ok(Event::InitDone) => false,
                 _ => listing,
             };
-            let goes_on = event.as_ref().err().is_none_or(is_overloaded);
-            let goes_on = goes_on.then_some((events, listing));
-            Some((event, goes_on))
+            let resumes = event.as_ref().err().is_none_or(is_overloaded);
+            let resumes = resumes.then_some((events, listing));
+            Some((event, resumes))
         }
     })
 }
 
-fn unanswered(late: Elapsed) -> watcher::Error {
+fn list_timeout(late: Elapsed) -> watcher::Error {
     watcher::Error::InitialListFailed(kube::Error::Service(late.into()))
 }
 
-/// Whether the API server only asks for patience: a new list would cost it more, and nothing was put back.
+/// Whether the API server is only rate limiting. Its store was not restored, and a relist would add
+/// load.
 fn is_overloaded(error: &watcher::Error) -> bool {
     const TOO_MANY_REQUESTS: u16 = 429;
     matches!(error, watcher::Error::WatchStartFailed(kube::Error::Api(status))
         if status.code == TOO_MANY_REQUESTS)
 }
 
-/// Whether the API server said that we may not list it: so it does of a namespace that is gone, with our
-/// role there.
-fn is_refused(error: &watcher::Error) -> bool {
+/// Whether listing is forbidden, as it is once a namespace has been deleted along with the
+/// operator's role.
+fn is_forbidden(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status))
         if status.is_forbidden())
 }
 
-/// What matters of each host, as it was seen last.
+/// Each host's last scheduling hash, and the list in which it was last seen.
 #[derive(Debug, Default)]
 struct KnownHosts {
     hosts: HashMap<String, (u64, u64)>,
@@ -85,37 +86,37 @@ struct KnownHosts {
 }
 
 impl KnownHosts {
-    /// Whether something that matters has changed.
+    /// Records a host and returns whether it changed in a relevant way.
     fn saw(&mut self, host: &Node, gone: bool) -> bool {
         if gone {
             self.hosts.remove(&host.name_any());
             return true;
         }
-        let now = what_matters(host);
+        let now = scheduling_hash(host);
         let before = self.hosts.insert(host.name_any(), (now, self.lists));
         before.is_none_or(|(before, _)| before != now)
     }
 
-    /// A list is whole. Of a host that went while nobody watched nothing else tells: what no list has
-    /// shown since the last one is forgotten.
+    /// Called when a list is complete. Drops the hosts that it did not contain, since a host
+    /// deleted while the watch was down produces no event.
     fn listed(&mut self) {
         self.hosts.retain(|_, (_, list)| *list == self.lists);
         self.lists += 1;
     }
 }
 
-/// What every watch needs.
+/// Parameters shared by all watches.
 pub(super) struct Watch<'a> {
     pub client: &'a Client,
-    /// Empty: all.
+    /// Empty means all namespaces.
     pub namespaces: &'a [String],
     pub stop: &'a CancellationToken,
     pub changes: &'a broadcast::Sender<Change>,
-    pub filled: &'a Filled,
+    pub synced: &'a SyncTracker,
 }
 
 impl Watch<'_> {
-    /// Watches objects of namespaces; counts in `lists` how often they were listed.
+    /// Watches a namespaced kind, and counts completed lists in `lists`.
     pub fn scoped<K>(
         &self,
         config: &watcher::Config,
@@ -123,7 +124,7 @@ impl Watch<'_> {
         key: impl Fn(&K, bool) -> Option<Key> + Clone + Send + Sync + 'static,
     ) -> Scoped<K>
     where
-        K: Kept + Resource<Scope = NamespaceResourceScope>,
+        K: Prune + Resource<Scope = NamespaceResourceScope>,
     {
         let apis: Vec<(Option<&str>, Api<K>)> = if self.namespaces.is_empty() {
             vec![(None, Api::all(self.client.clone()))]
@@ -147,7 +148,7 @@ impl Watch<'_> {
         )
     }
 
-    /// Hosts report often; only whether they are ready and take which pods matters.
+    /// Watches hosts. They update often, so only changes to readiness or scheduling are reported.
     pub fn hosts(&self, version: Arc<AtomicU64>) -> Store<Node> {
         let known = Arc::<Mutex<KnownHosts>>::default();
         let (changed, listed) = (version.clone(), known.clone());
@@ -161,7 +162,7 @@ impl Watch<'_> {
                 version.fetch_add(1, Ordering::Release);
                 Some(Change::Host)
             },
-            // A new list shows itself only when it is whole.
+            // A relist becomes visible in the store only when it is complete.
             move || {
                 listed.lock().listed();
                 changed.fetch_add(1, Ordering::Release);
@@ -177,43 +178,43 @@ impl Watch<'_> {
         listed: impl Fn() + Send + Sync + 'static,
     ) -> Store<K>
     where
-        K: Kept,
+        K: Prune,
     {
         let (store, writer) = reflector::store();
         let (changes, stop) = (self.changes.clone(), self.stop.clone());
-        let filling = self.filled.expect(namespace, &K::plural(&()));
+        let sync = self.synced.expect(namespace, &K::plural(&()));
         let config = config.timeout(WATCH_SECONDS);
         tokio::spawn(async move {
             let events = relisting(api, config)
                 .default_backoff()
                 .modify(|object: &mut K| {
-                    // Who wrote which field is most of a small object.
+                    // Managed fields make up most of a small object.
                     object.managed_fields_mut().clear();
-                    object.slim();
+                    object.prune();
                 })
                 .reflect(writer);
             let mut events = std::pin::pin!(events.take_until(stop.cancelled_owned()));
             while let Some(event) = events.next().await {
-                let told = match &event {
+                let notification = match &event {
                     Ok(Event::Apply(object) | Event::InitApply(object)) => change(object, false),
                     Ok(Event::Delete(object)) => change(object, true),
                     Ok(Event::Init) => None,
                     Ok(Event::InitDone) => {
                         listed();
-                        filling.done();
+                        sync.done();
                         Some(Change::Everything)
                     }
                     Err(error) => {
-                        if is_refused(error) {
-                            filling.refused();
+                        if is_forbidden(error) {
+                            sync.forbidden();
                         }
-                        warn!(kind = %K::kind(&()), %error, "watching failed; trying again");
+                        warn!(kind = %K::kind(&()), %error, "watch failed; retrying");
                         None
                     }
                 };
-                if let Some(told) = told {
-                    // Nobody listens while this replica does not lead.
-                    let _ = changes.send(told);
+                if let Some(notification) = notification {
+                    // There is no receiver while this replica is not the leader.
+                    let _ = changes.send(notification);
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Who goes first, by virtual time.
+//! Tests of call ordering, in virtual time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,187 +9,196 @@ use tokio::time::{Instant, sleep};
 use super::*;
 use standby_operator_core::limits::LEASE_CALL_MS;
 
-/// How long an API server's processor is busy with a call.
+/// CPU time that the API server spends on one call.
 const CALL: Duration = Duration::from_millis(5);
-const PROCESSORS: usize = 2;
+const CPUS: usize = 2;
 
-/// An API server that everybody shares: what it has begun slows down the rest.
+/// A shared API server on which calls in flight delay all others.
 struct Server {
-    processors: Semaphore,
-    line: Line,
+    cpus: Semaphore,
+    limiter: PriorityLimiter,
 }
 
 impl Server {
     fn new() -> Arc<Self> {
         Arc::new(Self {
-            processors: Semaphore::new(PROCESSORS),
-            line: Line::new(),
+            cpus: Semaphore::new(CPUS),
+            limiter: PriorityLimiter::new(),
         })
     }
 
-    async fn call(&self, rank: Rank) {
-        let _turn = self.line.turn(rank).await.expect("a turn in time");
-        let _processor = self.processors.acquire().await.expect("never closed");
+    async fn call(&self, priority: Priority) {
+        let _permit = self
+            .limiter
+            .acquire(priority)
+            .await
+            .expect("a permit in time");
+        let _cpu = self.cpus.acquire().await.expect("never closed");
         sleep(CALL).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_fifty_failovers_need_is_done_before_all_else_that_their_clusters_want() {
+async fn failover_calls_overtake_queued_background_calls() {
     const CLUSTERS: usize = 50;
-    const USUAL_EACH: usize = 12;
+    const BACKGROUND_PER_CLUSTER: usize = 12;
     let server = Server::new();
-    let begun = Instant::now();
-    let mut usual = JoinSet::new();
-    let mut announced = JoinSet::new();
+    let started = Instant::now();
+    let mut background = JoinSet::new();
+    let mut failovers = JoinSet::new();
     for _ in 0..CLUSTERS {
-        for _ in 0..USUAL_EACH {
+        for _ in 0..BACKGROUND_PER_CLUSTER {
             let server = server.clone();
-            usual.spawn(async move { server.call(Rank::Usual).await });
+            background.spawn(async move { server.call(Priority::Background).await });
         }
     }
-    // Status, Events and labels are on their way when the first failover is decided.
+    // Status, Event and label writes are already in flight when the first failover starts.
     tokio::task::yield_now().await;
     for _ in 0..CLUSTERS {
         let server = server.clone();
-        announced.spawn(async move {
-            // The view, then the address.
-            server.call(Rank::Failover).await;
-            server.call(Rank::Failover).await;
+        failovers.spawn(async move {
+            // The view, then the endpoint.
+            server.call(Priority::Failover).await;
+            server.call(Priority::Failover).await;
         });
     }
-    while announced.join_next().await.is_some() {}
-    // What had begun before, and nothing else, was in the way.
-    let before = u32::try_from(2 * CLUSTERS + API_USUAL_CALLS_MAX).expect("small");
-    let processors = u32::try_from(PROCESSORS).expect("small");
+    while failovers.join_next().await.is_some() {}
+    // Only calls that were already in flight delayed the failovers.
+    let before = u32::try_from(2 * CLUSTERS + API_BACKGROUND_CALLS_MAX).expect("small");
+    let cpus = u32::try_from(CPUS).expect("small");
     assert!(
-        begun.elapsed() <= CALL * before.div_ceil(processors),
+        started.elapsed() <= CALL * before.div_ceil(cpus),
         "{:?}",
-        begun.elapsed()
+        started.elapsed()
     );
-    while usual.join_next().await.is_some() {}
+    while background.join_next().await.is_some() {}
 }
 
 #[tokio::test(start_paused = true)]
-async fn failovers_without_end_hold_up_the_rest_only_for_so_long() {
-    let line = Line::new();
-    let _failover = line.turn(Rank::Failover).await;
-    for rank in [Rank::First, Rank::Usual] {
-        let begun = Instant::now();
-        assert!(line.turn(rank).await.is_some());
-        assert_eq!(begun.elapsed(), ms(API_PASS_MS));
+async fn continuous_failover_calls_do_not_starve_others() {
+    let limiter = PriorityLimiter::new();
+    let _failover = limiter.acquire(Priority::Failover).await;
+    for priority in [Priority::Takeover, Priority::Background] {
+        let started = Instant::now();
+        assert!(limiter.acquire(priority).await.is_some());
+        assert_eq!(started.elapsed(), ms(API_YIELD_MAX_MS));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failover_waits_for_nobody_of_a_lower_rank() {
-    let line = Line::new();
+async fn failover_call_does_not_wait_for_lower_priorities() {
+    let limiter = PriorityLimiter::new();
     let mut others = Vec::new();
-    for _ in 0..API_USUAL_CALLS_MAX {
-        others.push(line.turn(Rank::Usual).await);
+    for _ in 0..API_BACKGROUND_CALLS_MAX {
+        others.push(limiter.acquire(Priority::Background).await);
     }
-    for _ in 0..API_FIRST_CALLS_MAX {
-        // They let nobody pass: usual calls rank below.
-        others.push(line.turn(Rank::First).await);
+    for _ in 0..API_TAKEOVER_CALLS_MAX {
+        // These do not wait, because the calls above have a lower priority.
+        others.push(limiter.acquire(Priority::Takeover).await);
     }
-    let begun = Instant::now();
-    assert!(line.turn(Rank::Failover).await.is_some());
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    let started = Instant::now();
+    assert!(limiter.acquire(Priority::Failover).await.is_some());
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_was_given_up_while_it_waited_is_let_pass_no_more() {
-    let line = Line::new();
-    let mut under_way = Vec::new();
-    for _ in 0..API_HOT_CALLS_MAX {
-        under_way.push(line.turn(Rank::Failover).await);
+async fn canceled_call_does_not_delay_lower_priorities() {
+    let limiter = PriorityLimiter::new();
+    let mut in_flight = Vec::new();
+    for _ in 0..API_FAILOVER_CALLS_MAX {
+        in_flight.push(limiter.acquire(Priority::Failover).await);
     }
-    let given_up = timeout(CALL, line.turn(Rank::Failover)).await;
-    assert!(given_up.is_err());
-    drop(under_way);
-    let begun = Instant::now();
-    assert!(line.turn(Rank::Usual).await.is_some());
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    let canceled = timeout(CALL, limiter.acquire(Priority::Failover)).await;
+    assert!(canceled.is_err());
+    drop(in_flight);
+    let started = Instant::now();
+    assert!(limiter.acquire(Priority::Background).await.is_some());
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_never_gets_a_place_is_told_so() {
-    let line = Line::new();
-    let mut under_way = Vec::new();
-    for _ in 0..API_USUAL_CALLS_MAX {
-        under_way.push(line.turn(Rank::Usual).await);
+async fn acquire_times_out_without_a_free_permit() {
+    let limiter = PriorityLimiter::new();
+    let mut in_flight = Vec::new();
+    for _ in 0..API_BACKGROUND_CALLS_MAX {
+        in_flight.push(limiter.acquire(Priority::Background).await);
     }
-    let begun = Instant::now();
-    assert!(line.turn(Rank::Usual).await.is_none());
-    assert_eq!(begun.elapsed(), ms(API_LINE_MS));
+    let started = Instant::now();
+    assert!(limiter.acquire(Priority::Background).await.is_none());
+    assert_eq!(started.elapsed(), ms(API_QUEUE_TIMEOUT_MS));
 }
 
-/// An API server whose every call takes a processor this long.
+/// CPU time per call on a slow API server.
 const SLOW_CALL: Duration = Duration::from_millis(120);
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_api_server_is_left_room_for_the_lease() {
+async fn lease_renewals_stay_fast_on_a_slow_api_server() {
     let server = Server::new();
-    let mut usual = JoinSet::new();
+    let mut background = JoinSet::new();
     for _ in 0..300 {
         let server = server.clone();
-        usual.spawn(async move {
-            let Some(_turn) = server.line.turn(Rank::Usual).await else {
+        background.spawn(async move {
+            let Some(_permit) = server.limiter.acquire(Priority::Background).await else {
                 return;
             };
-            let _processor = server.processors.acquire().await.expect("never closed");
+            let _cpu = server.cpus.acquire().await.expect("never closed");
             sleep(SLOW_CALL).await;
         });
     }
-    // The lease is renewed beside the line.
+    // Lease renewals bypass the limiter.
     let mut longest = Duration::ZERO;
     for _ in 0..10 {
         sleep(Duration::from_secs(1)).await;
-        let begun = Instant::now();
-        let _processor = server.processors.acquire().await.expect("never closed");
+        let started = Instant::now();
+        let _cpu = server.cpus.acquire().await.expect("never closed");
         sleep(SLOW_CALL).await;
-        longest = longest.max(begun.elapsed());
+        longest = longest.max(started.elapsed());
     }
     assert!(longest < ms(LEASE_CALL_MS) / 2, "{longest:?}");
-    usual.shutdown().await;
+    background.shutdown().await;
 }
 
 #[test]
-fn places_go_with_slow_calls_and_come_back_with_quick_ones() {
-    let (slow, quick) = (ms(API_SLOW_CALL_MS), Duration::from_millis(20));
-    let mut usual = Allowance {
-        places: API_USUAL_CALLS_MAX,
-        quick: 0,
+fn limit_shrinks_on_slow_calls_and_grows_on_fast_ones() {
+    let (slow, fast) = (ms(API_SLOW_CALL_MS), Duration::from_millis(20));
+    let mut background = AdaptiveLimit {
+        permits: API_BACKGROUND_CALLS_MAX,
+        fast: 0,
     };
-    assert_eq!(usual.after(quick), Change::None);
-    for _ in API_USUAL_CALLS_MIN..API_USUAL_CALLS_MAX {
-        assert_eq!(usual.after(slow), Change::OneLess);
+    assert_eq!(background.after(fast), Change::None);
+    for _ in API_BACKGROUND_CALLS_MIN..API_BACKGROUND_CALLS_MAX {
+        assert_eq!(background.after(slow), Change::Decrease);
     }
-    assert_eq!(usual.after(slow), Change::None);
-    assert_eq!(usual.places, API_USUAL_CALLS_MIN);
+    assert_eq!(background.after(slow), Change::None);
+    assert_eq!(background.permits, API_BACKGROUND_CALLS_MIN);
     let mut calls = 0;
-    while usual.places < API_USUAL_CALLS_MAX {
-        usual.after(quick);
+    while background.permits < API_BACKGROUND_CALLS_MAX {
+        background.after(fast);
         calls += 1;
     }
-    let steps = API_USUAL_CALLS_MIN..API_USUAL_CALLS_MAX;
+    let steps = API_BACKGROUND_CALLS_MIN..API_BACKGROUND_CALLS_MAX;
     assert_eq!(calls, steps.sum::<usize>());
-    assert_eq!(usual.after(quick), Change::None);
+    assert_eq!(background.after(fast), Change::None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn as_many_calls_are_let_go_as_there_are_places() {
-    let line = Line::new();
+async fn available_permits_follow_the_adaptive_limit() {
+    let limiter = PriorityLimiter::new();
     for _ in 0..3 {
-        let mut turns = Vec::new();
-        for _ in 0..API_USUAL_CALLS_MIN {
-            turns.push(line.turn(Rank::Usual).await.expect("a place"));
+        let mut held = Vec::new();
+        for _ in 0..API_BACKGROUND_CALLS_MIN {
+            held.push(
+                limiter
+                    .acquire(Priority::Background)
+                    .await
+                    .expect("a permit"),
+            );
         }
         sleep(ms(API_SLOW_CALL_MS)).await;
-        drop(turns);
+        drop(held);
     }
-    let under_way = 3 * API_USUAL_CALLS_MIN;
-    let places = line.places[Rank::Usual as usize].available_permits();
-    assert_eq!(places, API_USUAL_CALLS_MAX - under_way);
-    assert_eq!(line.usual.lock().places, places);
+    let in_flight = 3 * API_BACKGROUND_CALLS_MIN;
+    let permits = limiter.permits[Priority::Background as usize].available_permits();
+    assert_eq!(permits, API_BACKGROUND_CALLS_MAX - in_flight);
+    assert_eq!(limiter.background.lock().permits, permits);
 }

@@ -1,4 +1,4 @@
-//! How a node is reached: TCP and TLS, one connection for one session. Nothing is dialled anew here.
+//! Opens the TCP and TLS connection for one session with a node.
 
 use std::io;
 
@@ -16,7 +16,7 @@ use crate::nodes::tls::OperatorTls;
 /// A session with a node. Dropping it closes the connection.
 pub(super) type Connection = OperatorSession<TlsStream<TcpStream>>;
 
-/// Connects, and makes sure of who answers.
+/// Connects to a node and verifies its certificate.
 pub(super) async fn open(target: &Target, tls: &OperatorTls) -> Result<Connection, SessionError> {
     let name = ServerName::try_from(target.pod.clone())?;
     let connector = TlsConnector::from(tls.config()?);

@@ -1,4 +1,4 @@
-//! The stream against a control server of our own on loopback, with real certificates.
+//! Tests of the stream against a fake node on loopback, with real certificates.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use standby_control::session::{NodeSession, OperatorSession, PROTOCOL};
 use standby_control::v1;
+use standby_core::detect::{Detector, Loss, Thresholds};
 use standby_core::{ClusterId, Epoch, Micros, NodeId, View};
-use standby_operator_core::build::pki::{Authority, Issued, Subject};
-use standby_operator_core::detect::{Detector, Loss, Thresholds};
 use standby_operator_core::observe::Stream as State;
+use standby_operator_core::resources::pki::{Authority, Issued, Subject};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc, watch};
@@ -25,15 +25,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Common, Heard, NodeStream, Orders, SessionError, Target, Task};
 use crate::clock::Clock;
-use crate::limits::{NODE_SESSION_SILENT_MS, ms};
+use crate::limits::{NODE_SESSION_TIMEOUT_MS, ms};
 use crate::nodes::tls::OperatorTls;
 use crate::test_support::key;
 
-/// Far above anything these tests wait for.
+/// Generous timeout for everything these tests wait for.
 const LIMIT: Duration = Duration::from_secs(20);
 const QUEUE: usize = 1_024;
 
-/// A node that hands on every order and answers it with a report.
+/// A node that forwards each command to the test and replies with a report.
 struct FakeNode {
     orders: mpsc::Sender<v1::Order>,
     volume: String,
@@ -75,7 +75,7 @@ fn issue(authority: &Authority, subject: &Subject<'_>) -> Issued {
 }
 
 fn server_config(issued: &Issued) -> ServerConfig {
-    // As the process does at its start; a second time is no error here.
+    // `main` does this at startup. Another test may have installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_slice(issued.ca_pem.as_bytes());
@@ -87,7 +87,7 @@ fn server_config(issued: &Issued) -> ServerConfig {
     let mut config = ServerConfig::builder()
         .with_client_cert_verifier(verifier.expect("a verifier"))
         .with_single_cert(chain.expect("certificates"), key.expect("a key"))
-        .expect("they fit");
+        .expect("the key matches the certificate");
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     config
 }
@@ -100,8 +100,8 @@ async fn node(authority: &Authority, pod: &str) -> Node {
     };
     let issued = issue(authority, &subject);
     let tls = TlsAcceptor::from(Arc::new(server_config(&issued)));
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+    let address = listener.local_addr().expect("valid address");
     let (send, orders) = mpsc::channel(QUEUE);
     let stop = CancellationToken::new();
     let stopped = stop.clone();
@@ -113,7 +113,7 @@ async fn node(authority: &Authority, pod: &str) -> Node {
         let serve = async {
             loop {
                 let (stream, _) = listener.accept().await.expect("a connection");
-                // Whoever is not let in, or does not let us, is another's to notice.
+                // Handshake failures are checked on the client side.
                 if let Ok(stream) = tls.accept(stream).await {
                     node.session(stream).await;
                 }
@@ -137,11 +137,11 @@ impl Node {
         let order = timeout(LIMIT, self.orders.recv())
             .await
             .expect("in time")
-            .expect("an order");
+            .expect("a command");
         order.order.expect("a kind")
     }
 
-    async fn next_but_pings(&mut self) -> v1::order::Order {
+    async fn next_non_ping(&mut self) -> v1::order::Order {
         loop {
             let order = self.next().await;
             if !matches!(order, v1::order::Order::Ping(_)) {
@@ -159,7 +159,7 @@ struct Operator {
 }
 
 fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
-    // As the process does at its start; a second time is no error here.
+    // `main` does this at startup. Another test may have installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let issued = issue(authority, &Subject::Operator);
     let tls = OperatorTls::new(
@@ -191,19 +191,19 @@ fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
 }
 
 impl Operator {
-    /// Waits until the stream's state is as asked, looking whenever it wakes the operator.
-    async fn until(&self, asked: impl Fn(&State, bool) -> bool) {
-        let look = async {
+    /// Waits until the stream's state satisfies `condition`, checking at every wake-up.
+    async fn until(&self, condition: impl Fn(&State, bool) -> bool) {
+        let poll = async {
             loop {
                 let woken = self.wake.notified();
                 let (state, report) = self.stream.state(self.clock.now(), &Thresholds::default());
-                if asked(&state, report.is_some()) {
+                if condition(&state, report.is_some()) {
                     return;
                 }
                 woken.await;
             }
         };
-        timeout(LIMIT, look).await.expect("in time");
+        timeout(LIMIT, poll).await.expect("in time");
     }
 }
 
@@ -220,7 +220,7 @@ fn push() -> Arc<v1::PushView> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_wakes_the_operator_and_orders_are_sent_when_they_change() {
+async fn report_wakes_the_actor_and_changed_commands_are_sent() {
     let authority = authority();
     let mut node = node(&authority, "db-1").await;
     let operator = dial(&authority, "db-1", node.address);
@@ -231,25 +231,28 @@ async fn a_report_wakes_the_operator_and_orders_are_sent_when_they_change() {
         push: Some(push()),
         step_down: None,
     });
-    let told = node.next_but_pings().await;
+    let received = node.next_non_ping().await;
     assert!(
-        matches!(told, v1::order::Order::PushView(ref said) if *said == *push()),
-        "{told:?}"
+        matches!(received, v1::order::Order::PushView(ref pushed) if *pushed == *push()),
+        "{received:?}"
     );
     operator.stream.order(Orders {
         push: Some(push()),
         step_down: Some(Epoch(1)),
     });
-    node.next_but_pings().await;
-    let told = node.next_but_pings().await;
+    node.next_non_ping().await;
+    let received = node.next_non_ping().await;
     assert!(
-        matches!(told, v1::order::Order::StepDown(v1::StepDown { epoch: 1 })),
-        "{told:?}"
+        matches!(
+            received,
+            v1::order::Order::StepDown(v1::StepDown { epoch: 1 })
+        ),
+        "{received:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_session_begins_with_what_the_node_has_to_know() {
+async fn new_session_starts_with_the_current_commands() {
     let authority = authority();
     let mut node = node(&authority, "db-1").await;
     let operator = dial(&authority, "db-1", node.address);
@@ -257,8 +260,11 @@ async fn a_new_session_begins_with_what_the_node_has_to_know() {
         push: Some(push()),
         step_down: None,
     });
-    let told = node.next_but_pings().await;
-    assert!(matches!(told, v1::order::Order::PushView(_)), "{told:?}");
+    let received = node.next_non_ping().await;
+    assert!(
+        matches!(received, v1::order::Order::PushView(_)),
+        "{received:?}"
+    );
     let report = {
         operator.until(|_, reported| reported).await;
         operator
@@ -266,19 +272,19 @@ async fn a_new_session_begins_with_what_the_node_has_to_know() {
             .state(operator.clock.now(), &Thresholds::default())
             .1
     };
-    let report = report.expect("it reported");
+    let report = report.expect("has a report");
     assert_eq!(report.node, NodeId::new("db-1", "00ff"));
     assert_eq!(report.pod_uid, "uid");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_connection_counts_at_once() {
+async fn refused_connection_is_an_immediate_loss() {
     let authority = authority();
     let node = node(&authority, "db-1").await;
     let operator = dial(&authority, "db-1", node.address);
     operator.until(|_, reported| reported).await;
     node.stop.cancel();
-    node.ended.await.expect("the server ends");
+    node.ended.await.expect("the server stops");
     drop(node.orders);
     operator
         .until(|state, _| *state == State::Lost(Loss::Refused))
@@ -318,7 +324,7 @@ fn task(
     }
 }
 
-fn alone(ping: Duration) -> (Task, watch::Sender<Orders>) {
+fn unconnected_task(ping: Duration) -> (Task, watch::Sender<Orders>) {
     let (_, tls) = watch::channel(None);
     let (orders, ordered) = watch::channel(Orders::default());
     let mut task = task(SocketAddr::from(([127, 0, 0, 1], 1)), tls, ordered);
@@ -327,11 +333,11 @@ fn alone(ping: Duration) -> (Task, watch::Sender<Orders>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_whose_node_takes_nothing_ends_so_that_the_next_one_tells_it() {
-    let (mut task, orders) = alone(Duration::from_hours(1));
+async fn session_closes_when_the_node_stops_reading() {
+    let (mut task, orders) = unconnected_task(Duration::from_hours(1));
     let (io, _node) = tokio::io::duplex(16);
-    let told = async {
-        // Each is another, and none is taken.
+    let received = async {
+        // Every command differs from the last, and the node reads none.
         for client in 0.. {
             let push = v1::PushView {
                 client_url: format!("https://{client:01024}"),
@@ -346,28 +352,28 @@ async fn a_session_whose_node_takes_nothing_ends_so_that_the_next_one_tells_it()
     };
     let ended = tokio::select! {
         ended = task.exchange(OperatorSession::new(io)) => ended,
-        () = told => unreachable!("it never ends"),
+        () = received => unreachable!("the loop is infinite"),
     };
-    let said = ended.expect_err("no room").to_string();
-    assert!(said.contains("bytes wait to be sent"), "{said}");
+    let pushed = ended.expect_err("the send buffer is full").to_string();
+    assert!(pushed.contains("bytes wait to be sent"), "{pushed}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_node_is_dialled_anew() {
-    let (mut task, _orders) = alone(Duration::from_millis(250));
+async fn silent_session_times_out() {
+    let (mut task, _orders) = unconnected_task(Duration::from_millis(250));
     let (io, _node) = tokio::io::duplex(1 << 20);
     let begun = tokio::time::Instant::now();
     let ended = task.exchange(OperatorSession::new(io)).await;
     assert!(matches!(ended, Err(SessionError::Timeout)), "{ended:?}");
     let after = begun.elapsed();
-    assert!(after <= ms(NODE_SESSION_SILENT_MS) * 2, "{after:?}");
-    assert!(!task.established, "nothing was heard");
+    assert!(after <= ms(NODE_SESSION_TIMEOUT_MS) * 2, "{after:?}");
+    assert!(!task.established, "no report was received");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_slowest_heartbeats_there_may_be_keep_a_session() {
-    // spec.failover.detection.heartbeatIntervalMs goes up to this.
-    let (mut task, _orders) = alone(Duration::from_secs(5));
+async fn longest_heartbeat_interval_keeps_the_session_open() {
+    // The maximum of spec.failover.detection.heartbeatIntervalMs.
+    let (mut task, _orders) = unconnected_task(Duration::from_secs(5));
     let (io, node) = tokio::io::duplex(1 << 20);
     let (send, mut heard) = mpsc::channel(QUEUE);
     let node = async move {
@@ -379,18 +385,18 @@ async fn the_slowest_heartbeats_there_may_be_keep_a_session() {
     };
     let pings = async {
         for _ in 0..10 {
-            heard.recv().await.expect("the session stands");
+            heard.recv().await.expect("the session stays open");
         }
     };
     tokio::select! {
         ended = task.exchange(OperatorSession::new(io)) => panic!("{ended:?}"),
-        () = node => panic!("the node ended it"),
+        () = node => panic!("the node closed the session"),
         () = pings => {}
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_another_name_is_not_talked_to() {
+async fn node_with_the_wrong_certificate_name_is_rejected() {
     let authority = authority();
     let mut node = node(&authority, "db-2").await;
     let issued = issue(&authority, &Subject::Operator);
@@ -403,8 +409,14 @@ async fn a_node_with_another_name_is_not_talked_to() {
     let (_keep, tls_known) = watch::channel(None);
     let (_orders, orders) = watch::channel(Orders::default());
     let mut task = task(node.address, tls_known, orders);
-    let error = task.session(&tls).await.expect_err("the name is another");
+    let error = task
+        .session(&tls)
+        .await
+        .expect_err("the name does not match");
     assert!(matches!(error, SessionError::Handshake(_)), "{error}");
-    assert!(!error.refused(), "a wrong name is no refused connection");
-    assert!(node.orders.try_recv().is_err(), "no order reached it");
+    assert!(!error.refused(), "a wrong name is not a refused connection");
+    assert!(
+        node.orders.try_recv().is_err(),
+        "no command reached the node"
+    );
 }

@@ -1,4 +1,4 @@
-//! Pieces of work against an API server that refuses some of it.
+//! Tests of background work against an API server that rejects some requests.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,17 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::test_support::{answering, cluster, context, context_of, failure, key, serve};
+use crate::test_support::{cluster, context, context_of, failure, key, mock_client, serve};
 
-/// What an API server keeps, by path.
-type Kept = Arc<Mutex<BTreeMap<String, Value>>>;
+/// The mock API server's objects, by path.
+type Prune = Arc<Mutex<BTreeMap<String, Value>>>;
 
-/// A context whose API server keeps what it is sent, but for one object that it refuses.
-fn keeping(refused: &'static str) -> (Context, Kept) {
-    let kept = Kept::default();
-    let all = kept.clone();
-    let client = answering(move |method, uri, sent| {
+/// Creates a context whose API server stores every object except the one whose path ends in
+/// `rejected`.
+fn storing_context(rejected: &'static str) -> (Context, Prune) {
+    let objects_by_path = Prune::default();
+    let all = objects_by_path.clone();
+    let client = mock_client(move |method, uri, sent| {
         let mut path = uri.split('?').next().unwrap_or_default().to_owned();
         if method == Method::POST {
             let name = sent["metadata"]["name"].as_str().unwrap_or_default();
@@ -25,7 +26,7 @@ fn keeping(refused: &'static str) -> (Context, Kept) {
         }
         let mut all = all.lock();
         if method == Method::POST || method == Method::PATCH {
-            if path.ends_with(refused) {
+            if path.ends_with(rejected) {
                 return Some((403, failure(403, "Forbidden")));
             }
             all.insert(path.clone(), sent);
@@ -34,13 +35,13 @@ fn keeping(refused: &'static str) -> (Context, Kept) {
         Some(found.map_or_else(|| (404, failure(404, "NotFound")), |found| (200, found)))
     });
     let (unanswered, _) = context();
-    (context_of(client, unanswered.stores), kept)
+    (context_of(client, unanswered.caches), objects_by_path)
 }
 
 fn work(actions: impl IntoIterator<Item = Action>) -> Work {
     let planned = |action| PlannedAction {
         action,
-        why: "of the test".into(),
+        why: "test".into(),
     };
     Work {
         cluster: Arc::new(cluster()),
@@ -60,12 +61,15 @@ fn create_pod(node: &str) -> Action {
     Action::CreatePod { node: node.into() }
 }
 
-fn holds(kept: &Kept, path: &str) -> bool {
-    kept.lock().keys().any(|kept| kept.ends_with(path))
+fn holds(objects_by_path: &Prune, path: &str) -> bool {
+    objects_by_path
+        .lock()
+        .keys()
+        .any(|objects_by_path| objects_by_path.ends_with(path))
 }
 
 #[tokio::test]
-async fn a_name_that_is_taken_keeps_no_later_step_up() {
+async fn name_conflict_does_not_block_later_steps() {
     let (context, mut server) = context();
     let work = Work {
         volumes: vec!["pv-2".into()],
@@ -78,52 +82,59 @@ async fn a_name_that_is_taken_keeps_no_later_step_up() {
     serve(&mut server, 200, json!({"metadata": {"name": "db-1"}})).await;
     let (method, _) = serve(&mut server, 200, json!({"metadata": {"name": "pv-2"}})).await;
     assert_eq!(method, Method::GET);
-    let done = run.await.expect("it ends");
-    assert!(done.volumes.know("pv-2"));
+    let done = run.await.expect("task finishes");
+    assert!(done.volumes.is_known("pv-2"));
     assert_eq!(done.failed, Some("actions"));
-    let told: Vec<_> = done.notices.iter().map(|notice| notice.reason).collect();
-    assert_eq!(told, ["NameTaken"]);
+    let events_seen: Vec<_> = done.notices.iter().map(|notice| notice.reason).collect();
+    assert_eq!(events_seen, ["NameTaken"]);
 }
 
-/// As when somebody made it a load balancer for some addresses only: it cannot become what it was.
+/// For example, a user made it a load balancer with source ranges, which prevents changing the type
+/// back.
 #[tokio::test]
-async fn a_service_that_is_refused_keeps_nothing_else_up() {
-    let (context, kept) = keeping("/services/db-rw");
+async fn rejected_service_does_not_block_other_objects() {
+    let (context, objects_by_path) = storing_context("/services/db-rw");
     let work = Work {
         objects: Some(vec!["db-1".into()]),
         budget: Some(Budget(Some(1))),
         ..work([create_pod("db-1")])
     };
     let done = run(&context, &key(), work).await;
-    for made in [
+    for outcome in [
         "/services/db-ro",
         "/poddisruptionbudgets/db",
         "/secrets/db-1-tls",
         "/pods/db-1",
     ] {
-        assert!(holds(&kept, made), "{made}");
+        assert!(holds(&objects_by_path, outcome), "{outcome}");
     }
-    assert_eq!(done.failed, None, "pods wait for nothing");
-    assert!(matches!(done.objects, Some((_, true))), "it is tried again");
-    let told: Vec<_> = done.notices.iter().map(|notice| &notice.message).collect();
-    assert_eq!(told, ["cannot apply Service db-rw: Forbidden"]);
+    assert_eq!(done.failed, None, "pods are not delayed");
+    assert!(
+        matches!(done.objects, Some((_, true))),
+        "the objects are retried"
+    );
+    let events_seen: Vec<_> = done.notices.iter().map(|notice| &notice.message).collect();
+    assert_eq!(events_seen, ["cannot apply Service db-rw: Forbidden"]);
 }
 
 #[tokio::test]
-async fn a_pod_whose_secret_is_refused_is_not_made_and_the_others_are() {
-    let (context, kept) = keeping("/secrets/db-4-tls");
+async fn rejected_secret_blocks_only_its_own_pod() {
+    let (context, objects_by_path) = storing_context("/secrets/db-4-tls");
     let work = work([create_pod("db-4"), create_pod("db-2")]);
     let done = run(&context, &key(), work).await;
-    assert!(!holds(&kept, "/pods/db-4"), "it could not start");
-    assert!(holds(&kept, "/pods/db-2"));
+    assert!(
+        !holds(&objects_by_path, "/pods/db-4"),
+        "the pod could not start without its Secret"
+    );
+    assert!(holds(&objects_by_path, "/pods/db-2"));
     assert_eq!(done.failed, Some("actions"));
 }
 
 #[tokio::test]
-async fn the_identity_of_a_ca_that_was_made_with_a_pod_is_taken_and_the_others_are_looked_at() {
-    let (context, kept) = keeping("/nothing");
+async fn new_ca_reloads_the_identity_and_marks_certificates_outdated() {
+    let (context, objects_by_path) = storing_context("/nothing");
     let done = run(&context, &key(), work([create_pod("db-1")])).await;
-    let stored = kept.lock()["/api/v1/namespaces/shop/secrets/db-operator-tls"].clone();
+    let stored = objects_by_path.lock()["/api/v1/namespaces/shop/secrets/db-operator-tls"].clone();
     let stored: Secret = serde_json::from_value(stored).expect("a Secret");
     assert_eq!(
         done.tls.as_deref(),
@@ -135,5 +146,5 @@ async fn the_identity_of_a_ca_that_was_made_with_a_pod_is_taken_and_the_others_a
         ..work([create_pod("db-2")])
     };
     let done = run(&context, &key(), next).await;
-    assert!(!done.outdated, "it is the same");
+    assert!(!done.outdated, "the identity is unchanged");
 }

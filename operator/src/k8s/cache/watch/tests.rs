@@ -1,4 +1,4 @@
-//! Caches against a scripted API server.
+//! Tests of the watches against a mock API server.
 
 use std::pin::pin;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::*;
-use crate::k8s::cache::labelled_with;
+use crate::k8s::cache::cluster_of;
 use crate::test_support::{self, failure, serve};
 
 fn pods(version: &str, names: &[&str]) -> serde_json::Value {
@@ -19,21 +19,21 @@ fn pods(version: &str, names: &[&str]) -> serde_json::Value {
         "items": items})
 }
 
-/// What a watch of all namespaces needs.
-struct Whole {
+/// Fixture for a watch of all namespaces.
+struct Fixture {
     client: Client,
     stop: CancellationToken,
     changes: broadcast::Sender<Change>,
-    filled: Filled,
+    synced: SyncTracker,
 }
 
-impl Whole {
+impl Fixture {
     fn with(client: Client) -> Self {
         Self {
             client,
             stop: CancellationToken::new(),
             changes: broadcast::channel(8).0,
-            filled: Filled::default(),
+            synced: SyncTracker::default(),
         }
     }
 
@@ -43,13 +43,13 @@ impl Whole {
             namespaces: &[],
             stop: &self.stop,
             changes: &self.changes,
-            filled: &self.filled,
+            synced: &self.synced,
         }
     }
 }
 
-/// What is asked for after a watch was answered with `code`.
-async fn asked_after(code: u16) -> String {
+/// The query of the request that follows a watch that failed with `code`.
+async fn query_after(code: u16) -> String {
     let (client, mut server) = test_support::server("shop");
     let script = async {
         serve(&mut server, 200, pods("900", &["db-1"])).await;
@@ -60,26 +60,26 @@ async fn asked_after(code: u16) -> String {
     let events = relisting(Api::<Pod>::all(client), watcher::Config::default());
     tokio::select! {
         query = script => query,
-        () = events.for_each(async |_| {}) => unreachable!("a watch has no end"),
+        () = events.for_each(async |_| {}) => unreachable!("a watch never ends"),
     }
 }
 
 #[tokio::test]
-async fn only_an_api_server_that_asks_for_patience_is_spared_a_new_list() {
-    let query = asked_after(429).await;
-    let goes_on = query.contains("watch=") && query.contains("resourceVersion=900");
-    assert!(goes_on, "{query}");
-    let query = asked_after(503).await;
+async fn only_rate_limiting_resumes_without_a_relist() {
+    let query = query_after(429).await;
+    let resumes = query.contains("watch=") && query.contains("resourceVersion=900");
+    assert!(resumes, "{query}");
+    let query = query_after(503).await;
     assert!(!query.contains("watch="), "{query}");
 }
 
 #[tokio::test]
-async fn a_watch_that_failed_begins_with_a_list_so_that_a_store_put_back_is_seen() {
+async fn failed_watch_relists_and_sees_a_restored_store() {
     let (client, mut server) = test_support::server("shop");
     let api: Api<Pod> = Api::all(client);
     let script = tokio::spawn(async move {
         serve(&mut server, 200, pods("900", &["db-1"])).await;
-        serve(&mut server, 500, failure(500, "the store is put back")).await;
+        serve(&mut server, 500, failure(500, "the store was restored")).await;
         let (request, answer) = server.next_request().await.expect("a request");
         let query = request.uri().query().unwrap_or_default().to_owned();
         let body = serde_json::to_vec(&pods("100", &["db-2"])).expect("json");
@@ -90,7 +90,7 @@ async fn a_watch_that_failed_begins_with_a_list_so_that_a_store_put_back_is_seen
     let mut listed = Vec::new();
     let mut failures = 0;
     while listed.len() < 2 {
-        match events.next().await.expect("it goes on") {
+        match events.next().await.expect("the stream continues") {
             Ok(Event::InitApply(pod)) => listed.push(pod.name_any()),
             Ok(_) => {}
             Err(_) => failures += 1,
@@ -100,37 +100,37 @@ async fn a_watch_that_failed_begins_with_a_list_so_that_a_store_put_back_is_seen
         (listed, failures),
         (vec!["db-1".to_owned(), "db-2".to_owned()], 1)
     );
-    let query = script.await.expect("the script ended");
+    let query = script.await.expect("script finishes");
     assert!(!query.contains("watch="), "a list, not a watch: {query}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_after_a_watch_that_broke_is_counted() {
+async fn relist_is_counted() {
     let (client, mut server) = test_support::server("shop");
     tokio::spawn(async move {
         serve(&mut server, 200, pods("900", &["db-1"])).await;
-        serve(&mut server, 500, failure(500, "the store is put back")).await;
+        serve(&mut server, 500, failure(500, "the store was restored")).await;
         serve(&mut server, 200, pods("100", &["db-1"])).await;
         // The next watch stays open.
         server.next_request().await.expect("a request");
     });
-    let whole = Whole::with(client);
-    let mut news = whole.changes.subscribe();
+    let all_synced = Fixture::with(client);
+    let mut updates = all_synced.changes.subscribe();
     let lists = Arc::<AtomicU64>::default();
-    let _pods = whole
+    let _pods = all_synced
         .watch()
         .scoped(&watcher::Config::default(), &lists, |pod: &Pod, _| {
-            labelled_with(pod)
+            cluster_of(pod)
         });
     for count in 1..=2 {
-        // Told when it has been counted.
-        assert_eq!(news.recv().await, Ok(Change::Everything));
+        // Sent after the list has been counted.
+        assert_eq!(updates.recv().await, Ok(Change::Everything));
         assert_eq!(lists.load(Ordering::Acquire), count);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_that_goes_wakes_nobody_unless_it_is_somebodys() {
+async fn deletion_is_reported_only_for_objects_of_a_cluster() {
     let (client, mut server) = test_support::server("shop");
     let event = |kind: &str, name: &str| {
         json!({"type": kind, "object": {"kind": "Pod", "apiVersion": "v1",
@@ -146,19 +146,22 @@ async fn an_object_that_goes_wakes_nobody_unless_it_is_somebodys() {
         // The next watch stays open.
         server.next_request().await.expect("a request");
     });
-    let whole = Whole::with(client);
-    let mut news = whole.changes.subscribe();
-    let _pods = whole.watch().scoped(
+    let all_synced = Fixture::with(client);
+    let mut updates = all_synced.changes.subscribe();
+    let _pods = all_synced.watch().scoped(
         &watcher::Config::default(),
         &Arc::default(),
-        |pod: &Pod, _| labelled_with(pod).filter(|key| key.name == "db"),
+        |pod: &Pod, _| cluster_of(pod).filter(|key| key.name == "db"),
     );
-    assert_eq!(news.recv().await, Ok(Change::Everything));
-    assert_eq!(news.recv().await, Ok(Change::Cluster(test_support::key())));
+    assert_eq!(updates.recv().await, Ok(Change::Everything));
+    assert_eq!(
+        updates.recv().await,
+        Ok(Change::Cluster(test_support::key()))
+    );
 }
 
 #[test]
-fn hosts_that_are_gone_are_forgotten() {
+fn deleted_hosts_are_dropped() {
     let host = |name: &str| Node {
         metadata: kube::api::ObjectMeta {
             name: Some(name.into()),
@@ -170,16 +173,16 @@ fn hosts_that_are_gone_are_forgotten() {
     assert!(known.saw(&host("a"), false) && known.saw(&host("b"), false));
     known.listed();
     assert!(!known.saw(&host("a"), false), "nothing changed");
-    assert!(known.saw(&host("a"), true), "it went");
+    assert!(known.saw(&host("a"), true), "the host was deleted");
     assert_eq!(known.hosts.len(), 1);
-    // A list that no longer holds the other one.
+    // The next list no longer contains `b`.
     known.saw(&host("c"), false);
     known.listed();
     assert_eq!(known.hosts.keys().collect::<Vec<_>>(), ["c"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_that_is_never_answered_is_asked_for_again() {
+async fn unanswered_list_is_retried() {
     let (client, mut server) = test_support::server("shop");
     let api: Api<Pod> = Api::all(client);
     let script = tokio::spawn(async move {
@@ -193,24 +196,24 @@ async fn a_list_that_is_never_answered_is_asked_for_again() {
     }));
     let next = timeout(ms(API_LIST_MS * 2), listed.next()).await;
     assert_eq!(next.expect("in time").as_deref(), Some("db-1"));
-    script.await.expect("the script ended");
+    script.await.expect("script finishes");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_on_which_nothing_comes_is_begun_anew_within_a_minute() {
-    let (begun, mut watches) = tokio::sync::mpsc::unbounded_channel();
-    let client = test_support::answering(move |_, uri, _| {
+async fn idle_watch_restarts_within_a_minute() {
+    let (watch_started, mut watches) = tokio::sync::mpsc::unbounded_channel();
+    let client = test_support::mock_client(move |_, uri, _| {
         if uri.contains("watch=") {
-            // Fails only when the test has ended.
-            let _ = begun.send(Instant::now());
+            // Fails only after the test has finished.
+            let _ = watch_started.send(Instant::now());
             return None;
         }
         Some((200, pods("900", &["db-1"])))
     });
-    let whole = Whole::with(client);
-    let _hosts = whole.watch().hosts(Arc::default());
+    let all_synced = Fixture::with(client);
+    let _hosts = all_synced.watch().hosts(Arc::default());
     let first = watches.recv().await.expect("a watch");
-    let second = watches.recv().await.expect("another one");
+    let second = watches.recv().await.expect("a second watch");
     let silent = second - first;
     assert!(silent < ms(60_000), "{silent:?}");
 }

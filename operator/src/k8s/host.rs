@@ -1,0 +1,56 @@
+//! Readiness, cordons and taints of hosts.
+
+use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
+
+/// Taints that mark a host as cordoned or about to be removed.
+const REMOVAL_TAINTS: [&str; 4] = [
+    "node.kubernetes.io/unschedulable",
+    "ToBeDeletedByClusterAutoscaler",
+    "karpenter.sh/disrupted",
+    "karpenter.sh/disruption",
+];
+/// Whether a host is cordoned or about to be drained.
+#[must_use]
+pub fn cordoned(host: &Node) -> bool {
+    cordons(host, &[])
+}
+
+/// Whether a host is cordoned for pods with these tolerations. A pod that tolerates the taint would
+/// be scheduled there again.
+#[must_use]
+pub fn cordons(host: &Node, tolerations: &[Toleration]) -> bool {
+    let Some(spec) = &host.spec else { return false };
+    let unschedulable = (spec.unschedulable == Some(true)).then(|| Taint {
+        key: REMOVAL_TAINTS[0].to_owned(),
+        effect: "NoSchedule".to_owned(),
+        ..Taint::default()
+    });
+    let removal = |taint: &&Taint| REMOVAL_TAINTS.contains(&taint.key.as_str());
+    let taints = spec.taints.iter().flatten().filter(removal);
+    let untolerated = |taint: &Taint| !tolerations.iter().any(|one| tolerates(one, taint));
+    taints.chain(&unschedulable).any(untolerated)
+}
+
+/// Whether the kubelet reports the host as ready.
+#[must_use]
+pub fn host_ready(host: &Node) -> bool {
+    host.status
+        .as_ref()
+        .and_then(|status| status.conditions.as_ref())
+        .and_then(|conditions| conditions.iter().find(|c| c.type_ == "Ready"))
+        .is_none_or(|ready| ready.status == "True")
+}
+
+/// Whether a toleration matches a taint.
+#[must_use]
+pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let effect = toleration.effect.as_deref().unwrap_or("");
+    let key = toleration.key.as_deref().unwrap_or("");
+    let exists = toleration.operator.as_deref() == Some("Exists");
+    (effect.is_empty() || effect == taint.effect)
+        && ((key.is_empty() && exists)
+            || (key == taint.key
+                && (exists
+                    || toleration.value.as_deref().unwrap_or("")
+                        == taint.value.as_deref().unwrap_or(""))))
+}
