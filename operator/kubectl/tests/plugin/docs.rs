@@ -3,7 +3,7 @@
 
 use crate::golden::{folder, rewrites};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/kubectl.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kubectl.md");
 
 /// The page with every example replaced by its golden file.
 fn with_examples(page: &str) -> String {
