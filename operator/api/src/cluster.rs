@@ -1,11 +1,10 @@
-//! `StandbyCluster`: what people ask for.
+//! The `StandbyCluster` resource and its spec.
 //!
-//! The rules that can be told from one resource, or from its old and new form, stand here as CEL and
-//! are enforced by the API server; what needs more is checked by the operator. Defaults are part of
-//! the API and are filled in by the API server.
+//! The API server applies the defaults, which are part of the API, and enforces as CEL every rule
+//! that needs only the object and its previous version. The operator checks the rest.
 //!
-//! Messages name what was given where the cost limits of CEL let them: a number turned into text has
-//! no known length, and no message with one fits.
+//! Validation messages quote the rejected value only if it is a string: CEL cannot bound the length
+//! of a formatted number, so such a message would exceed the cost limit.
 
 #![allow(
     clippy::doc_markdown,
@@ -13,7 +12,7 @@
 )]
 #![allow(
     clippy::duplicated_attributes,
-    reason = "printer columns of the same type are no duplicates"
+    reason = "printer columns of the same type are not duplicates"
 )]
 
 use std::collections::BTreeMap;
@@ -49,13 +48,13 @@ use crate::status::StandbyClusterStatus;
         name = "Ready",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status",
-        description = "Whether every node runs and the cluster is available and safe"
+        description = "Whether every node is healthy and the cluster is available and safe"
     ),
     printcolumn(
         name = "Status",
         type_ = "string",
         json_path = ".status.phase",
-        description = "What is happening, in one line"
+        description = "One-line summary of the cluster's state"
     ),
     printcolumn(
         name = "Primary",
@@ -67,26 +66,28 @@ use crate::status::StandbyClusterStatus;
         name = "Sync-Standby",
         type_ = "string",
         json_path = ".status.synchronousStandby",
-        description = "The nodes that have every acknowledged write"
+        description = "The synchronous standbys"
     ),
     printcolumn(
         name = "Replicas",
         type_ = "string",
         json_path = ".status.nodesReady",
-        description = "Nodes that are ready, of those asked for"
+        description = "Ready nodes out of desired nodes"
     ),
     printcolumn(
         name = "Safe",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Safe\")].status",
-        description = "Whether losing the primary now would lose nothing"
+        description = "Whether a failover now would lose no acknowledged write"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 40").message(Message::Expression(
-        "'metadata.name must have at most 40 characters, was \"' + self.metadata.name + '\": names of pods and Services are made from it'".into()
+        "'metadata.name must have at most 40 characters, was \"' + self.metadata.name + '\": pod \
+         and Service names are derived from it'".into()
     )),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message(Message::Expression(
-        "'metadata.name must start with a letter and hold only a-z, 0-9 and -, was \"' + self.metadata.name + '\": Services are named after it'".into()
+        "'metadata.name must start with a letter and contain only a-z, 0-9 and -, was \"' + \
+         self.metadata.name + '\": Services are named after it'".into()
     ))
 )]
 #[serde(rename_all = "camelCase")]
@@ -99,62 +100,63 @@ use crate::status::StandbyClusterStatus;
     ))
 )]
 pub struct StandbyClusterSpec {
-    /// The protocol that clients speak. Cannot be changed.
+    /// The client protocol. Immutable.
     #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("interface cannot be changed: make a new cluster"))]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("interface is immutable: create a new cluster"))]
     pub interface: Interface,
-    /// How many nodes, each with a full copy: one primary, one synchronous standby, and read
-    /// replicas.
+    /// Number of nodes. Each holds a full copy: one primary, one synchronous standby, and the rest
+    /// are read replicas. 1 requires durability Available.
     #[serde(default = "instances_default")]
     #[schemars(range(min = 1, max = 9))]
     pub instances: i32,
-    /// What happens to writes when no synchronous standby is left. Strict: they wait until another
-    /// node has everything. Available: the primary may acknowledge by itself.
+    /// What happens to writes when there is no synchronous standby. Strict: they wait until another
+    /// node is in sync. Available: the primary may acknowledge them alone.
     #[serde(default)]
     pub durability: Durability,
-    /// How a primary proves to a linearizable read that it still leads. Leased: for 0.3 s after the synchronous
-    /// standby has confirmed it, it need not ask again. Confirmed: it asks for every read, which is for virtual
-    /// machines that are paused at times and do not count that time.
+    /// How the primary verifies its role before a linearizable read. Leased: a confirmation from
+    /// the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it
+    /// on virtual machines whose monotonic clock stops while they are paused.
     #[serde(default)]
     pub reads: Reads,
-    /// Who promotes, and when a node counts as failed.
+    /// Failover policy and failure detection.
     #[serde(default)]
     pub failover: Failover,
-    /// When planned moves may happen.
+    /// When planned disruptions may happen.
     #[serde(default)]
     pub maintenance: Maintenance,
-    /// Whether the cluster sleeps: no pods run, and volumes and recorded view are kept as they are.
+    /// Stops all pods and keeps the volumes and the recorded view.
     #[serde(default)]
     pub hibernated: bool,
-    /// The volume of each node.
+    /// The persistent volume of each node.
     pub storage: Storage,
-    /// CPU and memory of each node.
+    /// Compute resources of each node.
     #[serde(default)]
     pub resources: Resources,
-    /// Encryption and certificates.
+    /// TLS settings.
     #[serde(default)]
     pub tls: Tls,
-    /// Where the pods may run.
+    /// Pod scheduling constraints.
     #[serde(default)]
     pub placement: Placement,
-    /// Which nodes the Services lead to.
+    /// Endpoint selection for the cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
-    /// Who may reach the pods.
+    /// The NetworkPolicy for the cluster's pods.
     #[serde(default)]
     pub network_policy: NetworkPolicyOptions,
-    /// The image of the storage node. Default: the one that belongs to the operator.
+    /// Container image of the nodes. Defaults to the node image configured in the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// When the image is pulled. Default: as Kubernetes decides from the image's tag.
+    /// Image pull policy. Defaults to the Kubernetes default for the image's tag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<ImagePullPolicy>,
-    /// Names of Secrets with the credentials for pulling the image.
+    /// Names of Secrets with credentials for pulling the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     pub image_pull_secrets: Vec<String>,
-    /// Labels and annotations for the pods, beside the operator's own.
+    /// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
+    /// reserved.
     #[serde(default)]
     pub pod_metadata: PodMetadata,
     /// Settings of the etcd interface.
@@ -163,8 +165,8 @@ pub struct StandbyClusterSpec {
 }
 
 impl StandbyClusterSpec {
-    /// What stands in for a specification that cannot be read: every field at its default, but volumes are
-    /// kept. Nothing must be built from it.
+    /// A placeholder for a spec that cannot be parsed: all defaults, except that volumes are
+    /// retained. Do not build resources from it.
     #[must_use]
     pub fn for_unread() -> Self {
         Self {
@@ -194,7 +196,7 @@ impl StandbyClusterSpec {
     }
 }
 
-/// The protocol that clients speak.
+/// The client protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Interface {
     /// etcd v3.
@@ -202,125 +204,128 @@ pub enum Interface {
     Etcd,
 }
 
-/// What happens to writes when no synchronous standby is left (V7).
+/// What happens to writes when there is no synchronous standby (V7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
-    /// Writes wait until another node has everything.
+    /// Writes wait until another node is in sync.
     #[default]
     Strict,
-    /// The primary may acknowledge by itself; automatic failover is off meanwhile.
+    /// The primary may acknowledge writes alone; automatic failover is off while it does.
     Available,
 }
 
-/// How a primary proves to a linearizable read that it still leads (V5).
+/// How the primary verifies its role before a linearizable read (V5).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Reads {
-    /// By a lease.
+    /// With a read lease.
     #[default]
     Leased,
-    /// By a round trip for every read.
+    /// With a round trip to the synchronous standby for every read.
     Confirmed,
 }
 
-/// Who promotes, and when a node counts as failed.
+/// Failover policy and failure detection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Failover {
-    /// Automatic: the operator promotes the synchronous standby. Manual: it raises the alarm and
-    /// waits for the annotation standby.dev/promote.
+    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
+    /// failure and waits for the standby.dev/promote annotation.
     #[serde(default)]
     pub mode: FailoverMode,
-    /// When a node counts as failed.
+    /// Failure detection thresholds.
     #[serde(default)]
     pub detection: Detection,
-    /// A pod whose host has been away for so many milliseconds is made anew elsewhere: with its volume where that can be
-    /// used, with an empty one only when the host's Node object is gone and others have everything.
+    /// How long a host may be unreachable before its pod is recreated on another host, in
+    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
+    /// if the host's Node object is gone and other nodes are in sync.
     #[serde(default = "replace_after_ms_default")]
     #[schemars(range(min = 1_000, max = 86_400_000))]
     pub replace_after_ms: i64,
-    /// Where the primary should be. It decides among nodes that have everything, and a primary that
-    /// is elsewhere is moved back by a switchover inside a maintenance window.
+    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
+    /// is switched back during a maintenance window.
     #[serde(default)]
     pub preference: Preference,
-    /// How many failovers may follow each other without proof that the primary has ended.
+    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
+    /// gone is always failed over.
     #[serde(default)]
     pub limit: FailoverLimit,
 }
 
-/// Where the primary should be, the best first. What is named in neither list comes last.
+/// Preferred locations of the primary, best first. Nodes that match neither list rank last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Preference {
-    /// Zones (label topology.kubernetes.io/zone of the Kubernetes node), the best first.
+    /// Preferred zones (the host's topology.kubernetes.io/zone label), best first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
-    #[x_kube(validation = Rule::new("self.all(z, self.exists_one(y, y == z))").message("zones must not name a zone twice"))]
+    #[x_kube(validation = Rule::new("self.all(z, self.exists_one(y, y == z))").message("zones must not contain duplicates"))]
     pub zones: Vec<String>,
-    /// Pods of the cluster, the best first. They count before zones.
+    /// Preferred pod names, best first. Takes precedence over zones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
-    #[x_kube(validation = Rule::new("self.all(n, self.exists_one(m, m == n))").message("nodes must not name a node twice"))]
+    #[x_kube(validation = Rule::new("self.all(n, self.exists_one(m, m == n))").message("nodes must not contain duplicates"))]
     pub nodes: Vec<String>,
 }
 
-/// How many failovers may follow each other without proof that the primary has ended. A primary
-/// whose container or pod is known to be gone is always failed over.
+/// Rate limit for failovers without proof that the primary has terminated. A primary whose
+/// container or pod is known to be gone is always failed over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverLimit {
-    /// So many.
+    /// Number of such failovers within withinMs after which further ones are delayed.
     #[serde(default = "failover_count_default")]
     #[schemars(range(min = 1, max = 10))]
     pub count: i32,
-    /// Within so many milliseconds.
+    /// Length of the rate limit's window, in milliseconds.
     #[serde(default = "failover_within_ms_default")]
     #[schemars(range(min = 1_000, max = 86_400_000))]
     pub within_ms: i64,
 }
 
-/// When planned moves may happen: a rolling restart, and moving the primary to a preferred place.
+/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Maintenance {
-    /// The windows. Empty: at any time.
+    /// Maintenance windows. If empty, maintenance may happen at any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub windows: Vec<MaintenanceWindow>,
 }
 
-/// A time that comes again and again.
+/// A recurring maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
-    /// When it opens, as five fields of cron: minute, hour, day of the month, month, day of the week.
+    /// Start of the window as a five-field cron expression: minute, hour, day of month, month, day
+    /// of week.
     #[schemars(length(min = 9, max = 128))]
     #[x_kube(validation = Rule::new("self.matches('^[^ ]+( [^ ]+){4}$')").message(Message::Expression(
         "'schedule must have five fields separated by single spaces (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into()
     )))]
     pub schedule: String,
-    /// The time zone of the schedule, as in the IANA database, such as Europe/Berlin.
+    /// IANA time zone of the schedule, such as Europe/Berlin.
     #[serde(default = "time_zone_default")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')").message(Message::Expression(
-        "'timeZone must be a name of the IANA database, such as Europe/Berlin, was \"' + self + '\"'".into()
+        "'timeZone must be an IANA time zone name, such as Europe/Berlin, was \"' + self + '\"'".into()
     )))]
     pub time_zone: String,
-    /// How long it stays open, in minutes.
+    /// Length of the window, in minutes.
     #[schemars(range(min = 1, max = 10_080))]
     pub duration_minutes: i32,
 }
 
-/// Who promotes.
+/// Who decides to fail over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FailoverMode {
     /// The operator.
     #[default]
     Automatic,
-    /// A person.
+    /// The administrator.
     Manual,
 }
 
-/// When a node counts as failed.
+/// Failure detection thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -332,121 +337,123 @@ pub enum FailoverMode {
         .message("silenceMinMs must be at least twice heartbeatIntervalMs")
 )]
 pub struct Detection {
-    /// How often operator and nodes send each other a heartbeat.
+    /// Interval between heartbeats among the operator and the nodes, in milliseconds.
     #[serde(default = "heartbeat_interval_ms_default")]
     #[schemars(range(min = 20, max = 5_000))]
     pub heartbeat_interval_ms: i64,
-    /// How unlikely a silence must be before it counts: 8 is one wrong alarm in 10^8 heartbeats that
-    /// arrive as they have so far.
+    /// Threshold of the phi accrual failure detector. 8 means one false positive in 10^8 heartbeats
+    /// at the observed timing.
     #[serde(default = "phi_default")]
     #[schemars(range(min = 1, max = 16))]
     pub phi: i32,
-    /// A silence shorter than this never counts, however regular the heartbeats have been.
+    /// Minimum time without a heartbeat before a node is suspected, in milliseconds. Must be at
+    /// least twice heartbeatIntervalMs and at most silenceMaxMs.
     #[serde(default = "silence_min_ms_default")]
     #[schemars(range(min = 100, max = 60_000))]
     pub silence_min_ms: i64,
-    /// A silence longer than this always counts, however irregular the heartbeats have been.
+    /// Time without a heartbeat after which a node is always suspected, in milliseconds.
     #[serde(default = "silence_max_ms_default")]
     #[schemars(range(min = 200, max = 600_000))]
     pub silence_max_ms: i64,
-    /// A primary whose commits have not moved for so long while writes wait has failed: its disk is
-    /// dead or hangs.
+    /// How long the primary's commit index may stall while writes are waiting before the primary
+    /// counts as failed, in milliseconds. Detects a dead or hung disk.
     #[serde(default = "stuck_writes_ms_default")]
     #[schemars(range(min = 500, max = 600_000))]
     pub stuck_writes_ms: i64,
 }
 
-/// The volume of each node.
+/// The persistent volume of each node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)").field_path(".storageClassName").message(
-        "storageClassName cannot be changed: volumes do not move between storage classes; make a new cluster"
+        "storageClassName is immutable: volumes cannot move between storage classes; create a \
+         new cluster"
     )
 )]
 pub struct Storage {
-    /// The size of each node's volume, such as 10Gi. Volumes grow where the storage class allows it; those
-    /// that are larger stay as they are.
+    /// Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class
+    /// allows it, and never shrunk.
     #[schemars(schema_with = "crate::schemas::quantity_text")]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0").message(Message::Expression(
         "'size must be a quantity of at least 1Gi, such as 10Gi, was \"' + self + '\"'".into()
     )))]
     pub size: Quantity,
-    /// The storage class of the volumes. Default: the default class of Kubernetes. Cannot be changed.
+    /// Storage class of the volumes. Defaults to the default StorageClass. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// What becomes of the volumes when the cluster is deleted. Delete: they go with it. Retain: the
-    /// claims stay, and a new cluster of the same name finds its data again.
+    /// What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain:
+    /// they are kept, and a new cluster with the same name adopts them.
     #[serde(default)]
     pub deletion_policy: Deletion,
 }
 
-/// What becomes of the volumes when the cluster is deleted.
+/// What happens to the PVCs when the cluster is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Deletion {
-    /// They go with the cluster.
+    /// They are deleted with the cluster.
     #[default]
     Delete,
-    /// They stay.
+    /// They are kept.
     Retain,
 }
 
-/// CPU and memory of each node, as in a container.
+/// Compute resources of each node, as in a container spec.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Resources {
-    /// What is set aside for the node.
+    /// Resource requests, as in a container spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::quantity_map")]
     pub requests: BTreeMap<String, Quantity>,
-    /// What the node may use at most.
+    /// Resource limits, as in a container spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::quantity_map")]
     pub limits: BTreeMap<String, Quantity>,
 }
 
-/// Encryption and certificates. Between nodes, and from the operator to nodes, both sides always show
-/// a certificate.
+/// TLS settings. Traffic between nodes, and between the operator and nodes, always uses mutual TLS.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// How clients connect. Mutual: encrypted, and the client shows a certificate of the cluster's CA
-    /// (Secret NAME-client-tls). ServerOnly: encrypted. Disabled: plain.
+    /// TLS mode for clients. Mutual: clients must present a certificate from the cluster's CA
+    /// (Secret NAME-client-tls). ServerOnly: TLS without client certificates. Disabled: plaintext.
     #[serde(default)]
     pub client: Client,
 }
 
-/// How clients connect.
+/// TLS mode for clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Client {
-    /// Encrypted, and the client shows a certificate of the cluster's CA.
+    /// Clients must present a certificate from the cluster's CA.
     #[default]
     Mutual,
-    /// Encrypted; the client shows nothing.
+    /// TLS without client certificates.
     ServerOnly,
-    /// Plain.
+    /// Plaintext.
     Disabled,
 }
 
-/// Which nodes the Services lead to.
+/// Endpoint selection for the cluster's Services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceOptions {
-    /// Whether the read-only Service leads to the synchronous standby too. It is left out by default,
-    /// so that readers cannot slow down writes; while there is no replica the Service then leads to the primary.
+    /// Includes the synchronous standby in the read-only Service. Off by default so that reads
+    /// cannot slow down writes; the Service then falls back to the primary while there is no
+    /// replica.
     #[serde(default)]
     pub read_only_from_synchronous: bool,
 }
 
-/// Who may reach the pods.
+/// The NetworkPolicy for the cluster's pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicyOptions {
-    /// Whether the operator keeps a NetworkPolicy for the cluster.
+    /// Whether the operator manages a NetworkPolicy for the cluster.
     #[serde(default = "network_policy_enabled_default")]
     pub enabled: bool,
-    /// From where clients may connect. Empty: from everywhere.
+    /// Sources allowed to connect as clients. If empty, all sources are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub clients_from: Vec<NetworkSource>,
@@ -456,36 +463,37 @@ pub struct NetworkPolicyOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkSource {
-    /// Labels of the namespaces. Empty: only the cluster's own namespace.
+    /// Namespace labels to match. If empty, only the cluster's own namespace matches.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub namespace_labels: BTreeMap<String, String>,
-    /// Labels of the pods. Empty: every pod of those namespaces.
+    /// Pod labels to match. If empty, every pod in those namespaces matches.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub pod_labels: BTreeMap<String, String>,
 }
 
-/// When the image is pulled.
+/// Image pull policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ImagePullPolicy {
-    /// At every start.
+    /// Pull at every container start.
     Always,
-    /// When the host does not have it.
+    /// Pull if the image is not on the host.
     IfNotPresent,
-    /// Never: it must be on the host.
+    /// Never pull; the image must be on the host.
     Never,
 }
 
-/// Labels and annotations for the pods. Keys of standby.dev and app.kubernetes.io are the operator's.
+/// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
+/// reserved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodMetadata {
-    /// Labels.
+    /// Labels added to every pod.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations.
+    /// Annotations added to every pod.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::annotation_map")]
     pub annotations: BTreeMap<String, String>,
@@ -495,13 +503,14 @@ pub struct PodMetadata {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdOptions {
-    /// The size in bytes from which on writes are refused with etcd's NOSPACE error. Default: half of
-    /// what the volume has beyond 528 MiB, at most 2 GiB.
+    /// Database size in bytes at which writes are rejected with etcd's NOSPACE error. Must be less
+    /// than storage.size. Defaults to (storage.size - 528 MiB) / 2, up to 2 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 16_777_216, max = 1_099_511_627_776_i64))]
     pub quota_backend_bytes: Option<i64>,
-    /// History older than so many milliseconds is compacted, as by etcd's automatic compaction. 0: only clients compact.
-    /// Default: only once the quota is nearly reached.
+    /// History older than this many milliseconds is compacted, like etcd's periodic
+    /// auto-compaction. Must be 0 or at least 60000; 0 leaves compaction to clients. If unset,
+    /// history is compacted only when the quota is nearly reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2_678_400_000_i64))]
     #[x_kube(validation = Rule::new("self == 0 || self >= 60000").message("autoCompactionRetentionMs must be 0, or at least 60000"))]

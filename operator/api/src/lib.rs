@@ -1,8 +1,9 @@
-//! The custom resources of Standby: `StandbyCluster`, which people write, and `StandbyView`, which
-//! only the operator writes.
+//! Standby's custom resources: `StandbyCluster`, written by users, and `StandbyView`, written only
+//! by the operator.
 //!
-//! This crate holds types, their schemas and the CEL rules by which the API server itself refuses
-//! what is wrong; [`crds`] turns them into the files under `crds/`. It never talks to an API server.
+//! The crate contains the types, their schemas and their CEL validation rules, and no Kubernetes
+//! client. [`crds()`] generates the manifests in `crds/`, and [`reference`](mod@reference) the API
+//! reference.
 
 #![forbid(unsafe_code)]
 
@@ -12,6 +13,7 @@ pub mod names;
 pub mod orders;
 pub mod placement;
 pub mod reasons;
+mod reference;
 mod schemas;
 pub mod status;
 pub mod view;

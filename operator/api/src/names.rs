@@ -1,7 +1,4 @@
-//! The names that operator, nodes, chart and tests have in common.
-//!
-//! This module holds constants only; how an object's name follows from its cluster's name is decided
-//! where the object is built.
+//! Labels, annotations, condition types and limits shared by the operator, the chart and the tests.
 
 /// The API group of both kinds.
 pub const GROUP: &str = "standby.dev";
@@ -12,8 +9,7 @@ pub const VERSION: &str = "v1alpha1";
 pub const LABEL_CLUSTER: &str = "standby.dev/cluster";
 /// Label: the node (pod name) an object belongs to.
 pub const LABEL_INSTANCE: &str = "standby.dev/instance";
-/// Label of a pod: `primary`, `synchronous` or `replica`. For people and dashboards; nothing selects
-/// by it.
+/// Pod label: `primary`, `synchronous` or `replica`. Informational; no selector uses it.
 pub const LABEL_ROLE: &str = "standby.dev/role";
 
 /// Value of `app.kubernetes.io/name`.
@@ -25,74 +21,76 @@ pub const COMPONENT_NODE: &str = "node";
 /// Value of `app.kubernetes.io/component` on the operator itself.
 pub const COMPONENT_OPERATOR: &str = "operator";
 
-/// Annotation of a volume claim: the cluster identity its volume was made under (V10).
+/// PVC annotation: the cluster ID under which the volume was created (V10).
 pub const ANNOTATION_CLUSTER_ID: &str = "standby.dev/cluster-id";
-/// Annotation of a pod: the hash of what it was built from, to notice a changed specification.
+/// Pod annotation: hash of the spec fields that affect the pod, used to detect outdated pods.
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
-/// Annotation of a pod: the volume whose demands on a host it carries.
+/// Pod annotation: the volume whose node affinity the pod carries.
 pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
-/// Annotation of a certificate Secret: when it is to be renewed (RFC 3339).
+/// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
-/// Annotation of the CA's Secret set by a person to `true`: put a new CA in its place.
+/// CA Secret annotation: the administrator sets it to `true` to rotate the CA.
 pub const ANNOTATION_ROTATE_CA: &str = "standby.dev/rotate-ca";
-/// Annotation of the CA's Secret: since when every certificate has agreed with it (RFC 3339).
+/// CA Secret annotation: since when every certificate has been consistent with this CA (RFC 3339).
 pub const ANNOTATION_CA_SETTLED: &str = "standby.dev/ca-settled-at";
-/// Annotation of a `StandbyCluster` set by a person, `<pod>@<epoch>`: promote this node now. Answers
-/// a cluster in `failover.mode: Manual`; an order for another epoch is void.
+/// Request, `<pod>@<epoch>`: promote this node after a failure in `failover.mode: Manual`. Void in
+/// any other epoch.
 pub const ANNOTATION_PROMOTE: &str = "standby.dev/promote";
-/// Annotation of a `StandbyCluster` set by a person, `<pod>@<epoch>` or `any@<epoch>`: hand the
-/// primary's role to this node, or to the best one (V8). An order for another epoch is void.
+/// Request, `<pod>@<epoch>` or `any@<epoch>`: switch over to this node, or to the best candidate
+/// (V8). Void in any other epoch.
 pub const ANNOTATION_SWITCHOVER: &str = "standby.dev/switchover";
-/// The word that stands for the best node in [`ANNOTATION_SWITCHOVER`].
+/// The target in [`ANNOTATION_SWITCHOVER`] that lets the operator choose.
 pub const SWITCHOVER_ANY: &str = "any";
-/// Annotation of a `StandbyCluster` set by a person: consent, as JSON, to promote a node that may
-/// lack acknowledged writes: `{"cluster":"<namespace>/<name>","epoch":N,"node":"<pod>",
-/// "losesUpTo":INDEX,"by":"…","why":"…"}`. Valid for that cluster and epoch, and only if `losesUpTo`
-/// is at least the highest index that may be lost as the operator knows it.
+/// Request: approve the promotion of a node that may be missing acknowledged writes.
+///
+/// The value is JSON:
+/// `{"cluster":"<namespace>/<name>","epoch":N,"node":"<pod>","losesUpTo":INDEX,"by":"…","why":"…"}`.
+/// It is valid only for that cluster and epoch, and only if `losesUpTo` is at least the highest
+/// index that the operator knows may be lost.
 pub const ANNOTATION_ACCEPT_DATA_LOSS: &str = "standby.dev/accept-data-loss";
-/// Annotation of a `StandbyCluster` set by a person: consent, as JSON, to continue a lost view
-/// although some node cannot be asked (V10): as [`ANNOTATION_ACCEPT_DATA_LOSS`] without `node`, with
-/// `losesUpTo` only where the options ask for it; `epoch` is the highest one that nodes report.
+/// Request: approve the recovery of a lost view although a node is unreachable (V10).
+///
+/// The value is that of [`ANNOTATION_ACCEPT_DATA_LOSS`] without `node`. `losesUpTo` is needed only
+/// if `status.options` lists it; `epoch` is the highest epoch that any node reports.
 pub const ANNOTATION_ACCEPT_RECOVERY: &str = "standby.dev/accept-recovery";
-/// Annotation of a `StandbyCluster` set by a person: pods, separated by commas, that get no role.
+/// Request: comma-separated names of pods that must not be given a role.
 pub const ANNOTATION_FENCE: &str = "standby.dev/fence";
-/// Annotation of a `StandbyCluster` set by a person: `<pod>@<pod uid>`, separated by commas: pod
-/// objects to be replaced, the primary's after a switchover.
+/// Request: comma-separated `<pod>@<pod uid>` entries to recreate. The primary is switched over
+/// first.
 pub const ANNOTATION_RESTART: &str = "standby.dev/restart";
-/// Annotation of a `StandbyCluster` set by a person to `true`: the operator watches and reports, and
-/// changes nothing.
+/// Request, `true`: the operator keeps reporting status but changes nothing.
 pub const ANNOTATION_PAUSED: &str = "standby.dev/paused";
-/// Annotation of a `StandbyView`, written with the view itself: every loss of data and recovery that
-/// was ever consented to, as the JSON of `status.dataLoss`.
+/// `StandbyView` annotation, written atomically with the view: every approved data loss and
+/// recovery, in the JSON form of `status.dataLoss`.
 pub const ANNOTATION_LOSSES: &str = "standby.dev/data-loss";
 
-/// Finalizer on the `StandbyView`, held while its cluster lives, and on the `StandbyCluster`, held
-/// until its volumes are let go of.
+/// Finalizer that protects the `StandbyView` while its cluster exists, and the `StandbyCluster`
+/// until its volumes are released.
 pub const FINALIZER_VIEW: &str = "standby.dev/view";
 
-/// The longest name a `StandbyCluster` may have: names and labels of its pods derive from it.
+/// Maximum length of a `StandbyCluster` name; pod names and label values are derived from it.
 pub const CLUSTER_NAME_LENGTH_MAX: usize = 40;
-/// The most nodes a cluster may have.
+/// Maximum number of nodes in a cluster.
 pub const INSTANCES_MAX: i32 = 9;
-/// The most failovers kept in the status.
+/// Maximum length of `status.failovers`.
 pub const FAILOVERS_MAX: usize = 10;
-/// The most steps that `status.next` tells of.
+/// Maximum length of `status.next`.
 pub const NEXT_MAX: usize = 16;
-/// The most orders of people kept in the status.
+/// Maximum length of `status.orders`.
 pub const ORDERS_MAX: usize = 10;
-/// The most options that `status.options` tells of.
+/// Maximum length of `status.options`.
 pub const OPTIONS_MAX: usize = 16;
-/// The most losses of data kept in the status. None is ever dropped: with so many, a further consent
-/// is refused.
+/// Maximum length of `status.dataLoss`. Entries are never dropped, so further approvals are refused
+/// once it is reached.
 pub const LOSSES_MAX: usize = 32;
 
-/// Condition: every node runs and the cluster is available and safe.
+/// Condition: every node is healthy and the cluster is available and safe.
 pub const CONDITION_READY: &str = "Ready";
 /// Condition: writes are being accepted.
 pub const CONDITION_AVAILABLE: &str = "Available";
-/// Condition: losing the primary now would lose nothing.
+/// Condition: a failover now would lose no acknowledged write.
 pub const CONDITION_SAFE: &str = "Safe";
 /// Condition: the operator is changing something.
 pub const CONDITION_RECONCILING: &str = "Reconciling";
-/// Condition: the operator cannot go on without a person.
+/// Condition: the operator cannot make progress without manual intervention.
 pub const CONDITION_STALLED: &str = "Stalled";

@@ -1,9 +1,9 @@
-//! Which annotations of a `StandbyCluster` are orders of people, and what they are called in its status. What an order says
-//! is read in the operator.
+//! User requests: the `StandbyCluster` annotations that ask the operator to act, reported in
+//! `status.orders`.
 
 use crate::names;
 
-/// The annotations that are orders.
+/// Every request annotation.
 pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
@@ -14,16 +14,17 @@ pub const ALL: [&str; 7] = [
     names::ANNOTATION_SWITCHOVER,
 ];
 
-/// What all of them begin with.
+/// The prefix of every request annotation.
 pub const PREFIX: &str = "standby.dev/";
 
-/// An annotation's name without the prefix, as orders are called in the status.
+/// Strips [`PREFIX`] from an annotation, giving the request's name in the status.
 #[must_use]
 pub fn short(annotation: &str) -> &str {
     annotation.strip_prefix(PREFIX).unwrap_or(annotation)
 }
 
-/// Whether an order, by its short name, holds until it is taken back; the others come to an end once.
+/// Whether the request with this short name stays in effect until it is removed. The others are
+/// executed once.
 #[must_use]
 pub fn lasts(order: &str) -> bool {
     matches!(order, "fence" | "paused")

@@ -1,4 +1,4 @@
-//! Where a cluster's pods may run.
+//! Pod scheduling constraints in the `StandbyCluster` spec.
 
 #![allow(
     clippy::doc_markdown,
@@ -12,22 +12,22 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Where the cluster's pods may run.
+/// Pod scheduling constraints.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Placement {
-    /// Run only on Kubernetes nodes with these labels.
+    /// Labels that a host must have, as in a pod spec.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub node_selector: BTreeMap<String, String>,
-    /// Taints of Kubernetes nodes that the pods tolerate.
+    /// Tolerations, as in a pod spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "crate::schemas::tolerations")]
     pub tolerations: Vec<Toleration>,
     /// How strictly the pods are spread over hosts and zones.
     #[serde(default)]
     pub spread: Spread,
-    /// Name of the PriorityClass of the pods.
+    /// PriorityClass of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub priority_class_name: Option<String>,
@@ -37,20 +37,22 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
-    /// Over hosts. Required: a pod waits rather than share a host while another host could take it.
+    /// Spread across hosts. Required: a pod stays pending rather than share a host while another
+    /// host is eligible. Preferred: best effort.
     #[serde(default = "required")]
     pub hosts: SpreadPolicy,
-    /// Over zones (label topology.kubernetes.io/zone). Preferred: evenly where possible.
+    /// Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending
+    /// rather than skew the spread. Preferred: best effort.
     #[serde(default = "preferred")]
     pub zones: SpreadPolicy,
 }
 
-/// How strictly one level of the topology is respected.
+/// How strictly pods are spread across one topology level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SpreadPolicy {
-    /// A pod waits rather than break the even spread.
+    /// A pod stays pending rather than skew the spread.
     Required,
-    /// Evenly where possible.
+    /// Best effort.
     Preferred,
 }
 

@@ -1,20 +1,20 @@
-//! Schemas that cannot be derived: quantities, and bounded maps.
+//! Handwritten schemas for quantities and bounded maps.
 //!
-//! `Quantity` brings two kilobytes of description along, and an unbounded map breaks the cost limit
-//! of every rule near it. Nothing here decides what a value means.
+//! The derived ones do not fit: `Quantity` has a 2 kB description, and an unbounded map pushes
+//! nearby CEL rules over the cost limit.
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 
-/// The longest key or value of a label, annotation key or selector.
+/// Maximum length of a label, annotation or selector key.
 const LABEL_KEY_LENGTH_MAX: usize = 316;
-/// The longest value of an annotation people may pass on to pods.
+/// Maximum length of a user-supplied pod annotation value.
 const ANNOTATION_VALUE_LENGTH_MAX: usize = 4096;
-/// The longest quantity, such as `1Gi`.
+/// Maximum length of a quantity string.
 const QUANTITY_LENGTH_MAX: usize = 32;
-/// The most entries of a map.
+/// Maximum number of map entries.
 const MAP_ENTRIES_MAX: usize = 32;
 
-/// A quantity written as text, such as `10Gi`.
+/// A quantity as a string, such as `10Gi`.
 pub(crate) fn quantity_text(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "string",
@@ -23,7 +23,7 @@ pub(crate) fn quantity_text(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Quantities by resource name; whole numbers may be written without quotes.
+/// Quantities by resource name; integers need no quotes.
 pub(crate) fn quantity_map(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -35,7 +35,7 @@ pub(crate) fn quantity_map(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Labels: values of at most 63 characters.
+/// Labels, with values of at most 63 characters.
 pub(crate) fn label_map(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -44,7 +44,7 @@ pub(crate) fn label_map(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Annotations.
+/// Annotations, with bounded values.
 pub(crate) fn annotation_map(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -53,7 +53,7 @@ pub(crate) fn annotation_map(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Tolerations as a pod has them.
+/// Tolerations, as in a pod spec.
 pub(crate) fn tolerations(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",

@@ -1,145 +1,147 @@
-//! The status of a `StandbyCluster`: what is, in the words and numbers that people ask for.
+//! The status of a `StandbyCluster`.
 //!
-//! What decides is the `StandbyView` and what nodes report. Of the status an operator that takes over reads
-//! back what may stand nowhere else: `dataLoss`, which is told with every view, in case the view object was
-//! lost; and `failovers`, by which those on suspicion are held back.
+//! The operator bases its decisions on the `StandbyView` and on node reports, not on the status. A
+//! new leader reads back only two fields that may exist nowhere else: `dataLoss`, which is pushed
+//! with every view and survives the loss of the view object, and `failovers`, which feeds the
+//! failover rate limit.
 
 #![allow(
     clippy::doc_markdown,
     reason = "kubectl explain shows these comments as plain text"
 )]
-#![allow(clippy::struct_field_names, reason = "every number carries its unit")]
+#![allow(clippy::struct_field_names, reason = "field names include their unit")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What is.
+/// The observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbyClusterStatus {
-    /// Ready, Available, Safe, Reconciling and Stalled.
+    /// The conditions Ready, Available, Safe, Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
     pub conditions: Vec<Condition>,
-    /// The generation of the resource that this status describes.
+    /// The metadata.generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// What is happening, in one short line for people. Not for programs: they read the conditions.
+    /// Human-readable summary of the state. Programs should read the conditions instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub phase: Option<String>,
-    /// Why the cluster is in this phase, in one sentence.
+    /// One-sentence explanation of the phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub why: Option<String>,
-    /// What the operator does next, in this order, and why.
+    /// The operator's next steps, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub next: Vec<NextStep>,
-    /// What a person can do now, and what each would cost. Empty while nobody is needed.
+    /// Actions available to the administrator, with their costs. Empty unless manual intervention
+    /// is needed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub options: Vec<OptionStatus>,
-    /// What became of the last ten orders of people, the newest first.
+    /// Outcomes of the last ten requests made by annotation, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub orders: Vec<OrderStatus>,
-    /// Every loss of acknowledged writes that somebody consented to. Kept for ever.
+    /// Every approved loss of acknowledged writes. Entries are never removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]
     #[schemars(length(max = 32))]
     pub data_loss: Vec<DataLoss>,
-    /// The number of the recorded view.
+    /// Epoch of the recorded view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
     /// The pod that accepts writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub primary: Option<String>,
-    /// The pods that have every acknowledged write.
+    /// The pods that are synchronous standbys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Set)]
     #[schemars(length(max = 10), inner(length(max = 63)))]
     pub synchronous: Vec<String>,
-    /// The same as one line.
+    /// The synchronous standbys as one string, for kubectl get.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub synchronous_standby: Option<String>,
-    /// How many pods there are.
+    /// Number of pods.
     #[serde(default)]
     pub replicas: i32,
-    /// How many of them are healthy and follow, or are, the primary.
+    /// Number of healthy pods that are the primary or replicate from it.
     #[serde(default)]
     pub ready_replicas: i32,
-    /// The same as a line: ready of asked for.
+    /// Ready and desired nodes as one string, such as 3/3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub nodes_ready: Option<String>,
-    /// Selects the cluster's pods.
+    /// Label selector for the cluster's pods, used by the scale subresource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub selector: Option<String>,
-    /// One row a node.
+    /// The state of each node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 32))]
     pub nodes: Vec<NodeStatus>,
-    /// The last ten failovers, the newest first.
+    /// The last ten failovers and switchovers, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]
     #[schemars(length(max = 10))]
     pub failovers: Vec<FailoverStatus>,
 }
 
-/// What is known of one node.
+/// The state of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
-    /// The pod's name.
+    /// Name of the pod.
     #[schemars(length(max = 63))]
     pub name: String,
-    /// The identity of its volume, once it is known.
+    /// ID of the node's volume, once known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub volume: Option<String>,
-    /// What the recorded view makes of it.
+    /// The node's role in the recorded view.
     pub role: NodeRole,
-    /// The Kubernetes node it runs on.
+    /// The Kubernetes Node that the pod runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub host: Option<String>,
-    /// The zone of that Kubernetes node.
+    /// The zone of the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub zone: Option<String>,
-    /// The last entry whose effect can be read from it.
+    /// Index of the last log entry applied, and so visible to reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<i64>,
-    /// The last entry it knows to be committed.
+    /// Index of the last log entry that the node knows to be committed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit_index: Option<i64>,
-    /// How many entries it is behind the primary's commit index.
+    /// Replication lag: number of entries behind the primary's commit index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
-    /// Whether it is heard of and works.
+    /// Whether the node is reachable and working.
     pub healthy: bool,
-    /// Why it is, or is not, healthy; one line.
+    /// Why the node is or is not healthy.
     #[schemars(length(max = 1024))]
     pub reason: String,
-    /// Since when it has been so.
+    /// When this state began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// Whether it could be promoted now without losing anything.
+    /// Whether the node could be promoted now without data loss.
     pub promotable: bool,
-    /// Why it could, or could not; one line.
+    /// Why the node could or could not be promoted.
     #[schemars(length(max = 1024))]
     pub promotable_reason: String,
 }
 
-/// What a view makes of a node.
+/// A node's role in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeRole {
@@ -147,12 +149,12 @@ pub enum NodeRole {
     Primary,
     /// Has every acknowledged write.
     Synchronous,
-    /// Follows.
+    /// Replicates asynchronously.
     Replica,
 }
 
 impl NodeRole {
-    /// The role as it stands in labels.
+    /// The value of the `standby.dev/role` label.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -163,111 +165,113 @@ impl NodeRole {
     }
 }
 
-/// One thing the operator does next.
+/// A step that the operator will take.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NextStep {
-    /// What.
+    /// The step.
     #[schemars(length(max = 1024))]
     pub action: String,
-    /// Why.
+    /// The reason for it.
     #[schemars(length(max = 1024))]
     pub why: String,
 }
 
-/// One thing a person can do now.
+/// An action available to the administrator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OptionStatus {
-    /// What it is, as one word: restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.
+    /// One of restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or
+    /// acceptRecovery.
     #[schemars(length(max = 64))]
     pub action: String,
-    /// The pod it is about.
+    /// The pod that the action applies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub node: Option<String>,
-    /// What it would cost, in one sentence.
+    /// The consequences of the action, in one sentence.
     #[schemars(length(max = 1024))]
     pub cost: String,
-    /// The highest index of an acknowledged write that it may lose, when that is known; the consent must
-    /// name at least this. Missing when nothing is lost, or when nobody can tell.
+    /// Highest log index of an acknowledged write that may be lost; the approval must name at least
+    /// this index. Unset if nothing is lost or the index is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loses_up_to: Option<i64>,
-    /// The epoch that the order or consent must name.
+    /// The epoch that the request or approval must name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
-    /// The command that does it.
+    /// A command that performs the action.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub command: Option<String>,
 }
 
-/// What became of an order that a person gave by annotation.
+/// The outcome of a request made by annotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OrderStatus {
-    /// Which: the annotation's name without its prefix, such as switchover.
+    /// The annotation's name without its prefix, such as switchover.
     #[schemars(length(max = 64))]
     pub order: String,
     /// The annotation's value.
     #[schemars(length(max = 1024))]
     pub value: String,
-    /// What became of it.
+    /// Accepted: in progress. Done: completed. Refused: malformed or unsafe; reevaluated while the
+    /// annotation remains. Void: names a past epoch or pod.
     pub outcome: OrderOutcome,
-    /// Why.
+    /// The reason for it.
     #[schemars(length(max = 1024))]
     pub reason: String,
-    /// Since when it has been so.
+    /// When this state began.
     pub time: Time,
 }
 
-/// What became of an order.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum OrderOutcome {
-    /// It is being carried out.
+    /// In progress.
     Accepted,
-    /// It has been carried out.
+    /// Completed.
     Done,
-    /// It cannot be understood, or would not be safe. It is looked at again while it stands.
+    /// Malformed or unsafe. Reevaluated while the annotation remains.
     Refused,
-    /// It is for an epoch or a pod that is past.
+    /// Names a past epoch or pod.
     Void,
 }
 
-/// A loss of acknowledged writes that somebody consented to.
+/// An approved loss of acknowledged writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DataLoss {
-    /// The epoch that began with it.
+    /// The epoch that the forced promotion started.
     pub epoch: i64,
     /// The pod that was promoted.
     #[schemars(length(max = 63))]
     pub node: String,
-    /// The last entry that the promoted node had: what came after it is lost.
+    /// Index of the promoted node's last log entry. Later entries are lost.
     pub from: i64,
-    /// The highest entry that may have been acknowledged before. Missing when nobody could tell.
+    /// Highest log index that may have been acknowledged. Unset if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loses_up_to: Option<i64>,
-    /// Who consented.
+    /// The user who approved the loss.
     #[schemars(length(max = 256))]
     pub by: String,
-    /// Why.
+    /// The reason for it.
     #[schemars(length(max = 1024))]
     pub why: String,
-    /// When it was recorded.
+    /// When the loss was recorded.
     pub time: Time,
 }
 
-/// One failover.
+/// A failover or switchover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverStatus {
     /// The epoch in which the new primary was promoted.
     pub epoch: i64,
-    /// What had failed, as one word such as ContainerTerminated.
+    /// The cause as a CamelCase value, such as ContainerTerminated. Handover marks a switchover.
     #[schemars(length(max = 64))]
     pub fault: String,
-    /// Why that was so, as one sentence.
+    /// The cause in one sentence.
     #[schemars(length(max = 1024))]
     pub reason: String,
     /// The old primary's pod.
@@ -276,33 +280,33 @@ pub struct FailoverStatus {
     /// The new primary's pod.
     #[schemars(length(max = 63))]
     pub to: String,
-    /// When the operator first noticed that something was wrong.
+    /// When the operator first noticed the problem.
     pub time: MicroTime,
-    /// When each step was done, in milliseconds after that time.
+    /// When each step completed, in milliseconds after time.
     #[serde(default)]
     pub steps: FailoverSteps,
-    /// From the first notice until writes went again, in milliseconds. Missing while it goes on.
+    /// Milliseconds from time until writes resumed. Unset while the failover is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_ms: Option<i64>,
 }
 
-/// When each step of a failover was done, in milliseconds after it was first noticed.
+/// When each step of a failover completed, in milliseconds after the problem was first noticed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverSteps {
-    /// The old primary counted as failed.
+    /// The old primary was declared failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub detected_ms: Option<i64>,
-    /// The view that promotes was recorded.
+    /// The view naming the new primary was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view_recorded_ms: Option<i64>,
-    /// The new primary reported that it serves.
+    /// The new primary reported that it is serving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_ms: Option<i64>,
-    /// The Service leads to the new primary.
+    /// The new primary was published as the Service's endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub announced_ms: Option<i64>,
-    /// Another node was recorded as synchronous: writes go.
+    /// A new synchronous standby was recorded, and writes resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synchronous_again_ms: Option<i64>,
 }

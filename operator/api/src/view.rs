@@ -1,10 +1,9 @@
-//! `StandbyView`: the recorded view of one cluster, and the rules by which the API server refuses an
-//! unsafe change of it.
+//! The `StandbyView` resource: a cluster's recorded view, and the validation that rejects unsafe
+//! changes to it.
 //!
-//! The rules are those of [`standby_core::View`] (V1, V3, V4, V10), written a second time in CEL so
-//! that they hold against everybody, the operator included. [`check_change`] says in Rust what the
-//! CEL says; a property test holds the two against each other. Nothing here decides *when* a view
-//! should change.
+//! The rules of [`standby_core::View`] (V1, V3, V4, V10) are repeated in CEL so that the API server
+//! enforces them on every client, including the operator. [`check_change`] is the Rust equivalent
+//! of the CEL; a property test checks that the two agree.
 
 #![allow(
     clippy::doc_markdown,
@@ -12,7 +11,7 @@
 )]
 #![allow(
     clippy::duplicated_attributes,
-    reason = "printer columns of the same type are no duplicates"
+    reason = "printer columns of the same type are not duplicates"
 )]
 
 use kube::{CustomResource, KubeSchema};
@@ -20,7 +19,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
 
-/// Which node accepts writes, and which have every acknowledged write. Only the operator writes it.
+/// The primary and the in-sync nodes of a cluster. Written only by the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, CustomResource, KubeSchema)]
 #[kube(
     group = "standby.dev",
@@ -31,7 +30,9 @@ use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
     category = "standby",
     namespaced,
     derive = "PartialEq",
-    doc = "Which node of a StandbyCluster accepts writes, and which have every acknowledged write. Only the operator writes it; rules in its schema refuse every change that could lose acknowledged writes.",
+    doc = "The recorded view of a StandbyCluster: its primary and the nodes that have every \
+         acknowledged write. Written only by the operator; validation rules reject any change \
+         that could lose acknowledged writes.",
     printcolumn(name = "Epoch", type_ = "integer", json_path = ".spec.epoch"),
     printcolumn(name = "Primary", type_ = "string", json_path = ".spec.primary"),
     printcolumn(
@@ -50,26 +51,28 @@ use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
 #[x_kube(
     validation = Rule::new("!self.alone || self.synchronous.size() == 0")
         .field_path(".alone")
-        .message("alone and synchronous exclude each other"),
+        .message("alone and synchronous are mutually exclusive"),
     validation = Rule::new("!(self.primary in self.synchronous)")
         .field_path(".primary")
-        .message("the primary cannot be synchronous too"),
+        .message("the primary must not be in synchronous"),
     validation = Rule::new("self.primary in self.complete")
         .field_path(".complete")
         .message("the primary must be in complete"),
     validation = Rule::new("!(self.alone || self.synchronous.size() > 0) || (self.complete.size() == self.synchronous.size() + 1 && self.synchronous.all(n, n in self.complete))")
         .field_path(".complete")
-        .message("complete must be exactly the primary and the synchronous nodes in a view that can acknowledge"),
+        .message("complete must be exactly the primary and the synchronous nodes in a view that can \
+             acknowledge writes"),
     validation = Rule::new("!has(self.consent) || self.consent.epoch == self.epoch")
         .field_path(".consent.epoch")
-        .message("consent must name the epoch it is for: consent.epoch must be the same as epoch"),
+        .message("consent.epoch must equal epoch"),
     validation = Rule::new("!has(self.consent) || self.consent.kind != 'recovery' || !(self.alone || self.synchronous.size() > 0)")
         .message("a recovered view must first be recorded with no synchronous node and not alone (V10)"),
     validation = Rule::new("oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)")
         .optional_old_self(true)
-        .message("the first view must have epoch 1, no synchronous node, and only the primary complete; to continue a lost view, give consent of kind recovery (V10)"),
+        .message("the first view must have epoch 1, no synchronous node, and only the primary in \
+             complete; to recover a lost view, set consent.kind to recovery (V10)"),
     validation = Rule::new("self.epoch != oldSelf.epoch || self == oldSelf")
-        .message("a recorded view never changes: take the next epoch"),
+        .message("a recorded view is immutable: use the next epoch"),
     validation = Rule::new("self.epoch == oldSelf.epoch || self.epoch == oldSelf.epoch + 1 || (self.epoch > oldSelf.epoch && has(self.consent) && self.consent.kind == 'recovery')")
         .field_path(".epoch")
         .message("epoch must be one more than recorded"),
@@ -80,22 +83,22 @@ use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
         .message("a new primary must first be recorded with no synchronous node and not alone (V4)"),
     validation = Rule::new("self.epoch == oldSelf.epoch || self.run == oldSelf.run || !(self.alone || self.synchronous.size() > 0)")
         .field_path(".run")
-        .message("a view that can acknowledge must be for the run that led the one before (V3)"),
+        .message("a view that can acknowledge writes must name the same run as the previous view (V3)"),
     validation = Rule::new("self.epoch == oldSelf.epoch || self.alone || self.synchronous.size() > 0 || (has(self.consent) && self.consent.kind == 'recovery') || self.complete.all(n, n in oldSelf.complete || (has(self.consent) && n == self.primary))")
         .field_path(".complete")
-        .message("nothing may enter complete in a view that cannot acknowledge"),
+        .message("no node may be added to complete in a view that cannot acknowledge writes"),
     validation = Rule::new("self.epoch == oldSelf.epoch || !has(self.consent) || self.consent.kind != 'acceptDataLoss' || self.primary in oldSelf.complete || self.complete.size() == 1")
         .field_path(".complete")
-        .message("after a promotion that accepts data loss only the new primary is complete")
+        .message("after a promotion with data loss, complete must contain only the new primary")
 )]
 pub struct StandbyViewSpec {
-    /// The cluster this view belongs to. Never changes.
+    /// ID of the cluster that this view belongs to. Immutable.
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self == oldSelf").message(Message::Expression(
-        "'clusterId must not change: is ' + oldSelf + ', was to become ' + self".into()
+        "'clusterId must not change: was ' + oldSelf + ', got ' + self".into()
     )))]
     pub cluster_id: String,
-    /// The number of this view. Every change takes the next one.
+    /// Sequence number of the view. Every change increments it.
     #[schemars(range(min = 1))]
     pub epoch: i64,
     /// The only node that may acknowledge writes in this epoch, as name/volume.
@@ -104,11 +107,12 @@ pub struct StandbyViewSpec {
         regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[0-9a-f]{16}$")
     )]
     pub primary: String,
-    /// The run of the primary's process that may do so. Empty: any that meets this view first.
+    /// ID of the primary's process that this view is valid for. If empty, the first process to
+    /// adopt the view.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub run: String,
-    /// The nodes that must have every write on disk before it is acknowledged.
+    /// The nodes that must have a write on disk before it is acknowledged.
     #[x_kube(merge_strategy = ListMerge::Set)]
     #[schemars(
         length(max = 10),
@@ -118,9 +122,10 @@ pub struct StandbyViewSpec {
         )
     )]
     pub synchronous: Vec<String>,
-    /// Whether the primary may acknowledge by itself.
+    /// Whether the primary may acknowledge writes without a synchronous standby.
     pub alone: bool,
-    /// The nodes that have every acknowledged write, and so may be promoted.
+    /// The complete set: the nodes that have every acknowledged write and may therefore be
+    /// promoted.
     #[x_kube(merge_strategy = ListMerge::Set)]
     #[schemars(
         length(min = 1, max = 10),
@@ -130,87 +135,88 @@ pub struct StandbyViewSpec {
         )
     )]
     pub complete: Vec<String>,
-    /// Somebody's consent to a change that the rules would refuse. It holds for this epoch alone and
-    /// lifts only the rule it is for.
+    /// Approval of a change that validation would otherwise reject. Valid only for this epoch, and
+    /// waives only the rules that its kind covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<Consent>,
 }
 
-/// Somebody's consent to a change that the rules would refuse.
+/// Approval of a view change that validation would otherwise reject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Consent {
-    /// acceptDataLoss: promote a node that may lack acknowledged writes. recovery: continue a view
-    /// object that was lost or restored from a backup (V10).
+    /// acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a
+    /// view object that was lost or restored from a backup (V10).
     pub kind: ConsentKind,
-    /// The epoch it is for.
+    /// The epoch that the approval is valid for.
     #[schemars(range(min = 1))]
     pub epoch: i64,
-    /// Who gave it.
+    /// Who approved the change.
     #[schemars(length(min = 1, max = 256))]
     pub by: String,
-    /// Why.
+    /// The reason for the approval.
     #[schemars(length(min = 1, max = 1024))]
     pub why: String,
-    /// What may be lost by it, as far as is known.
+    /// Description of the writes that may be lost, as far as known.
     #[schemars(length(min = 1, max = 1024))]
     pub may_lose: String,
 }
 
-/// What a consent is for.
+/// What an approval permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum ConsentKind {
-    /// Promote a node that may lack acknowledged writes; it alone is complete afterwards.
+    /// Promote a node that may be missing acknowledged writes. It becomes the only member of the
+    /// complete set.
     AcceptDataLoss,
-    /// Continue a view object that was lost or restored from a backup (V10).
+    /// Recover a view object that was lost or restored from a backup (V10).
     Recovery,
 }
 
-/// A recorded view that cannot be read.
+/// A `StandbyView` spec that cannot be converted to a [`View`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
-    /// An epoch that is no epoch.
+    /// The epoch is not positive.
     #[error("spec.epoch must be 1 or more, was {given}")]
     Epoch {
-        /// What stood there.
+        /// The rejected value.
         given: i64,
     },
-    /// A node that is no node.
+    /// A node ID is malformed.
     #[error("spec.{field}: {source}")]
     Node {
-        /// The field.
+        /// The field that contains it.
         field: &'static str,
-        /// What was wrong.
+        /// The parse error.
         source: standby_core::ParseNodeIdError,
     },
 }
 
-/// Why a change of the recorded view is refused.
+/// Why a change to the recorded view is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// One of the two cannot be read.
+    /// The old or the new spec is malformed.
     #[error(transparent)]
     Spec(#[from] SpecError),
-    /// A rule of views is broken.
+    /// The change violates a rule of [`View`].
     #[error(transparent)]
     View(#[from] ViewError),
-    /// The same epoch with another content.
-    #[error("a recorded view never changes: take the next epoch")]
+    /// The content changed without a new epoch.
+    #[error("a recorded view is immutable: use the next epoch")]
     Recorded,
-    /// The consent is for another epoch.
-    #[error("consent must name the epoch it is for: must be {must}, was {given}")]
+    /// The approval is for a different epoch.
+    #[error("consent.epoch must equal epoch: must be {must}, was {given}")]
     ConsentEpoch {
         /// The epoch of the view.
         must: i64,
-        /// The epoch of the consent.
+        /// The epoch of the approval.
         given: i64,
     },
-    /// A recovered view that could acknowledge.
+    /// A recovered view could acknowledge writes.
     #[error("a recovered view must first be recorded with no synchronous node and not alone (V10)")]
     RecoveryNotBare,
-    /// A node that lost acknowledged writes has others complete beside it.
-    #[error("after a promotion that accepts data loss only the new primary is complete")]
+    /// A promotion with data loss left other nodes in the complete set.
+    #[error("after a promotion with data loss, complete must contain only the new primary")]
     LossNotExact,
 }
 
@@ -222,7 +228,7 @@ impl From<&View> for StandbyViewSpec {
         Self {
             cluster_id: view.cluster_id.0.clone(),
             epoch: i64::try_from(view.epoch.0)
-                .expect("an epoch grows by one a change and never comes near 2^63"),
+                .expect("epochs grow by one per change and stay far below 2^63"),
             primary: view.primary.to_string(),
             run: view.run.clone(),
             synchronous: names(&view.synchronous),
@@ -267,7 +273,7 @@ impl TryFrom<&StandbyViewSpec> for View {
 }
 
 impl StandbyViewSpec {
-    /// This view with somebody's consent to it.
+    /// Attaches an approval to this view.
     #[must_use]
     pub fn with_consent(mut self, consent: Consent) -> Self {
         self.consent = Some(consent);
@@ -275,8 +281,8 @@ impl StandbyViewSpec {
     }
 }
 
-/// Whether the API server takes `new` after `old` (after nothing, when it is created): the rules of
-/// views, and what each kind of consent lifts.
+/// Checks whether the API server would accept `new` as an update of `old`, or as a creation if
+/// `old` is `None`. Applies the rules of [`View`], minus those that an approval waives.
 pub fn check_change(
     old: Option<&StandbyViewSpec>,
     new: &StandbyViewSpec,
@@ -301,16 +307,16 @@ pub fn check_change(
             _ => Ok(next.check_first()?),
         };
     };
-    let is = View::try_from(old)?;
-    if next.cluster_id != is.cluster_id {
+    let current = View::try_from(old)?;
+    if next.cluster_id != current.cluster_id {
         return Err(ViewError::ClusterChanged {
-            is: is.cluster_id,
+            is: current.cluster_id,
             given: next.cluster_id,
         }
         .into());
     }
-    if next.epoch == is.epoch {
-        let same = next == is && new.consent == old.consent;
+    if next.epoch == current.epoch {
+        let same = next == current && new.consent == old.consent;
         return if same {
             Ok(())
         } else {
@@ -318,19 +324,20 @@ pub fn check_change(
         };
     }
     match kind {
-        Some(ConsentKind::Recovery) if next.epoch > is.epoch => Ok(()),
-        Some(ConsentKind::AcceptDataLoss) if !is.complete.contains(&next.primary) => {
-            check_loss(&is, &next)
+        Some(ConsentKind::Recovery) if next.epoch > current.epoch => Ok(()),
+        Some(ConsentKind::AcceptDataLoss) if !current.complete.contains(&next.primary) => {
+            check_forced_promotion(&current, &next)
         }
-        _ => Ok(is.check_successor(&next).map(|_| ())?),
+        _ => Ok(current.check_successor(&next).map(|_| ())?),
     }
 }
 
-/// The rules that are left when a node that was not complete is promoted with consent.
-fn check_loss(is: &View, next: &View) -> Result<(), ChangeError> {
-    if next.epoch != is.epoch.next() {
+/// Checks the rules that still apply when a node outside the complete set is promoted with an
+/// approval.
+fn check_forced_promotion(current: &View, next: &View) -> Result<(), ChangeError> {
+    if next.epoch != current.epoch.next() {
         return Err(ViewError::EpochNotNext {
-            must: is.epoch.next(),
+            must: current.epoch.next(),
             given: next.epoch,
         }
         .into());

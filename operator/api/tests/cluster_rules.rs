@@ -1,4 +1,4 @@
-//! What the API server refuses of a `StandbyCluster`, and in which words.
+//! The CEL validation rules of `StandbyCluster` and their messages.
 
 use kube_cel::{Validator, apply_defaults, compile_schema, estimate_rule_cost};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ fn schema_of(kind: &str) -> Value {
     let definition = standby_api::crds::definitions()
         .into_iter()
         .find(|definition| definition["spec"]["names"]["kind"] == kind)
-        .expect("the kind is among the custom resources");
+        .expect("the kind has a CRD");
     definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
 }
 
@@ -19,53 +19,57 @@ fn named(name: &str, spec: &Value) -> Value {
     json!({ "metadata": { "name": name }, "spec": spec })
 }
 
-/// What the API server says to `new`, which replaces `old`.
-fn verdict(old: Option<&Value>, new: &Value) -> String {
+/// The validation errors for updating `old` to `new`; empty if the update is accepted.
+fn validate(old: Option<&Value>, new: &Value) -> String {
     match Validator::new().validate_with_defaults(&schema_of("StandbyCluster"), new, old) {
         Ok(()) => String::new(),
         Err(errors) => errors.to_string(),
     }
 }
 
-fn refused(old: Option<&Value>, new: &Value, words: &str) {
-    let text = verdict(old, new);
-    assert!(text.contains(words), "{text:?} does not say {words:?}");
+fn assert_rejected(old: Option<&Value>, new: &Value, expected: &str) {
+    let text = validate(old, new);
+    assert!(
+        text.contains(expected),
+        "{text:?} does not contain {expected:?}"
+    );
 }
 
 #[test]
-fn a_size_is_all_that_must_be_given() {
+fn only_storage_size_is_required() {
     assert_eq!(
-        verdict(None, &cluster(&json!({ "storage": { "size": "1Gi" } }))),
+        validate(None, &cluster(&json!({ "storage": { "size": "1Gi" } }))),
         ""
     );
     let schema = schema_of("StandbyCluster");
-    let filled = apply_defaults(&schema, &cluster(&json!({ "storage": { "size": "1Gi" } })));
+    let defaulted = apply_defaults(&schema, &cluster(&json!({ "storage": { "size": "1Gi" } })));
     let parsed: standby_api::StandbyClusterSpec =
-        serde_json::from_value(filled["spec"].clone()).expect("defaults make a whole spec");
+        serde_json::from_value(defaulted["spec"].clone()).expect("the defaulted spec parses");
     let ours: standby_api::StandbyClusterSpec =
-        serde_json::from_value(json!({ "storage": { "size": "1Gi" } })).expect("as the operator");
+        serde_json::from_value(json!({ "storage": { "size": "1Gi" } }))
+            .expect("the minimal spec parses");
     assert_eq!(
         parsed, ours,
-        "the API server and the operator fill in the same defaults"
+        "the API server and the operator must apply the same defaults"
     );
 }
 
 #[test]
-fn a_single_copy_cannot_be_strict() {
+fn a_single_instance_cannot_be_strict() {
     let spec = json!({ "instances": 1, "storage": { "size": "1Gi" } });
-    refused(
+    assert_rejected(
         None,
         &cluster(&spec),
         "instances: 1 needs durability: Available, was Strict",
     );
     let spec = json!({ "instances": 1, "durability": "Available", "storage": { "size": "1Gi" } });
-    assert_eq!(verdict(None, &cluster(&spec)), "");
+    assert_eq!(validate(None, &cluster(&spec)), "");
 }
 
 #[test]
-fn a_size_is_a_quantity_and_not_too_small() {
+fn size_must_be_a_quantity_of_at_least_1gi() {
     for size in ["ten", "1Mi", "1023Mi", "10GB"] {
-        refused(
+        assert_rejected(
             None,
             &cluster(&json!({ "storage": { "size": size } })),
             &format!("size must be a quantity of at least 1Gi, such as 10Gi, was \"{size}\""),
@@ -74,54 +78,54 @@ fn a_size_is_a_quantity_and_not_too_small() {
 }
 
 #[test]
-fn a_size_can_be_raised_and_taken_back() {
+fn a_size_increase_can_be_reverted() {
     let hundred = cluster(&json!({ "storage": { "size": "100Gi" } }));
     let thousand = cluster(&json!({ "storage": { "size": "1000Gi" } }));
-    assert_eq!(verdict(Some(&hundred), &thousand), "");
-    assert_eq!(verdict(Some(&thousand), &hundred), "");
+    assert_eq!(validate(Some(&hundred), &thousand), "");
+    assert_eq!(validate(Some(&thousand), &hundred), "");
 }
 
 #[test]
-fn the_storage_class_never_changes() {
+fn storage_class_is_immutable() {
     let fast = cluster(&json!({ "storage": { "size": "1Gi", "storageClassName": "fast" } }));
     let slow = cluster(&json!({ "storage": { "size": "1Gi", "storageClassName": "slow" } }));
     let none = cluster(&json!({ "storage": { "size": "1Gi" } }));
     for (old, new) in [(&fast, &slow), (&fast, &none), (&none, &fast)] {
-        refused(Some(old), new, "storageClassName cannot be changed");
+        assert_rejected(Some(old), new, "storageClassName is immutable");
     }
-    assert_eq!(verdict(Some(&fast), &fast), "");
+    assert_eq!(validate(Some(&fast), &fast), "");
 }
 
 #[test]
-fn a_quota_fits_the_volume() {
+fn quota_must_be_less_than_the_volume_size() {
     let spec = |bytes: i64| {
         cluster(&json!({
             "storage": { "size": "1Gi" },
             "etcd": { "quotaBackendBytes": bytes },
         }))
     };
-    refused(
+    assert_rejected(
         None,
         &spec(2_147_483_648),
         "etcd.quotaBackendBytes must be less than storage.size (1Gi)",
     );
-    assert_eq!(verdict(None, &spec(536_870_912)), "");
+    assert_eq!(validate(None, &spec(536_870_912)), "");
 }
 
 #[test]
-fn thresholds_fit_each_other() {
+fn detection_thresholds_must_be_consistent() {
     let spec = |detection: Value| {
         cluster(&json!({
             "storage": { "size": "1Gi" },
             "failover": { "detection": detection },
         }))
     };
-    refused(
+    assert_rejected(
         None,
         &spec(json!({ "silenceMinMs": 6000 })),
         "silenceMinMs must be at most silenceMaxMs",
     );
-    refused(
+    assert_rejected(
         None,
         &spec(json!({ "heartbeatIntervalMs": 600 })),
         "silenceMinMs must be at least twice heartbeatIntervalMs",
@@ -129,7 +133,7 @@ fn thresholds_fit_each_other() {
 }
 
 #[test]
-fn a_maintenance_window_has_a_schedule_of_five_fields_and_a_time_zone() {
+fn maintenance_window_needs_a_valid_schedule_and_time_zone() {
     let spec = |window: Value| {
         cluster(&json!({
             "storage": { "size": "1Gi" },
@@ -137,59 +141,59 @@ fn a_maintenance_window_has_a_schedule_of_five_fields_and_a_time_zone() {
         }))
     };
     let night = json!({ "schedule": "0 3 * * 6", "durationMinutes": 120 });
-    assert_eq!(verdict(None, &spec(night)), "");
+    assert_eq!(validate(None, &spec(night)), "");
     let berlin = json!({
         "schedule": "30 2 1-7 */2 MON-FRI", "timeZone": "Europe/Berlin", "durationMinutes": 60,
     });
-    assert_eq!(verdict(None, &spec(berlin)), "");
-    refused(
+    assert_eq!(validate(None, &spec(berlin)), "");
+    assert_rejected(
         None,
         &spec(json!({ "schedule": "every saturday", "durationMinutes": 120 })),
         "schedule must have five fields separated by single spaces",
     );
-    refused(
+    assert_rejected(
         None,
         &spec(json!({ "schedule": "0 3 * * 6", "timeZone": "CET!", "durationMinutes": 120 })),
-        "timeZone must be a name of the IANA database, such as Europe/Berlin, was \"CET!\"",
+        "timeZone must be an IANA time zone name, such as Europe/Berlin, was \"CET!\"",
     );
 }
 
 #[test]
-fn a_preferred_place_is_named_once() {
+fn preferences_reject_duplicates() {
     let spec = |preference: Value| {
         cluster(&json!({
             "storage": { "size": "1Gi" },
             "failover": { "preference": preference },
         }))
     };
-    let good = json!({ "zones": ["a", "b"], "nodes": ["db-1"] });
-    assert_eq!(verdict(None, &spec(good)), "");
-    refused(
+    let valid = json!({ "zones": ["a", "b"], "nodes": ["db-1"] });
+    assert_eq!(validate(None, &spec(valid)), "");
+    assert_rejected(
         None,
         &spec(json!({ "zones": ["a", "a"] })),
-        "zones must not name a zone twice",
+        "zones must not contain duplicates",
     );
-    refused(
+    assert_rejected(
         None,
         &spec(json!({ "nodes": ["h", "g", "h"] })),
-        "nodes must not name a node twice",
+        "nodes must not contain duplicates",
     );
 }
 
 #[test]
-fn a_name_fits_its_pods_and_services() {
+fn name_must_be_valid_for_pods_and_services() {
     let spec = json!({ "storage": { "size": "1Gi" } });
-    refused(
+    assert_rejected(
         None,
         &named(&"a".repeat(41), &spec),
         "must have at most 40 characters, was \"aaaa",
     );
-    refused(None, &named("1db", &spec), "must start with a letter");
-    refused(None, &named("my.db", &spec), "hold only a-z, 0-9 and -");
+    assert_rejected(None, &named("1db", &spec), "must start with a letter");
+    assert_rejected(None, &named("my.db", &spec), "contain only a-z, 0-9 and -");
 }
 
 #[test]
-fn every_rule_stays_within_the_cost_limits_by_the_static_estimate() {
+fn estimated_rule_costs_are_within_limits() {
     fn visit(schema: &Value, at: &str) {
         let compiled = compile_schema(schema);
         assert!(
@@ -202,7 +206,7 @@ fn every_rule_stays_within_the_cost_limits_by_the_static_estimate() {
             .into_iter()
             .flatten()
         {
-            let text = rule["rule"].as_str().expect("a rule is text");
+            let text = rule["rule"].as_str().expect("a rule is a string");
             let warnings = estimate_rule_cost(text, &compiled);
             assert!(warnings.is_empty(), "{at}: {warnings:?}");
         }

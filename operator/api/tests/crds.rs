@@ -1,20 +1,14 @@
-//! The files under `crds/` are what the types say.
+//! Checks the generated CRDs, and that the checked-in files match them.
 
 use std::path::PathBuf;
 
 use serde_json::Value;
 
-/// Set to anything, it makes the test write the files instead of comparing them.
-const REWRITE: &str = "STANDBY_REWRITE_GOLDEN";
-
-/// A client-side `kubectl apply` keeps the whole object in an annotation of at most this size.
+/// Client-side `kubectl apply` stores the whole object in an annotation of at most this size.
 const APPLY_BYTES_MAX: usize = 256 * 1024;
 
-fn folders() -> impl Iterator<Item = PathBuf> {
-    let top = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
-    standby_api::crds::FOLDERS
-        .into_iter()
-        .map(move |folder| top.join(folder))
+fn repository() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 fn walk(value: &Value, visit: &mut impl FnMut(&serde_json::Map<String, Value>)) {
@@ -29,45 +23,39 @@ fn walk(value: &Value, visit: &mut impl FnMut(&serde_json::Map<String, Value>)) 
 }
 
 #[test]
-fn the_files_are_what_the_types_say() {
-    let rewrite = std::env::var_os(REWRITE).is_some();
-    for (folder, (name, yaml)) in folders().flat_map(|folder| {
-        standby_api::crds()
-            .into_iter()
-            .map(move |crd| (folder.clone(), crd))
-    }) {
-        let path = folder.join(name);
-        if rewrite {
-            std::fs::write(&path, &yaml).expect("the folder can be written");
-        }
-        let file = std::fs::read_to_string(&path).unwrap_or_default();
+fn manifests_and_api_reference_are_up_to_date() {
+    for (path, generated) in standby_api::crds::generated_files() {
+        let checked_in = std::fs::read_to_string(repository().join(&path)).unwrap_or_default();
         assert!(
-            file == yaml,
-            "{} is not what the types say: run cargo xtask crds",
-            path.display()
+            checked_in == generated,
+            "{path} is stale: run `cargo xtask crds`"
         );
     }
 }
 
 #[test]
-fn no_file_stands_there_without_a_type() {
+fn manifest_directories_have_no_extra_files() {
     let known: Vec<String> = standby_api::crds()
         .into_iter()
         .map(|(name, _)| name)
         .collect();
-    for entry in folders().flat_map(|folder| std::fs::read_dir(folder).unwrap()) {
+    let directories = standby_api::crds::FOLDERS.map(|directory| repository().join(directory));
+    for entry in directories
+        .iter()
+        .flat_map(|directory| std::fs::read_dir(directory).unwrap())
+    {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         assert!(
             known.contains(&name),
-            "{} belongs to no type: remove it",
+            "{} matches no CRD: remove it",
             path.display()
         );
     }
 }
 
 #[test]
-fn the_api_server_has_nothing_to_warn_about() {
+fn schemas_avoid_keywords_the_api_server_warns_about() {
     for definition in standby_api::crds::definitions() {
         walk(&definition, &mut |map| {
             let format = map.get("format").and_then(Value::as_str);
@@ -75,7 +63,7 @@ fn the_api_server_has_nothing_to_warn_about() {
             assert!(known.contains(&format), "format {format:?} in {map:?}");
             assert!(
                 !map.contains_key("uniqueItems"),
-                "structural schemas forbid it: {map:?}"
+                "structural schemas forbid uniqueItems: {map:?}"
             );
             assert!(
                 map.get("nullable").and_then(Value::as_bool).is_none(),
@@ -86,7 +74,7 @@ fn the_api_server_has_nothing_to_warn_about() {
 }
 
 #[test]
-fn the_files_are_small_enough_for_a_client_side_apply() {
+fn manifests_fit_a_client_side_apply() {
     for (name, yaml) in standby_api::crds() {
         assert!(
             yaml.len() < APPLY_BYTES_MAX / 4,
@@ -97,10 +85,10 @@ fn the_files_are_small_enough_for_a_client_side_apply() {
 }
 
 #[test]
-fn every_string_and_list_has_a_bound() {
+fn every_spec_string_and_list_is_bounded() {
     for definition in standby_api::crds::definitions() {
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-        // Conditions are Kubernetes' own type; only the operator writes the status.
+        // The status is skipped: only the operator writes it, and conditions are an upstream type.
         walk(
             &schema["properties"]["spec"],
             &mut |map| match map.get("type").and_then(Value::as_str) {

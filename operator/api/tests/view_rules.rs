@@ -1,4 +1,4 @@
-//! The CEL rules of `StandbyView` and the rules in Rust give the same verdict on every change.
+//! Checks that the CEL rules of `StandbyView` agree with `check_change`.
 
 use kube_cel::Validator;
 use kube_cel::compile_schema;
@@ -12,17 +12,17 @@ const NODES: [&str; 4] = [
     "db-1/0000000000000001",
     "db-2/0000000000000002",
     "db-3/0000000000000003",
-    // The second node's pod with another volume: another node.
+    // The same pod with a different volume is a different node.
     "db-2/00000000000000ff",
 ];
 
-/// The schema of the spec. The evaluator knows no optional `oldSelf`: what `hasValue()` would answer
-/// is put in its place.
+/// The schema of the spec. The CEL evaluator does not support optional `oldSelf`, so
+/// `oldSelf.hasValue()` is replaced by `updating`.
 fn schema(updating: bool) -> Value {
     let definition = standby_api::crds::definitions()
         .into_iter()
         .find(|definition| definition["spec"]["names"]["kind"] == "StandbyView")
-        .expect("the view is among the custom resources");
+        .expect("StandbyView has a CRD");
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let mut spec = schema["properties"]["spec"].clone();
     let rules = spec["x-kubernetes-validations"]
@@ -31,7 +31,7 @@ fn schema(updating: bool) -> Value {
     let mut replaced = 0;
     for rule in rules {
         if rule["optionalOldSelf"] == json!(true) {
-            let text = rule["rule"].as_str().expect("a rule is text");
+            let text = rule["rule"].as_str().expect("a rule is a string");
             rule["rule"] = json!(text.replace("oldSelf.hasValue()", &updating.to_string()));
             rule.as_object_mut()
                 .expect("a rule is an object")
@@ -39,16 +39,16 @@ fn schema(updating: bool) -> Value {
             replaced += 1;
         }
     }
-    assert_eq!(replaced, 1, "one rule alone speaks of creation");
+    assert_eq!(replaced, 1, "exactly one rule applies to creation");
     spec
 }
 
-fn cel_verdict(old: Option<&StandbyViewSpec>, new: &StandbyViewSpec) -> Result<(), String> {
+fn validate_cel(old: Option<&StandbyViewSpec>, new: &StandbyViewSpec) -> Result<(), String> {
     thread_local! {
         static COMPILED: [kube_cel::CompiledSchema; 2] =
             [compile_schema(&schema(false)), compile_schema(&schema(true))];
     }
-    // To the API server these lists are sets; to the evaluator their order matters.
+    // The API server compares these lists as sets, but the evaluator compares them in order.
     let value = |spec: &StandbyViewSpec| {
         let mut spec = spec.clone();
         spec.synchronous.sort();
@@ -67,22 +67,22 @@ fn cel_verdict(old: Option<&StandbyViewSpec>, new: &StandbyViewSpec) -> Result<(
     })
 }
 
-fn some_nodes() -> impl Strategy<Value = Vec<String>> {
+fn any_nodes() -> impl Strategy<Value = Vec<String>> {
     proptest::sample::subsequence(NODES.to_vec(), 0..=NODES.len())
         .prop_map(|nodes| nodes.into_iter().map(str::to_owned).collect())
 }
 
-fn a_node() -> impl Strategy<Value = String> {
+fn any_node() -> impl Strategy<Value = String> {
     proptest::sample::select(NODES.to_vec()).prop_map(str::to_owned)
 }
 
-/// Most follow one another by the same run.
-fn a_run() -> impl Strategy<Value = String> {
+/// A run ID, biased so that most consecutive views share it.
+fn any_run() -> impl Strategy<Value = String> {
     proptest::sample::select(vec!["one", "one", "one", "another"]).prop_map(str::to_owned)
 }
 
 prop_compose! {
-    fn a_consent()(recovery in any::<bool>(), epoch in 1_i64..5) -> Consent {
+    fn any_approval()(recovery in any::<bool>(), epoch in 1_i64..5) -> Consent {
         Consent {
             kind: if recovery { ConsentKind::Recovery } else { ConsentKind::AcceptDataLoss },
             epoch,
@@ -94,16 +94,16 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// Any view, most of them against the rules.
+    /// An arbitrary view, usually invalid.
     fn any_view()(
         cluster in 0_u8..8,
         epoch in 1_i64..5,
-        primary in a_node(),
-        run in a_run(),
-        synchronous in some_nodes(),
+        primary in any_node(),
+        run in any_run(),
+        synchronous in any_nodes(),
         alone in proptest::bool::weighted(0.2),
-        complete in some_nodes(),
-        consent in proptest::option::weighted(0.3, a_consent()),
+        complete in any_nodes(),
+        consent in proptest::option::weighted(0.3, any_approval()),
     ) -> StandbyViewSpec {
         StandbyViewSpec {
             cluster_id: if cluster == 0 { "other" } else { "this" }.into(),
@@ -113,12 +113,12 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// A view that obeys the rules that concern one view.
+    /// A view that is valid on its own.
     fn valid_view()(
         epoch in 1_i64..4,
-        primary in a_node(),
-        run in a_run(),
-        others in some_nodes(),
+        primary in any_node(),
+        run in any_run(),
+        others in any_nodes(),
         shape in 0_u8..3,
     ) -> StandbyViewSpec {
         let others: Vec<String> = others.into_iter().filter(|node| *node != primary).collect();
@@ -138,14 +138,14 @@ prop_compose! {
     }
 }
 
-/// A pair of views of which a good part may follow each other.
-fn a_change() -> impl Strategy<Value = (StandbyViewSpec, StandbyViewSpec)> {
+/// A pair of views, biased toward valid transitions.
+fn any_change() -> impl Strategy<Value = (StandbyViewSpec, StandbyViewSpec)> {
     let next_epoch = prop_oneof![8 => Just(1_i64), 1 => Just(0), 1 => Just(2), 1 => Just(-1)];
     let near = (
         valid_view(),
         valid_view(),
         next_epoch,
-        proptest::option::weighted(0.4, a_consent()),
+        proptest::option::weighted(0.4, any_approval()),
     )
         .prop_map(|(old, mut new, step, consent)| {
             new.epoch = (old.epoch + step).max(1);
@@ -164,38 +164,38 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_api_server_and_the_operator_give_the_same_verdict_on_a_change(
-        (old, new) in a_change()
+    fn cel_and_rust_agree_on_updates(
+        (old, new) in any_change()
     ) {
         let rust = check_change(Some(&old), &new);
-        let cel = cel_verdict(Some(&old), &new);
+        let cel = validate_cel(Some(&old), &new);
         prop_assert_eq!(rust.is_ok(), cel.is_ok(), "Rust: {:?}, CEL: {:?}", rust, cel);
     }
 
     #[test]
-    fn the_api_server_and_the_operator_give_the_same_verdict_on_a_creation(
+    fn cel_and_rust_agree_on_creation(
         new in prop_oneof![any_view(), valid_view()]
     ) {
         let rust = check_change(None, &new);
-        let cel = cel_verdict(None, &new);
+        let cel = validate_cel(None, &new);
         prop_assert_eq!(rust.is_ok(), cel.is_ok(), "Rust: {:?}, CEL: {:?}", rust, cel);
     }
 
     #[test]
-    fn without_consent_a_change_passes_exactly_if_the_rules_of_views_allow_it(
-        (old, new) in a_change()
+    fn without_approval_cel_matches_check_successor(
+        (old, new) in any_change()
     ) {
-        // The rules of views know nothing of recording the same view again.
+        // `View::check_successor` has no case for rewriting the same epoch.
         let epoch = if new.epoch == old.epoch { old.epoch + 1 } else { new.epoch };
         let new = StandbyViewSpec { consent: None, epoch, ..new };
         let view = |spec: &StandbyViewSpec| View::try_from(spec).expect("every node is well formed");
-        let verdict = view(&old).check_successor(&view(&new));
-        let cel = cel_verdict(Some(&old), &new);
-        prop_assert_eq!(verdict.is_ok(), cel.is_ok(), "Rust: {:?}, CEL: {:?}", verdict, cel);
+        let rust = view(&old).check_successor(&view(&new));
+        let cel = validate_cel(Some(&old), &new);
+        prop_assert_eq!(rust.is_ok(), cel.is_ok(), "Rust: {:?}, CEL: {:?}", rust, cel);
     }
 
     #[test]
-    fn a_view_survives_being_recorded(spec in valid_view()) {
+    fn a_view_round_trips_through_its_spec(spec in valid_view()) {
         let view = View::try_from(&spec).expect("every node is well formed");
         prop_assert_eq!(View::try_from(&StandbyViewSpec::from(&view)), Ok(view));
     }
@@ -234,91 +234,98 @@ fn consent(kind: ConsentKind, epoch: i64) -> Consent {
     }
 }
 
-fn both_refuse(old: Option<&StandbyViewSpec>, new: &StandbyViewSpec, rule: &str) {
+fn assert_both_reject(old: Option<&StandbyViewSpec>, new: &StandbyViewSpec, rule: &str) {
     assert!(check_change(old, new).is_err(), "{new:?}");
-    let text = cel_verdict(old, new).expect_err("must be refused");
+    let text = validate_cel(old, new).expect_err("the change is rejected");
     assert!(text.contains(rule), "{text}");
 }
 
 #[test]
-fn a_node_that_lacks_writes_is_promoted_only_with_consent_for_that_very_epoch() {
+fn promoting_a_lagging_node_needs_approval_for_that_epoch() {
     let stale = promoted(NODES[2]);
-    both_refuse(
+    assert_both_reject(
         Some(&base()),
         &stale,
         "was not complete in the recorded epoch",
     );
-    both_refuse(
+    assert_both_reject(
         Some(&base()),
         &stale
             .clone()
             .with_consent(consent(ConsentKind::AcceptDataLoss, 7)),
-        "consent must name the epoch it is for",
+        "consent.epoch must equal epoch",
     );
-    let agreed = stale.with_consent(consent(ConsentKind::AcceptDataLoss, 8));
-    assert_eq!(check_change(Some(&base()), &agreed), Ok(()));
-    assert_eq!(cel_verdict(Some(&base()), &agreed), Ok(()));
+    let approved = stale.with_consent(consent(ConsentKind::AcceptDataLoss, 8));
+    assert_eq!(check_change(Some(&base()), &approved), Ok(()));
+    assert_eq!(validate_cel(Some(&base()), &approved), Ok(()));
 }
 
 #[test]
-fn consent_to_losing_data_leaves_nobody_else_complete() {
+fn forced_promotion_leaves_only_the_new_primary_complete() {
     let mut new = promoted(NODES[2]).with_consent(consent(ConsentKind::AcceptDataLoss, 8));
     new.complete.push(NODES[1].into());
-    both_refuse(Some(&base()), &new, "only the new primary is complete");
+    assert_both_reject(
+        Some(&base()),
+        &new,
+        "complete must contain only the new primary",
+    );
 }
 
 #[test]
-fn consent_to_losing_data_skips_no_epoch() {
+fn forced_promotion_cannot_skip_epochs() {
     let mut new = promoted(NODES[2]).with_consent(consent(ConsentKind::AcceptDataLoss, 9));
     new.epoch = 9;
-    both_refuse(Some(&base()), &new, "epoch must be one more than recorded");
+    assert_both_reject(Some(&base()), &new, "epoch must be one more than recorded");
 }
 
 #[test]
-fn a_lost_view_is_continued_only_with_consent_to_recovery() {
+fn recovering_a_lost_view_needs_approval() {
     let mut new = promoted(NODES[0]);
     new.epoch = 41;
-    both_refuse(None, &new, "the first view must have epoch 1");
-    let agreed = new.with_consent(consent(ConsentKind::Recovery, 41));
-    assert_eq!(check_change(None, &agreed), Ok(()));
-    assert_eq!(cel_verdict(None, &agreed), Ok(()));
+    assert_both_reject(None, &new, "the first view must have epoch 1");
+    let approved = new.with_consent(consent(ConsentKind::Recovery, 41));
+    assert_eq!(check_change(None, &approved), Ok(()));
+    assert_eq!(validate_cel(None, &approved), Ok(()));
     assert_eq!(
-        cel_verdict(Some(&base()), &agreed),
+        validate_cel(Some(&base()), &approved),
         Ok(()),
         "restored from an older backup"
     );
 }
 
 #[test]
-fn not_even_recovery_goes_back() {
+fn recovery_cannot_lower_the_epoch() {
     let new = StandbyViewSpec {
         epoch: 6,
         ..promoted(NODES[0])
     }
     .with_consent(consent(ConsentKind::Recovery, 6));
-    both_refuse(Some(&base()), &new, "epoch must be one more than recorded");
+    assert_both_reject(Some(&base()), &new, "epoch must be one more than recorded");
 }
 
 #[test]
-fn a_recorded_view_never_changes() {
-    let agreed = base().with_consent(consent(ConsentKind::AcceptDataLoss, 7));
-    both_refuse(Some(&base()), &agreed, "a recorded view never changes");
+fn a_recorded_view_is_immutable() {
+    let approved = base().with_consent(consent(ConsentKind::AcceptDataLoss, 7));
+    assert_both_reject(Some(&base()), &approved, "a recorded view is immutable");
 }
 
 #[test]
-fn the_random_changes_are_neither_all_good_nor_all_bad() {
+fn generated_changes_include_valid_and_invalid_ones() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let (mut good, mut agreed) = (0, 0);
+    let (mut valid, mut approved) = (0, 0);
     for _ in 0..1_000 {
-        let (old, new) = a_change()
+        let (old, new) = any_change()
             .new_tree(&mut runner)
             .expect("a change")
             .current();
         if check_change(Some(&old), &new).is_ok() {
-            good += 1;
-            agreed += usize::from(new.consent.is_some());
+            valid += 1;
+            approved += usize::from(new.consent.is_some());
         }
     }
-    assert!((100..900).contains(&good), "{good} of 1000 changes pass");
-    assert!(agreed > 20, "{agreed} of 1000 changes pass with consent");
+    assert!((100..900).contains(&valid), "{valid} of 1000 changes pass");
+    assert!(
+        approved > 20,
+        "{approved} of 1000 changes pass with an approval"
+    );
 }
