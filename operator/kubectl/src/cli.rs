@@ -1,4 +1,4 @@
-//! The command line: verbs, their flags, and the exit codes. Nothing is carried out here.
+//! The command line: verbs, flags and exit codes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use clap_complete::Shell;
 
 use crate::limits;
 
-/// The exit codes, as `--help` shows them.
+/// The exit codes, as shown by `--help`.
 pub const EXIT_CODES: &str = "\
 Exit codes:
   0  done, or nothing was left to do
@@ -20,7 +20,7 @@ Exit codes:
   6  not allowed: a right or a valid login is missing
   7  Standby is not installed in this Kubernetes";
 
-/// Looks at Standby clusters and gives their operator orders.
+/// Inspect and operate Standby clusters.
 #[derive(Debug, Parser)]
 #[command(
     name = "kubectl-standby",
@@ -31,7 +31,7 @@ Exit codes:
     max_term_width = 100
 )]
 pub struct Arguments {
-    /// What holds for every verb.
+    /// Flags shared by all verbs.
     #[command(flatten)]
     pub global: Global,
     /// The verb.
@@ -39,70 +39,71 @@ pub struct Arguments {
     pub verb: Verb,
 }
 
-/// What holds for every verb.
+/// Flags shared by all verbs.
 #[derive(Debug, Clone, Args)]
 pub struct Global {
-    /// The namespace of the cluster. Default: that of the context.
+    /// Namespace of the cluster. Defaults to the namespace of the context.
     #[arg(short, long, global = true)]
     pub namespace: Option<String>,
-    /// The context of the kubeconfig. Default: the current one.
+    /// Kubeconfig context to use. Defaults to the current context.
     #[arg(long, global = true)]
     pub context: Option<String>,
-    /// The kubeconfig file. Default: KUBECONFIG, then ~/.kube/config, then the pod this runs in.
+    /// Kubeconfig file. Defaults to KUBECONFIG, then ~/.kube/config, then the in-cluster
+    /// configuration.
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
-    /// Act as this user.
+    /// User to impersonate.
     #[arg(long = "as", global = true, value_name = "USER")]
     pub impersonate: Option<String>,
-    /// How to print.
+    /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Text)]
     pub output: Format,
 }
 
-/// How to print.
+/// Output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people; may change.
+    /// Human-readable; may change between releases.
     Text,
-    /// For programs: docs/kubectl.md says which fields there are.
+    /// Stable; the fields are listed in docs/reference/kubectl.md.
     Json,
-    /// The same as YAML.
+    /// The same fields as JSON.
     Yaml,
 }
 
 /// The verbs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// What is: conditions, nodes, failovers, orders, and what can be done when a person is needed.
+    /// Show conditions, nodes, failovers, requests and any options for manual intervention.
     Status(Status),
-    /// What the operator would do next, and why.
-    Plan(Look),
-    /// For each node why it could, or could not, be promoted, and why no failover goes on.
-    Why(Look),
-    /// Make another node the primary, without losing anything.
+    /// Show the operator's next steps and their reasons.
+    Plan(Selection),
+    /// Explain the failover state and whether each node could be promoted.
+    Why(Selection),
+    /// Move the primary role to another node without data loss.
     Switchover(Switchover),
-    /// Make this node the primary: the answer when the primary has failed in Manual mode. A node that
-    /// may lack acknowledged writes needs consent.
+    /// Promote a node after the primary has failed, as Manual mode requires. A node that may be
+    /// missing acknowledged writes needs --accept-data-loss.
     Promote(Promote),
-    /// Continue a lost view although some node cannot be asked.
+    /// Recover a lost view although a node is unreachable.
     Recover(Recover),
-    /// Give these nodes no role: never primary, never synchronous, out of the read Services.
+    /// Exclude nodes from the primary and synchronous roles and from the read Services.
     Fence(Fence),
-    /// Let fenced nodes have a role again.
+    /// Remove the fence from nodes.
     Unfence(Unfence),
-    /// Replace the pods of these nodes, one at a time, the primary last and after a switchover.
+    /// Recreate pods one at a time, the primary last and after a switchover.
     Restart(Restart),
-    /// Let the operator watch and report only: it changes nothing, and fails over nothing.
-    Pause(Simple),
-    /// End a pause.
-    Resume(Simple),
-    /// Stop every node and keep the volumes. Nothing can be written or read meanwhile.
-    Hibernate(Simple),
-    /// Start the nodes of a hibernated cluster again.
-    Wake(Simple),
-    /// Pack what support needs into a zip file. Secrets are not read.
+    /// Stop the operator from changing the cluster. This also disables failover.
+    Pause(ClusterOnly),
+    /// Resume a paused cluster.
+    Resume(ClusterOnly),
+    /// Stop all nodes and keep their volumes. The cluster serves no reads or writes.
+    Hibernate(ClusterOnly),
+    /// Start the nodes of a hibernated cluster.
+    Wake(ClusterOnly),
+    /// Collect a support bundle as a zip file. Secrets are not read.
     Report(Report),
-    /// Print the completion script of a shell.
+    /// Print a shell completion script.
     Completion {
         /// The shell.
         #[arg(value_enum)]
@@ -110,184 +111,186 @@ pub enum Verb {
     },
 }
 
-/// Which cluster to look at.
+/// Selects one cluster or all of them.
 #[derive(Debug, Clone, Args)]
-pub struct Look {
-    /// The cluster. May be left out when the namespace has exactly one.
+pub struct Selection {
+    /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
-    /// All clusters of all namespaces.
+    /// Show all clusters in all namespaces.
     #[arg(short = 'A', long, conflicts_with_all = ["cluster", "namespace"])]
     pub all_namespaces: bool,
 }
 
-/// `status`.
+/// Arguments of `status`.
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Which cluster.
+    /// The clusters to show.
     #[command(flatten)]
-    pub look: Look,
-    /// Show it anew whenever it changes, until interrupted.
+    pub selection: Selection,
+    /// Redraw on every change, until interrupted.
     #[arg(short, long, conflicts_with = "all_namespaces")]
     pub watch: bool,
 }
 
-/// What holds for every verb that changes something.
+/// Flags shared by the verbs that modify a cluster.
 #[derive(Debug, Clone, Args)]
-pub struct How {
-    /// Print the patch and change nothing.
+pub struct ApplyFlags {
+    /// Print the patch without applying it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Wait until the operator has done it or refused it.
+    /// Wait until the operator has completed or refused the request.
     #[arg(long, conflicts_with = "dry_run")]
     pub wait: bool,
-    /// How long to wait at most, such as 90s or 5m.
+    /// Maximum time to wait, such as 90s or 5m.
     #[arg(long, value_parser = duration, default_value = limits::WAIT_DEFAULT, value_name = "TIME")]
     pub timeout: Duration,
 }
 
-/// A change that needs no more than the cluster.
+/// Arguments of a modifying verb that takes only a cluster.
 #[derive(Debug, Args)]
-pub struct Simple {
-    /// The cluster. May be left out when the namespace has exactly one.
+pub struct ClusterOnly {
+    /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
-    /// How.
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `switchover`.
+/// Arguments of `switchover`.
 #[derive(Debug, Args)]
 pub struct Switchover {
-    /// The cluster. May be left out when the namespace has exactly one.
+    /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
-    /// The node that takes over. Default: the operator chooses the best.
+    /// The new primary. Defaults to the operator's best candidate.
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
-    /// How.
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `promote`.
+/// Arguments of `promote`.
 #[derive(Debug, Args)]
 pub struct Promote {
     /// The cluster.
     pub cluster: String,
-    /// The node that takes over: a pod's name.
+    /// Pod name of the node to promote.
     pub node: String,
-    /// Promote the node although it may lack acknowledged writes, which are lost then. Needs
+    /// Promote the node even if it is missing acknowledged writes, which are then lost. Requires
     /// --loses-up-to, --cluster and --reason.
     #[arg(long, requires_all = ["loses_up_to", "confirm", "reason"])]
     pub accept_data_loss: bool,
-    /// The highest index that may be lost: at least what the cluster's options say.
+    /// Highest log index that may be lost. Must be at least the index listed in the cluster's
+    /// options.
     #[arg(long, value_name = "INDEX", requires = "accept_data_loss", value_parser = clap::value_parser!(i64).range(0..))]
     pub loses_up_to: Option<i64>,
-    /// The cluster once more, so that nothing is lost in the wrong one.
+    /// Repeat the cluster's full name, to guard against losing data in the wrong cluster.
     #[arg(
         long = "cluster",
         value_name = "NAMESPACE/NAME",
         requires = "accept_data_loss"
     )]
     pub confirm: Option<String>,
-    /// Why; it is kept in the status for ever.
+    /// Justification, recorded permanently in the status.
     #[arg(long, value_name = "TEXT", requires = "accept_data_loss")]
     pub reason: Option<String>,
-    /// How.
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `recover`.
+/// Arguments of `recover`.
 #[derive(Debug, Args)]
 pub struct Recover {
     /// The cluster.
     pub cluster: String,
-    /// The cluster once more, so that it is not the wrong one.
+    /// Repeat the cluster's full name, to guard against recovering the wrong cluster.
     #[arg(long = "cluster", value_name = "NAMESPACE/NAME")]
     pub confirm: String,
-    /// The highest index that may be lost, when nobody who can go on has every acknowledged write: at
-    /// least what the cluster's options say.
+    /// Highest log index that may be lost, if no reachable node has every acknowledged write. Must
+    /// be at least the index listed in the cluster's options.
     #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(i64).range(0..))]
     pub loses_up_to: Option<i64>,
-    /// Why; it is recorded.
+    /// Justification, recorded with the approval.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
-    /// How.
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `fence`.
+/// Arguments of `fence`.
 #[derive(Debug, Args)]
 pub struct Fence {
-    /// The nodes: names of pods.
+    /// Pod names of the nodes.
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Fence the primary although nobody can take over, so that writes stop.
+    /// Fence the nodes even if that stops writes.
     #[arg(long)]
     pub stop_writes: bool,
-    /// How.
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// Some nodes, or all of a cluster.
+/// Selects nodes by name, or all nodes of a cluster.
 #[derive(Debug, Args)]
-pub struct Nodes {
-    /// The nodes: names of pods.
+pub struct NodeSelection {
+    /// Pod names of the nodes.
     #[arg(value_name = "NODE", required_unless_present = "all")]
     pub nodes: Vec<String>,
-    /// All nodes of the cluster.
+    /// Select all nodes of the cluster.
     #[arg(long, conflicts_with = "nodes")]
     pub all: bool,
-    /// The cluster, for --all. May be left out when the namespace has exactly one.
+    /// The cluster for --all. Optional if the namespace has exactly one.
     #[arg(long, value_name = "NAME", requires = "all")]
     pub cluster: Option<String>,
 }
 
-/// `unfence`.
+/// Arguments of `unfence`.
 #[derive(Debug, Args)]
 pub struct Unfence {
-    /// Which nodes.
+    /// The nodes to act on.
     #[command(flatten)]
-    pub which: Nodes,
-    /// How.
+    pub selection: NodeSelection,
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `restart`.
+/// Arguments of `restart`.
 #[derive(Debug, Args)]
 pub struct Restart {
-    /// Which nodes.
+    /// The nodes to act on.
     #[command(flatten)]
-    pub which: Nodes,
-    /// How.
+    pub selection: NodeSelection,
+    /// Dry-run and wait flags.
     #[command(flatten)]
-    pub how: How,
+    pub flags: ApplyFlags,
 }
 
-/// `report`.
+/// Arguments of `report`.
 #[derive(Debug, Args)]
 pub struct Report {
-    /// The cluster. May be left out when the namespace has exactly one.
+    /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
-    /// The file to write. It must not exist. Default: a name made of cluster and time, here.
+    /// File to create; must not exist. Defaults to a name with the cluster and time in the current
+    /// directory.
     #[arg(short, long)]
     pub file: Option<PathBuf>,
-    /// How many lines of each log to take.
+    /// Number of lines to collect from each log.
     #[arg(long, default_value_t = limits::LOG_LINES, value_parser = clap::value_parser!(i64).range(0..=1_000_000))]
     pub log_lines: i64,
-    /// Where to look for the operator when its pods cannot be listed in all namespaces.
+    /// Namespace of the operator, used if pods cannot be listed across all namespaces.
     #[arg(long, default_value = "standby-system", value_name = "NAMESPACE")]
     pub operator_namespace: String,
 }
 
-/// A time such as `90s` or `5m`.
+/// Parses a duration such as `90s` or `5m`.
 fn duration(text: &str) -> Result<Duration, String> {
     let span: jiff::SignedDuration = text
         .parse()
-        .map_err(|_| format!("must be a time such as 90s or 5m, was {text:?}"))?;
+        .map_err(|_| format!("must be a duration such as 90s or 5m, was {text:?}"))?;
     let time = Duration::try_from(span).map_err(|_| format!("must not be negative, was {text}"))?;
     if time > limits::ms(limits::WAIT_MAX_MS) {
         return Err(format!("must be at most 24h, was {text}"));
@@ -302,12 +305,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn the_clap_definition_is_valid() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn durations_need_a_unit_and_are_capped() {
         assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(duration("1m30s"), Ok(Duration::from_secs(90)));
         assert!(duration("90").is_err());
@@ -315,11 +318,11 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_needs_all_that_says_what_is_meant() {
-        let words = ["x", "promote", "db", "db-3", "--accept-data-loss"];
-        assert!(Arguments::try_parse_from(words).is_err());
+    fn data_loss_flags_require_each_other() {
+        let args = ["x", "promote", "db", "db-3", "--accept-data-loss"];
+        assert!(Arguments::try_parse_from(args).is_err());
         let all = [
-            &words[..],
+            &args[..],
             &[
                 "--loses-up-to",
                 "9",

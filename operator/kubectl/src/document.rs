@@ -1,7 +1,8 @@
-//! What each verb says, as data: `-o json` and `-o yaml` print it as it is, and text is made of it,
-//! so that both always say the same.
+//! The output of each verb as data. `-o json` and `-o yaml` serialize these documents and the text
+//! format is rendered from them, so the formats always agree.
 //!
-//! The shapes are documented in docs/kubectl.md and only grow. Nothing here asks an API server.
+//! The serialized names are stable and listed in docs/reference/kubectl.md; fields may only be
+//! added.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +13,22 @@ use serde_json::Value;
 use standby_api::orders::{self, short};
 use standby_api::{
     Durability, FailoverMode, Interface, NextStep, NodeRole, OptionStatus, OrderOutcome,
-    StandbyCluster, StandbyClusterStatus, names,
+    StandbyCluster, StandbyClusterStatus,
 };
 
-use crate::orders::same;
+use crate::cluster::{fenced_nodes, is_paused, matches_value};
 use crate::verdict::{self, Verdict};
 
-/// The version of every shape.
+/// The `apiVersion` of every document.
 pub const API_VERSION: &str = "kubectl.standby.dev/v1";
 
-/// What stands at the beginning of every document.
+/// The fields that every document about a cluster starts with.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Head {
+pub struct Header {
     /// [`API_VERSION`].
     pub api_version: &'static str,
-    /// Which document it is.
+    /// The document type.
     pub kind: &'static str,
     /// The cluster's namespace.
     pub namespace: String,
@@ -35,7 +36,7 @@ pub struct Head {
     pub name: String,
 }
 
-impl Head {
+impl Header {
     pub(crate) fn of(kind: &'static str, cluster: &StandbyCluster) -> Self {
         Self {
             api_version: API_VERSION,
@@ -52,20 +53,20 @@ impl Head {
     }
 }
 
-/// Several documents of one kind.
+/// A list of documents of one kind.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ListDocument<T> {
     /// [`API_VERSION`].
     pub api_version: &'static str,
-    /// The kind of the items with `List` after it.
+    /// The item kind followed by `List`.
     pub kind: String,
-    /// One for each cluster.
+    /// One document per cluster.
     pub items: Vec<T>,
 }
 
 impl<T> ListDocument<T> {
-    /// A list of documents of this kind.
+    /// Creates a list of `kind` documents.
     #[must_use]
     pub fn new(kind: &str, items: Vec<T>) -> Self {
         Self {
@@ -76,10 +77,10 @@ impl<T> ListDocument<T> {
     }
 }
 
-/// What was asked for, as far as people who look at the status want to see it.
+/// The parts of the desired state that `status` shows.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Asked {
+pub struct Desired {
     /// `spec.interface`.
     pub interface: Interface,
     /// `spec.instances`.
@@ -90,13 +91,13 @@ pub struct Asked {
     pub failover_mode: FailoverMode,
     /// `spec.hibernated`.
     pub hibernated: bool,
-    /// Whether the operator was told to change nothing.
+    /// Whether the cluster is paused.
     pub paused: bool,
-    /// The nodes that were told to have no role.
+    /// The fenced nodes.
     pub fenced: Vec<String>,
 }
 
-impl Asked {
+impl Desired {
     fn of(cluster: &StandbyCluster) -> Self {
         let spec = &cluster.spec;
         Self {
@@ -106,56 +107,59 @@ impl Asked {
             failover_mode: spec.failover.mode,
             hibernated: spec.hibernated,
             paused: is_paused(cluster),
-            fenced: fenced(cluster),
+            fenced: fenced_nodes(cluster),
         }
     }
 }
 
-/// An operator that leads, or did.
+/// The state of an operator's leader election Lease.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OperatorDocument {
-    /// Its namespace.
+    /// The Lease's namespace.
     pub namespace: String,
-    /// Who holds the lease; none: nobody.
+    /// The Lease's holder, if any.
     pub holder: Option<String>,
-    /// When the lease was renewed last.
+    /// When the Lease was last renewed.
     pub renewed: Option<Timestamp>,
-    /// Whether it has been renewed lately, by this machine's clock.
-    pub leads: bool,
+    /// Whether the Lease is held and was renewed recently, by the local clock.
+    #[serde(rename = "leads")]
+    pub is_leader: bool,
 }
 
-/// `status`.
+/// Output of `status`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusDocument {
-    /// Which cluster.
+    /// Identifies the cluster.
     #[serde(flatten)]
-    pub head: Head,
-    /// When the cluster was made.
+    pub header: Header,
+    /// When the cluster was created.
     pub created: Option<Timestamp>,
-    /// What was asked for.
-    pub asked: Asked,
-    /// The orders that stand as annotations and are not over, by their short names.
-    pub orders: BTreeMap<String, String>,
-    /// Whether the status describes the specification as it is now.
+    /// The desired state.
+    #[serde(rename = "asked")]
+    pub desired: Desired,
+    /// The request annotations that have not finished, by short name.
+    #[serde(rename = "orders")]
+    pub requests: BTreeMap<String, String>,
+    /// Whether the status reflects the latest spec.
     pub current: bool,
-    /// The operators whose leases could be seen; none: they may not be looked at.
+    /// The operators' Leases, or `None` if they cannot be listed.
     pub operators: Option<Vec<OperatorDocument>>,
-    /// The status as it stands in the resource.
+    /// The resource's status, unchanged.
     pub status: StandbyClusterStatus,
 }
 
 impl StatusDocument {
-    /// The status of a cluster.
+    /// Builds the document for `cluster`.
     #[must_use]
     pub fn new(cluster: &StandbyCluster, operators: Option<Vec<OperatorDocument>>) -> Self {
         let status = cluster.status.clone().unwrap_or_default();
         Self {
-            head: Head::of("Status", cluster),
+            header: Header::of("Status", cluster),
             created: cluster.creation_timestamp().map(|time| time.0),
-            asked: Asked::of(cluster),
-            orders: standing(cluster),
+            desired: Desired::of(cluster),
+            requests: pending_requests(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             operators,
             status,
@@ -163,91 +167,92 @@ impl StatusDocument {
     }
 }
 
-/// `plan`.
+/// Output of `plan`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlanDocument {
-    /// Which cluster.
+    /// Identifies the cluster.
     #[serde(flatten)]
-    pub head: Head,
-    /// What is happening.
+    pub header: Header,
+    /// `status.phase`.
     pub phase: Option<String>,
-    /// Why.
+    /// The reason.
     pub why: Option<String>,
-    /// Whether the operator was told to change nothing: then nothing of `next` is done.
+    /// Whether the cluster is paused, in which case `next` is not executed.
     pub paused: bool,
-    /// Whether the plan is for the specification as it is now.
+    /// Whether the plan reflects the latest spec.
     pub current: bool,
-    /// What comes next, in this order, each with its reason.
+    /// The operator's next steps, in order.
     pub next: Vec<NextStep>,
-    /// What a person can do now, and what each would cost.
+    /// Actions available to the administrator, with their costs.
     pub options: Vec<OptionStatus>,
-    /// The orders that stand as annotations and are not over, by their short names.
-    pub orders: BTreeMap<String, String>,
+    /// The request annotations that have not finished, by short name.
+    #[serde(rename = "orders")]
+    pub requests: BTreeMap<String, String>,
 }
 
 impl PlanDocument {
-    /// The plan of a cluster.
+    /// Builds the document for `cluster`.
     #[must_use]
     pub fn new(cluster: &StandbyCluster) -> Self {
         let status = cluster.status.clone().unwrap_or_default();
         Self {
-            head: Head::of("Plan", cluster),
+            header: Header::of("Plan", cluster),
             phase: status.phase,
             why: status.why,
             paused: is_paused(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             next: status.next,
             options: status.options,
-            orders: standing(cluster),
+            requests: pending_requests(cluster),
         }
     }
 }
 
-/// One node in `why`.
+/// One node in the output of `why`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CandidateDocument {
     /// The pod's name.
     pub name: String,
-    /// What the recorded view makes of it.
+    /// The node's role in the recorded view.
     pub role: NodeRole,
-    /// Whether it could be promoted now without losing anything.
+    /// Whether the node could be promoted now without data loss.
     pub promotable: bool,
-    /// Why, or why not.
+    /// Why the node could or could not be promoted.
     pub reason: String,
-    /// Whether it was told to have no role.
+    /// Whether the node is fenced.
     pub fenced: bool,
-    /// Whether it is heard of and works.
+    /// Whether the node is reachable and working.
     pub healthy: bool,
-    /// Why it is, or is not, healthy.
+    /// Why the node is or is not healthy.
     pub health_reason: String,
-    /// How many entries it is behind the primary.
+    /// Replication lag in log entries.
     pub lag: Option<i64>,
 }
 
-/// `why`.
+/// Output of `why`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WhyDocument {
-    /// Which cluster.
+    /// Identifies the cluster.
     #[serde(flatten)]
-    pub head: Head,
-    /// The number of the recorded view.
+    pub header: Header,
+    /// Epoch of the recorded view.
     pub epoch: Option<i64>,
-    /// Who accepts writes.
+    /// The primary's pod.
     pub primary: Option<String>,
-    /// Why no failover goes on, or what keeps one that should.
+    /// The failover state and its explanation.
     pub failover: Verdict,
     /// Every node.
     pub candidates: Vec<CandidateDocument>,
 }
 
 impl WhyDocument {
-    /// Why each node of a cluster could, or could not, be promoted.
+    /// Builds the document for `cluster`.
     #[must_use]
     pub fn new(cluster: &StandbyCluster) -> Self {
-        let fenced = fenced(cluster);
+        let fenced = fenced_nodes(cluster);
         let status = cluster.status.clone().unwrap_or_default();
         let candidates = status
             .nodes
@@ -264,7 +269,7 @@ impl WhyDocument {
             })
             .collect();
         Self {
-            head: Head::of("Why", cluster),
+            header: Header::of("Why", cluster),
             epoch: status.epoch,
             primary: status.primary.clone(),
             failover: verdict::verdict(cluster),
@@ -273,129 +278,102 @@ impl WhyDocument {
     }
 }
 
-/// What became of a change: every verb that changes something.
+/// Output of every verb that modifies a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ChangeDocument {
-    /// Which cluster.
+    /// Identifies the cluster.
     #[serde(flatten)]
-    pub head: Head,
+    pub header: Header,
     /// The verb.
     pub verb: &'static str,
-    /// Whether nothing was written because of `--dry-run`.
+    /// Whether `--dry-run` was given.
     pub dry_run: bool,
-    /// Whether something was, or with `--dry-run` would be, written.
+    /// Whether the cluster was patched, or would be without `--dry-run`.
     pub changed: bool,
-    /// The merge patch; none when nothing is to be changed.
+    /// The merge patch, or `None` if there is nothing to change.
     pub patch: Option<Value>,
-    /// What was ordered, in words.
+    /// A description of the request.
     pub message: String,
-    /// What to know about it.
+    /// Side effects and warnings.
     pub notes: Vec<String>,
-    /// With `--wait`: what became of it.
+    /// The outcome; set only with `--wait`.
     pub outcome: Option<OutcomeDocument>,
 }
 
-/// What became of an order.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OutcomeDocument {
-    /// What.
+    /// The outcome.
     pub outcome: OrderOutcome,
-    /// Why.
+    /// The reason.
     pub reason: String,
-    /// When; none when it was seen from the status and not from an answer.
+    /// When the operator reported the outcome, or `None` if the plugin inferred it from the status.
     pub time: Option<Timestamp>,
 }
 
-/// One file of a report.
+/// A file in a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReportFile {
-    /// Its name in the archive.
+    /// Path in the archive.
     pub file: String,
-    /// What it holds.
+    /// Description of the content.
     pub what: String,
-    /// Its size in bytes.
+    /// Size in bytes.
     pub bytes: usize,
 }
 
-/// Something that is not in a report.
+/// Something omitted from a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct LeftOut {
-    /// What.
+pub struct Omission {
+    /// The omitted item.
     pub what: String,
-    /// Why.
+    /// The reason.
     pub why: String,
 }
 
-/// `report`, and `manifest.json` inside it.
+/// Output of `report`, also stored in the archive as `manifest.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReportDocument {
-    /// Which cluster.
+    /// Identifies the cluster.
     #[serde(flatten)]
-    pub head: Head,
-    /// When it was made.
+    pub header: Header,
+    /// When the report was collected.
     pub time: Timestamp,
     /// The version of this plugin.
     pub plugin_version: &'static str,
-    /// Where it was written; none inside the archive.
+    /// Path of the archive; `None` in the copy inside the archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<String>,
-    /// What is in it.
+    /// The files in the archive.
     pub files: Vec<ReportFile>,
-    /// What was left out, and why.
-    pub left_out: Vec<LeftOut>,
+    /// What was omitted, and why.
+    pub left_out: Vec<Omission>,
 }
 
-/// Whether the operator was told to change nothing.
-#[must_use]
-pub fn is_paused(cluster: &StandbyCluster) -> bool {
-    cluster
-        .annotations()
-        .get(names::ANNOTATION_PAUSED)
-        .is_some_and(|value| value.trim() == "true")
-}
-
-/// The nodes that were told to have no role.
-#[must_use]
-pub fn fenced(cluster: &StandbyCluster) -> Vec<String> {
-    listed(cluster, names::ANNOTATION_FENCE)
-}
-
-/// The parts of an annotation that holds a list.
-#[must_use]
-pub fn listed(cluster: &StandbyCluster, annotation: &str) -> Vec<String> {
-    let value = cluster.annotations().get(annotation);
-    let parts = value.into_iter().flat_map(|value| value.split(','));
-    parts
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-        .map(String::from)
-        .collect()
-}
-
-/// Whether an order has come to an end, although it still stands there. A fence or a pause lasts.
-fn is_over(cluster: &StandbyCluster, order: &str, value: &str) -> bool {
-    let mut answers = cluster.status.iter().flat_map(|status| &status.orders);
-    !orders::lasts(order)
-        && answers.any(|answer| {
-            answer.order == order
-                && same(&answer.value, value.trim())
-                && matches!(answer.outcome, OrderOutcome::Done | OrderOutcome::Void)
+/// Whether a one-time request has finished although its annotation is still present.
+fn is_finished(cluster: &StandbyCluster, request: &str, value: &str) -> bool {
+    let mut outcomes = cluster.status.iter().flat_map(|status| &status.orders);
+    !orders::lasts(request)
+        && outcomes.any(|recorded| {
+            recorded.order == request
+                && matches_value(&recorded.value, value.trim())
+                && matches!(recorded.outcome, OrderOutcome::Done | OrderOutcome::Void)
         })
 }
 
-/// The orders that stand as annotations and are not over, by their short names.
-fn standing(cluster: &StandbyCluster) -> BTreeMap<String, String> {
+/// The request annotations that have not finished, by short name.
+fn pending_requests(cluster: &StandbyCluster) -> BTreeMap<String, String> {
     orders::ALL
         .into_iter()
         .filter_map(|name| {
             let value = cluster.annotations().get(name)?;
-            let order = short(name);
-            (!is_over(cluster, order, value)).then(|| (order.to_owned(), value.clone()))
+            let request = short(name);
+            (!is_finished(cluster, request, value)).then(|| (request.to_owned(), value.clone()))
         })
         .collect()
 }

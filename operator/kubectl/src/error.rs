@@ -1,6 +1,4 @@
-//! What can go wrong, what the exit code is then, and what the person can do about it.
-//!
-//! Every message names what was asked for and what was found; the hint says the next step.
+//! The plugin's errors, each with an exit code and, where possible, a hint at the next step.
 
 use std::path::PathBuf;
 
@@ -8,105 +6,105 @@ use serde::Serialize;
 
 use crate::limits;
 
-/// The result of everything in the plugin.
+/// A result with the plugin's [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What can go wrong.
+/// An error that ends the command.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The command line asks for something that does not fit together.
+    /// The arguments are invalid or inconsistent.
     #[error("{0}")]
     Usage(String),
-    /// There is no such cluster, or it is not clear which one is meant.
+    /// The cluster does not exist, or the choice is ambiguous.
     #[error("{message}")]
     Cluster {
-        /// What was looked for.
+        /// Describes the failed lookup.
         message: String,
-        /// The clusters there are, as `NAMESPACE/NAME`; none: nothing is known of any.
+        /// The clusters that were found instead, as `NAMESPACE/NAME`.
         found: Vec<String>,
-        /// Whether the clusters of all namespaces could be looked at.
-        everywhere: bool,
+        /// Whether `found` covers all namespaces.
+        all_namespaces: bool,
     },
     /// The cluster has no such node.
     #[error("{cluster} has no node {given}")]
     Node {
         /// The cluster.
         cluster: String,
-        /// What was asked for.
+        /// The requested node.
         given: String,
-        /// The nodes there are.
+        /// The nodes that exist.
         found: Vec<String>,
     },
-    /// It would not be safe, or the operator refused it.
+    /// The request is unsafe or does not apply in the cluster's current state.
     #[error("refused: {why}")]
     Refused {
-        /// Why.
+        /// The cause.
         why: String,
-        /// What can be done instead.
-        instead: Option<String>,
+        /// An alternative to suggest.
+        suggestion: Option<String>,
     },
-    /// The operator has not answered an order in time.
-    #[error("{what} is not done after {seconds} s: {last}")]
-    Unanswered {
-        /// The order.
+    /// `--wait` timed out.
+    #[error("{what} did not complete within {seconds} s: {last}")]
+    WaitTimeout {
+        /// The request.
         what: String,
-        /// How long was waited.
+        /// The timeout.
         seconds: u64,
-        /// What the status says.
+        /// The last progress message.
         last: String,
     },
-    /// A right is missing.
+    /// The user lacks an RBAC permission.
     #[error("not allowed to {verb} {resource}{}: {message}", in_namespace(.namespace.as_ref()))]
     Forbidden {
-        /// What was tried, such as `patch`.
+        /// The RBAC verb, such as `patch`.
         verb: &'static str,
-        /// On what, such as `standbyclusters.standby.dev`.
+        /// The resource, such as `standbyclusters.standby.dev`.
         resource: String,
-        /// Where; none: not in a namespace, or in all.
+        /// The namespace, or `None` for a cluster-wide call.
         namespace: Option<String>,
-        /// The API server's words.
+        /// The API server's message.
         message: String,
     },
-    /// The API server does not know who asks.
-    #[error("the API server does not accept the credentials: {0}")]
+    /// Authentication failed.
+    #[error("the API server rejected the credentials: {0}")]
     Unauthorized(String),
-    /// The resource definitions are missing.
-    #[error("Standby is not installed in this Kubernetes: it has no resource {0}")]
+    /// The CRDs are not installed.
+    #[error("Standby is not installed in this Kubernetes cluster: resource {0} not found")]
     NotInstalled(String),
-    /// The API server refused what was asked of it.
+    /// The API server returned another error.
     #[error("{what}: {message}")]
-    Answered {
-        /// What was tried.
+    Api {
+        /// The call that failed.
         what: String,
-        /// The API server's words.
+        /// The API server's message.
         message: String,
     },
-    /// The API server could not be reached, or its answer not be read.
+    /// The API server is unreachable, or its response could not be read.
     #[error("{what}: {}", chain(.source.as_ref()))]
-    Unreached {
-        /// What was tried.
+    Unreachable {
+        /// The call that failed.
         what: String,
-        /// Why it failed.
+        /// The client error.
         source: Box<kube::Error>,
     },
-    /// The API server did not answer in time.
-    #[error("{what}: no answer from the API server within {seconds} s")]
-    Silent {
-        /// What was tried.
+    /// An API call timed out.
+    #[error("{what}: no response from the API server within {seconds} s")]
+    ApiTimeout {
+        /// The call that failed.
         what: String,
-        /// The limit.
+        /// The timeout.
         seconds: u64,
     },
-    /// The cluster was changed by others again and again.
-    #[error("{0} was changed by others {1} times while this change was being made")]
-    Contended(String, usize),
-    /// The kubeconfig cannot be used.
+    /// Every attempt to patch the cluster hit a conflict.
+    #[error("{0} was modified concurrently during each of {1} attempts to patch it")]
+    Conflict(String, usize),
+    /// The kubeconfig is missing or invalid.
     #[error("kubeconfig: {0}")]
     Kubeconfig(#[from] kube::config::KubeconfigError),
-    /// No client can be made of it.
+    /// The client could not be created.
     #[error("cannot connect: {}", chain(.0.as_ref()))]
     Connect(#[source] Box<kube::Error>),
-    /// The cluster was deleted while it was looked at.
+    /// The cluster was deleted while the command was running.
     #[error("{0} was deleted")]
     Deleted(String),
     /// A file could not be written.
@@ -114,17 +112,17 @@ pub enum Error {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The archive of a report could not be made.
-    #[error("cannot pack the report: {0}")]
+    /// The report's archive could not be created.
+    #[error("cannot create the report archive: {0}")]
     Pack(#[from] zip::result::ZipError),
     /// Standard output is closed.
     #[error("cannot write to standard output: {0}")]
     Output(#[from] std::io::Error),
-    /// Something cannot be written as JSON or YAML.
-    #[error("cannot write it down: {0}")]
+    /// A document could not be serialized.
+    #[error("cannot serialize the output: {0}")]
     Document(String),
 }
 
@@ -140,7 +138,7 @@ impl From<serde_yaml::Error> for Error {
     }
 }
 
-/// An error as `-o json` writes it to standard error.
+/// An error as written to standard error by `-o json` and `-o yaml`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErrorDocument {
@@ -160,13 +158,13 @@ impl Error {
             Self::Usage(_) => 2,
             Self::Cluster { .. } | Self::Node { .. } | Self::Deleted(_) => 3,
             Self::Refused { .. } => 4,
-            Self::Unanswered { .. } => 5,
+            Self::WaitTimeout { .. } => 5,
             Self::Forbidden { .. } | Self::Unauthorized(_) => 6,
             Self::NotInstalled(_) => 7,
-            Self::Answered { .. }
-            | Self::Unreached { .. }
-            | Self::Silent { .. }
-            | Self::Contended(..)
+            Self::Api { .. }
+            | Self::Unreachable { .. }
+            | Self::ApiTimeout { .. }
+            | Self::Conflict(..)
             | Self::Kubeconfig(_)
             | Self::Connect(_)
             | Self::File { .. }
@@ -176,22 +174,23 @@ impl Error {
         }
     }
 
-    /// What the person can do about it.
+    /// A suggestion for what to do next.
     #[must_use]
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Usage(_) => "`kubectl standby help` lists the verbs and their flags".to_owned(),
             Self::Cluster {
-                found, everywhere, ..
-            } => clusters_hint(found, *everywhere),
+                found, all_namespaces, ..
+            } => clusters_hint(found, *all_namespaces),
             Self::Node { found, .. } if found.is_empty() => {
                 "no node has been reported yet: see `kubectl standby status`".to_owned()
             }
             Self::Node { found, .. } => format!("its nodes are {}", found.join(", ")),
-            Self::Refused { instead, .. } => return instead.clone(),
-            Self::Unanswered { .. } => {
-                "the order stands and may still be carried out: `kubectl standby status` shows \
-                 what became of it; if nothing in it changes, see whether an operator runs"
+            Self::Refused { suggestion, .. } => return suggestion.clone(),
+            Self::WaitTimeout { .. } => {
+                "the request remains in place and may still be executed: `kubectl standby \
+                 status` shows its outcome; if the status does not change, check that the \
+                 operator is running"
                     .to_owned()
             }
             Self::Forbidden {
@@ -205,16 +204,16 @@ impl Error {
                 "install the operator first (helm install, as the README shows), or choose another --context"
                     .to_owned()
             }
-            Self::Silent { .. } | Self::Unreached { .. } | Self::Connect(_) => {
-                "is the API server reachable from here? `kubectl version` asks it, too".to_owned()
+            Self::ApiTimeout { .. } | Self::Unreachable { .. } | Self::Connect(_) => {
+                "check that the API server is reachable, for example with `kubectl version`".to_owned()
             }
-            Self::Contended(..) => "try again".to_owned(),
+            Self::Conflict(..) => "try again".to_owned(),
             Self::Kubeconfig(_) => {
-                "name the file by --kubeconfig or KUBECONFIG, and the cluster by --context"
+                "select the file with --kubeconfig or KUBECONFIG, and the context with --context"
                     .to_owned()
             }
-            Self::File { .. } => "choose another file by --file".to_owned(),
-            Self::Answered { .. }
+            Self::File { .. } => "choose another file with --file".to_owned(),
+            Self::Api { .. }
             | Self::Deleted(_)
             | Self::Pack(_)
             | Self::Output(_)
@@ -223,7 +222,7 @@ impl Error {
         Some(hint)
     }
 
-    /// The error as `-o json` writes it.
+    /// Converts the error for structured output.
     #[must_use]
     pub fn document(&self) -> ErrorDocument {
         ErrorDocument {
@@ -236,14 +235,14 @@ impl Error {
     }
 }
 
-/// An error with everything that led to it, each once.
+/// Formats an error and its causes, skipping causes that the message already includes.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
-        let words = cause.to_string();
-        if !text.contains(&words) {
-            text = format!("{text}: {words}");
+        let message = cause.to_string();
+        if !text.contains(&message) {
+            text = format!("{text}: {message}");
         }
         source = cause.source();
     }
@@ -254,8 +253,8 @@ fn in_namespace(namespace: Option<&String>) -> String {
     namespace.map_or_else(String::new, |name| format!(" in namespace {name}"))
 }
 
-fn clusters_hint(found: &[String], everywhere: bool) -> String {
-    match (found.is_empty(), everywhere) {
+fn clusters_hint(found: &[String], all_namespaces: bool) -> String {
+    match (found.is_empty(), all_namespaces) {
         (false, _) => {
             let shown = &found[..found.len().min(limits::CLUSTERS_SHOWN)];
             let more = match found.len() - shown.len() {
@@ -263,16 +262,16 @@ fn clusters_hint(found: &[String], everywhere: bool) -> String {
                 more => format!(" and {more} more (`kubectl standby status -A`)"),
             };
             format!(
-                "there are {}{more}: name one, and its namespace by -n",
+                "found {}{more}: specify one, with -n for its namespace",
                 shown.join(", ")
             )
         }
         (true, true) => {
-            "there is no StandbyCluster in any namespace; make one with kubectl apply".to_owned()
+            "there is no StandbyCluster in any namespace; create one with kubectl apply".to_owned()
         }
         (true, false) => {
-            "there is none in this namespace, and other namespaces cannot be looked at: name one \
-             by -n"
+            "there is none in this namespace, and other namespaces cannot be listed: specify one \
+             with -n"
                 .to_owned()
         }
     }
@@ -281,7 +280,7 @@ fn clusters_hint(found: &[String], everywhere: bool) -> String {
 fn forbidden_hint(verb: &str, resource: &str, namespace: Option<&str>) -> String {
     let scope = namespace.map_or("--all-namespaces".to_owned(), |name| format!("-n {name}"));
     format!(
-        "ask for that right (the chart adds it to the common roles view and edit); \
-         `kubectl auth can-i {verb} {resource} {scope}` tells when you have it"
+        "ask for that permission (the chart aggregates it into the view and edit roles); check \
+         it with `kubectl auth can-i {verb} {resource} {scope}`"
     )
 }

@@ -1,20 +1,21 @@
-//! `kubectl standby`: what people see of Standby clusters, and how they give orders.
+//! The `kubectl standby` plugin, which inspects Standby clusters and submits requests to the
+//! operator.
 //!
-//! Documents ([`document`]), their text ([`render`]) and what an order changes ([`orders`]) are pure;
-//! [`shell`] alone asks the API server. Nothing here decides what is safe: the operator does, and
-//! refuses what is not.
+//! [`document`], [`render`] and [`request`] are pure; only [`client`] talks to the API server.
+//! Safety is enforced by the operator, which refuses unsafe requests.
 
 #![forbid(unsafe_code)]
 
 pub mod cli;
+pub mod client;
+mod cluster;
 pub mod document;
 pub mod error;
 pub mod limits;
-pub mod orders;
 pub mod output;
 pub mod render;
 pub mod report;
-pub mod shell;
+pub mod request;
 mod verbs;
 pub mod verdict;
 
@@ -22,26 +23,26 @@ use std::io::Write;
 
 use clap::CommandFactory;
 
-pub use verbs::carry_out;
+pub use verbs::execute;
 
 use crate::cli::{Arguments, Format, Verb};
 use crate::error::{Error, Result};
 use crate::output::Output;
 
-/// Runs one command line against standard output, and returns the exit code.
+/// Runs a parsed command line, writing to standard output, and returns the exit code.
 pub async fn run(arguments: Arguments) -> u8 {
     let format = arguments.global.output;
     let mut output = Output::standard(format);
-    match started(arguments, &mut output).await {
+    match dispatch(arguments, &mut output).await {
         Ok(code) => code,
         Err(error) => {
-            tell(&error, format);
+            print_error(&error, format);
             error.exit_code()
         }
     }
 }
 
-async fn started<W: Write>(arguments: Arguments, output: &mut Output<W>) -> Result<u8> {
+async fn dispatch<W: Write>(arguments: Arguments, output: &mut Output<W>) -> Result<u8> {
     if let Verb::Completion { shell } = arguments.verb {
         let mut script = Vec::new();
         let mut command = Arguments::command();
@@ -49,13 +50,13 @@ async fn started<W: Write>(arguments: Arguments, output: &mut Output<W>) -> Resu
         output.write(&String::from_utf8_lossy(&script))?;
         return Ok(0);
     }
-    let shell = shell::connect::connect(&arguments.global).await?;
-    carry_out(&shell, arguments.verb, output).await
+    let client = client::connect::connect(&arguments.global).await?;
+    execute(&client, arguments.verb, output).await
 }
 
-/// Writes an error to standard error, where nothing else can be done if that fails.
-fn tell(error: &Error, format: Format) {
-    // Who reads our output has gone: nothing is wrong.
+/// Prints an error to standard error, on a best-effort basis.
+fn print_error(error: &Error, format: Format) {
+    // A closed pipe, as with `| head`, is not worth reporting.
     if matches!(error, Error::Output(source) if source.kind() == std::io::ErrorKind::BrokenPipe) {
         return;
     }

@@ -1,41 +1,41 @@
-//! Every limit of the plugin, with its unit.
+//! The plugin's timeouts and limits.
 
 use std::time::Duration;
 
-/// How long one call of the Kubernetes API may take.
+/// Timeout of one Kubernetes API call.
 pub const API_CALL_MS: u64 = 15_000;
-/// How long one log of a container may take to arrive.
+/// Timeout for fetching one container log.
 pub const LOG_CALL_MS: u64 = 60_000;
-/// How often `--wait` looks.
-pub const WAIT_LOOK_MS: u64 = 250;
-/// After so long `--wait` takes an answer that stood there before the order was given: the operator
-/// has looked at it since, and found nothing else to say.
-pub const OLD_ANSWER_MS: u64 = 5_000;
-/// How long `--wait` waits, unless `--timeout` says otherwise.
+/// Polling interval of `--wait`.
+pub const WAIT_POLL_MS: u64 = 250;
+/// How long `--wait` ignores an identical outcome that predates the request. After that, the
+/// operator has reevaluated the request and left the outcome unchanged.
+pub const STALE_OUTCOME_MS: u64 = 5_000;
+/// Default of `--timeout`.
 pub const WAIT_DEFAULT: &str = "60s";
-/// The longest `--timeout`, in milliseconds: a day.
+/// Maximum of `--timeout`: one day.
 pub const WAIT_MAX_MS: u64 = 86_400_000;
-/// How often a change is tried again because the cluster was changed meanwhile.
+/// Maximum number of attempts to patch a cluster when writes conflict.
 pub const WRITE_ATTEMPTS: usize = 8;
-/// How often `status --watch` draws anew without a change, so that ages stay right.
+/// Interval at which `status --watch` redraws to keep the ages current.
 pub const REDRAW_MS: u64 = 1_000;
-/// At every so many of these the leases of the operators are looked at.
-pub const REDRAWS_PER_OPERATOR_LOOK: u32 = 5;
-/// The most objects of one kind that are asked for in one call.
+/// Number of redraws between polls of the operators' Leases.
+pub const REDRAWS_PER_LEASE_POLL: u32 = 5;
+/// Page size of list calls.
 pub const LIST_ITEMS: u32 = 500;
-/// The most pages of such a list.
+/// Maximum number of pages per list.
 pub const LIST_PAGES: usize = 40;
-/// How many clusters the hint of an error names.
+/// Maximum number of clusters named in an error hint.
 pub const CLUSTERS_SHOWN: usize = 10;
-/// An operator whose lease has not been renewed for so long, by this machine's clock, does not lead
-/// any more; the clocks of two machines differ by seconds.
-pub const OPERATOR_SILENT_MS: i64 = 30_000;
-/// How many lines of each log a report takes, unless `--log-lines` says otherwise.
+/// Age at which an operator's Lease counts as expired. Generous because it is measured by the local
+/// clock, which may be seconds off.
+pub const LEASE_EXPIRED_MS: i64 = 30_000;
+/// Default of `--log-lines`.
 pub const LOG_LINES: i64 = 5_000;
-/// The most bytes of each log that a report takes.
+/// Maximum size of each log in a report.
 pub const LOG_BYTES: i64 = 8 << 20;
 
-/// So many milliseconds.
+/// Shorthand for [`Duration::from_millis`].
 #[must_use]
 pub const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)

@@ -1,5 +1,4 @@
-//! `kubectl-standby`: what `kubectl standby` starts. It parses the command line, runs the verb and
-//! ends with its exit code; everything else stands in the library beside it.
+//! The `kubectl-standby` binary, which kubectl runs for `kubectl standby`.
 
 use std::process::ExitCode;
 

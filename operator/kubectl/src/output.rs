@@ -1,4 +1,4 @@
-//! Where documents go: text, JSON or YAML to one writer, and what is known of the terminal behind it.
+//! Writes documents as text, JSON or YAML.
 
 use std::io::{IsTerminal, Stdout, Write};
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cli::Format;
 use crate::error::Result;
-use crate::render::Show;
+use crate::render::Render;
 
 /// Writes documents in one format.
 pub struct Output<W> {
@@ -17,7 +17,7 @@ pub struct Output<W> {
 }
 
 impl Output<Stdout> {
-    /// Standard output.
+    /// Writes to standard output.
     #[must_use]
     pub fn standard(format: Format) -> Self {
         let writer = std::io::stdout();
@@ -30,7 +30,7 @@ impl Output<Stdout> {
 }
 
 impl<W: Write> Output<W> {
-    /// A writer that is no terminal.
+    /// Writes to `writer`, which is treated as not being a terminal.
     pub fn to(format: Format, writer: W) -> Self {
         Self {
             format,
@@ -44,7 +44,7 @@ impl<W: Write> Output<W> {
         self.format
     }
 
-    /// Columns and rows of the terminal; none: it is none.
+    /// The terminal's columns and rows, or `None` unless text is being written to a terminal.
     pub fn size(&self) -> Option<(usize, usize)> {
         if !self.terminal || self.format != Format::Text {
             return None;
@@ -55,16 +55,16 @@ impl<W: Write> Output<W> {
     }
 
     /// Writes one document.
-    pub fn document<D: Serialize + Show>(&mut self, document: &D) -> Result<()> {
+    pub fn document<D: Serialize + Render>(&mut self, document: &D) -> Result<()> {
         let text = match self.format {
-            Format::Text => document.show(Timestamp::now()),
+            Format::Text => document.render(Timestamp::now()),
             Format::Json => serde_json::to_string_pretty(document)? + "\n",
             Format::Yaml => serde_yaml::to_string(document)?,
         };
         self.write(&text)
     }
 
-    /// Writes one of many documents: JSON in one line, YAML after a line of dashes.
+    /// Writes one document of a stream: JSON on a single line, YAML after a `---` separator.
     pub fn line<D: Serialize>(&mut self, document: &D) -> Result<()> {
         let text = match self.format {
             Format::Yaml => format!("---\n{}", serde_yaml::to_string(document)?),
@@ -73,7 +73,7 @@ impl<W: Write> Output<W> {
         self.write(&text)
     }
 
-    /// Writes a text as it is.
+    /// Writes text unchanged.
     pub fn write(&mut self, text: &str) -> Result<()> {
         self.writer.write_all(text.as_bytes())?;
         Ok(self.writer.flush()?)

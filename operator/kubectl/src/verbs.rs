@@ -1,4 +1,4 @@
-//! From a verb to the documents that answer it.
+//! Dispatches each verb and prints its result.
 
 use std::io::Write;
 
@@ -6,189 +6,214 @@ use jiff::Timestamp;
 use serde::Serialize;
 use standby_api::{OrderOutcome, StandbyCluster};
 
-use crate::cli::{Format, How, Look, Nodes, Promote, Recover, Report, Status, Verb};
+use crate::cli::{
+    ApplyFlags, Format, NodeSelection, Promote, Recover, Report, Selection, Status, Verb,
+};
+use crate::client::{ApiClient, apply, report, watch};
 use crate::document::{ListDocument, PlanDocument, StatusDocument, WhyDocument};
 use crate::error::Result;
-use crate::orders::{self, Change, Consent, Loss, Order};
 use crate::output::Output;
-use crate::render::Show;
-use crate::shell::{Shell, act, report, watch};
+use crate::render::Render;
+use crate::request::{self, Approval, Change, DataLossApproval, Request};
 
-/// The exit code of an order that the operator refused or let lapse.
+/// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
 
-/// Carries out a verb, and returns the exit code.
-pub async fn carry_out<W: Write>(shell: &Shell, verb: Verb, output: &mut Output<W>) -> Result<u8> {
+/// Executes a verb and returns the exit code.
+pub async fn execute<W: Write>(
+    client: &ApiClient,
+    verb: Verb,
+    output: &mut Output<W>,
+) -> Result<u8> {
     match verb {
-        Verb::Status(Status { look, watch: true }) => {
-            let cluster = shell.find(look.cluster.as_deref()).await?;
-            watch::watch(shell, cluster, output).await?;
+        Verb::Status(Status {
+            selection,
+            watch: true,
+        }) => {
+            let cluster = client.find(selection.cluster.as_deref()).await?;
+            watch::watch(client, cluster, output).await?;
             Ok(0)
         }
-        Verb::Status(Status { look, .. }) => {
-            let operators = shell.operators(Timestamp::now()).await;
+        Verb::Status(Status { selection, .. }) => {
+            let operators = client.operators(Timestamp::now()).await;
             let document =
                 |cluster: &StandbyCluster| StatusDocument::new(cluster, operators.clone());
-            show(shell, &look, "Status", document, output).await
+            print(client, &selection, "Status", document, output).await
         }
-        Verb::Plan(look) => show(shell, &look, "Plan", PlanDocument::new, output).await,
-        Verb::Why(look) => show(shell, &look, "Why", WhyDocument::new, output).await,
-        Verb::Report(wanted) => pack(shell, &wanted, output).await,
-        // Needs no API server, and has been done.
+        Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
+        Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
+        Verb::Report(args) => write_report(client, &args, output).await,
+        // Handled earlier, because it needs no API server.
         Verb::Completion { .. } => Ok(0),
         change => {
-            let (cluster, order, how) = ordered(shell, change).await?;
-            give(shell, cluster.as_deref(), order, &how, output).await
+            let (cluster, request, flags) = parse_request(client, change).await?;
+            submit(client, cluster.as_deref(), request, &flags, output).await
         }
     }
 }
 
-async fn show<W: Write, D>(
-    shell: &Shell,
-    look: &Look,
+async fn print<W: Write, D>(
+    client: &ApiClient,
+    selection: &Selection,
     kind: &str,
     document: impl Fn(&StandbyCluster) -> D,
     output: &mut Output<W>,
 ) -> Result<u8>
 where
-    D: Serialize + Show,
-    ListDocument<D>: Show,
+    D: Serialize + Render,
+    ListDocument<D>: Render,
 {
-    if look.all_namespaces {
-        let all = shell.list(None).await?;
+    if selection.all_namespaces {
+        let all = client.list(None).await?;
         let items = all.iter().map(document).collect();
         output.document(&ListDocument::new(kind, items))?;
     } else {
-        let cluster = shell.find(look.cluster.as_deref()).await?;
+        let cluster = client.find(selection.cluster.as_deref()).await?;
         output.document(&document(&cluster))?;
     }
     Ok(0)
 }
 
-async fn pack<W: Write>(shell: &Shell, wanted: &Report, output: &mut Output<W>) -> Result<u8> {
-    let cluster = shell.find(wanted.cluster.as_deref()).await?;
-    let what = report::Wanted {
-        log_lines: wanted.log_lines,
-        operator_namespace: wanted.operator_namespace.clone(),
+async fn write_report<W: Write>(
+    client: &ApiClient,
+    args: &Report,
+    output: &mut Output<W>,
+) -> Result<u8> {
+    let cluster = client.find(args.cluster.as_deref()).await?;
+    let options = report::ReportOptions {
+        log_lines: args.log_lines,
+        operator_namespace: args.operator_namespace.clone(),
     };
     let now = Timestamp::now();
-    let written = report::report(shell, &cluster, &what, now, wanted.file.as_deref()).await?;
-    output.document(&written)?;
+    let applied = report::report(client, &cluster, &options, now, args.file.as_deref()).await?;
+    output.document(&applied)?;
     Ok(0)
 }
 
-/// The cluster, the order and how it is given.
-async fn ordered(shell: &Shell, verb: Verb) -> Result<(Option<String>, Order, How)> {
-    let ordered = match verb {
-        Verb::Switchover(given) => (given.cluster, Order::Switchover { to: given.to }, given.how),
-        Verb::Promote(given) => promote(shell, given).await?,
-        Verb::Recover(given) => recover(shell, given).await?,
-        Verb::Fence(given) => {
-            let cluster = orders::cluster_of(&given.nodes)?;
-            let order = Order::Fence {
-                nodes: given.nodes,
-                stop_writes: given.stop_writes,
+/// Converts a modifying verb into its cluster, request and flags.
+async fn parse_request(
+    client: &ApiClient,
+    verb: Verb,
+) -> Result<(Option<String>, Request, ApplyFlags)> {
+    Ok(match verb {
+        Verb::Switchover(args) => (
+            args.cluster,
+            Request::Switchover { to: args.to },
+            args.flags,
+        ),
+        Verb::Promote(args) => promote(client, args).await?,
+        Verb::Recover(args) => recover(client, args).await?,
+        Verb::Fence(args) => {
+            let cluster = request::cluster_of(&args.nodes)?;
+            let request = Request::Fence {
+                nodes: args.nodes,
+                stop_writes: args.stop_writes,
             };
-            (Some(cluster), order, given.how)
+            (Some(cluster), request, args.flags)
         }
-        Verb::Unfence(given) => {
-            let (cluster, nodes) = which(given.which)?;
-            (cluster, Order::Unfence { nodes }, given.how)
+        Verb::Unfence(args) => {
+            let (cluster, nodes) = selection(args.selection)?;
+            (cluster, Request::Unfence { nodes }, args.flags)
         }
-        Verb::Restart(given) => {
-            let (cluster, nodes) = which(given.which)?;
+        Verb::Restart(args) => {
+            let (cluster, nodes) = selection(args.selection)?;
             let pods = Vec::new();
-            (cluster, Order::Restart { nodes, pods }, given.how)
+            (cluster, Request::Restart { nodes, pods }, args.flags)
         }
-        Verb::Pause(given) => (given.cluster, Order::Pause(true), given.how),
-        Verb::Resume(given) => (given.cluster, Order::Pause(false), given.how),
-        Verb::Hibernate(given) => (given.cluster, Order::Hibernate(true), given.how),
-        Verb::Wake(given) => (given.cluster, Order::Hibernate(false), given.how),
+        Verb::Pause(args) => (args.cluster, Request::Pause(true), args.flags),
+        Verb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
+        Verb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
+        Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
         Verb::Status(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Report(_)
         | Verb::Completion { .. } => {
-            unreachable!("verbs that change nothing have been carried out")
+            unreachable!("read-only verbs are handled by the caller")
         }
-    };
-    Ok(ordered)
+    })
 }
 
-/// The cluster of some nodes, or the one whose nodes are all meant.
-fn which(nodes: Nodes) -> Result<(Option<String>, Option<Vec<String>>)> {
+/// Resolves a node selection into a cluster and its nodes (`None` for all).
+fn selection(nodes: NodeSelection) -> Result<(Option<String>, Option<Vec<String>>)> {
     if nodes.all {
         return Ok((nodes.cluster, None));
     }
-    let cluster = orders::cluster_of(&nodes.nodes)?;
+    let cluster = request::cluster_of(&nodes.nodes)?;
     Ok((Some(cluster), Some(nodes.nodes)))
 }
 
-async fn promote(shell: &Shell, given: Promote) -> Result<(Option<String>, Order, How)> {
-    let loss = match (given.loses_up_to, given.confirm, given.reason) {
-        (Some(loses_up_to), Some(confirm), Some(reason)) if given.accept_data_loss => {
-            let by = shell.who().await?;
-            let consent = Consent {
+async fn promote(
+    client: &ApiClient,
+    args: Promote,
+) -> Result<(Option<String>, Request, ApplyFlags)> {
+    let loss = match (args.loses_up_to, args.confirm, args.reason) {
+        (Some(loses_up_to), Some(confirm), Some(reason)) if args.accept_data_loss => {
+            let by = client.user_name().await?;
+            let approval = Approval {
                 confirm,
                 by,
                 reason,
             };
-            Some(Loss {
-                consent,
+            Some(DataLossApproval {
+                approval,
                 loses_up_to,
             })
         }
         _ => None,
     };
-    let order = Order::Promote {
-        node: given.node,
+    let request = Request::Promote {
+        node: args.node,
         loss,
     };
-    Ok((Some(given.cluster), order, given.how))
+    Ok((Some(args.cluster), request, args.flags))
 }
 
-async fn recover(shell: &Shell, given: Recover) -> Result<(Option<String>, Order, How)> {
-    let by = shell.who().await?;
-    let consent = Consent {
-        confirm: given.confirm,
+async fn recover(
+    client: &ApiClient,
+    args: Recover,
+) -> Result<(Option<String>, Request, ApplyFlags)> {
+    let by = client.user_name().await?;
+    let approval = Approval {
+        confirm: args.confirm,
         by,
-        reason: given.reason,
+        reason: args.reason,
     };
-    let order = Order::Recover {
-        consent,
-        loses_up_to: given.loses_up_to,
+    let request = Request::Recover {
+        approval,
+        loses_up_to: args.loses_up_to,
     };
-    Ok((Some(given.cluster), order, given.how))
+    Ok((Some(args.cluster), request, args.flags))
 }
 
-/// Gives an order, says so, and waits for the answer where that was asked for.
-async fn give<W: Write>(
-    shell: &Shell,
+/// Submits a request, prints it, and with `--wait` waits for its outcome.
+async fn submit<W: Write>(
+    client: &ApiClient,
     cluster: Option<&str>,
-    order: Order,
-    how: &How,
+    request: Request,
+    flags: &ApplyFlags,
     output: &mut Output<W>,
 ) -> Result<u8> {
     let text = output.format() == Format::Text;
-    let costs = matches!(
-        order,
-        Order::Promote { loss: Some(_), .. } | Order::Recover { .. }
+    let is_risky = matches!(
+        request,
+        Request::Promote { loss: Some(_), .. } | Request::Recover { .. }
     );
-    let first = |change: &Change| {
-        if text && costs {
+    let before_write = |change: &Change| {
+        if text && is_risky {
             warn(change);
         }
     };
-    let mut written = act::write(shell, cluster, order, how.dry_run, first).await?;
-    if !how.wait {
-        output.document(&written.document)?;
+    let mut applied = apply::write(client, cluster, request, flags.dry_run, before_write).await?;
+    if !flags.wait {
+        output.document(&applied.document)?;
         return Ok(0);
     }
     if text {
-        // People see what was ordered while they wait.
-        output.document(&written.document)?;
+        // Print the request first, so that the user sees it while waiting.
+        output.document(&applied.document)?;
     }
-    let outcome = act::wait(shell, &written, how.timeout).await?;
+    let outcome = apply::wait(client, &applied, flags.timeout).await?;
     let code = match outcome.outcome {
         OrderOutcome::Done | OrderOutcome::Accepted => 0,
         OrderOutcome::Refused | OrderOutcome::Void => REFUSED,
@@ -196,13 +221,13 @@ async fn give<W: Write>(
     if text {
         output.write(&crate::render::outcome(&outcome))?;
     } else {
-        written.document.outcome = Some(outcome);
-        output.document(&written.document)?;
+        applied.document.outcome = Some(outcome);
+        output.document(&applied.document)?;
     }
     Ok(code)
 }
 
-/// Says what an order costs before it is given. Nothing stops when nobody can hear it.
+/// Prints the consequences of a request before it is submitted. A closed standard error is ignored.
 fn warn(change: &Change) {
     for note in &change.notes {
         let _ = writeln!(std::io::stderr(), "warning: {note}");

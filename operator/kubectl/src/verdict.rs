@@ -1,84 +1,107 @@
-//! Why no failover goes on, from what the operator says: told from its conditions, never judged anew.
+//! Explains a cluster's failover state. It is derived from the operator's conditions, so that the
+//! plugin cannot disagree with the operator.
 
 use serde::Serialize;
+use standby_api::reasons::{ConditionReason, Phase};
 use standby_api::{FailoverMode, StandbyCluster, StandbyClusterStatus, names};
 
-use crate::document::is_paused;
+use crate::cluster::{condition, is_paused, reason, true_condition};
 
-/// What there is to say about a failover now.
+/// The failover state of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Failover {
     /// Nothing has failed.
     NotNeeded,
-    /// It goes on.
-    GoingOn,
-    /// Something is odd, which is no failure.
+    /// A failover is in progress.
+    #[serde(rename = "GoingOn")]
+    InProgress,
+    /// The primary is suspected but has not been declared failed.
     Suspected,
-    /// The primary has failed, and nobody can be promoted.
+    /// The primary has failed, and no standby can be promoted.
     Blocked,
-    /// The primary has failed, and a person decides.
-    AwaitsPerson,
-    /// It could not be done if the primary failed now.
+    /// The primary has failed, and the administrator must promote a node.
+    #[serde(rename = "AwaitsPerson")]
+    AwaitingManualPromotion,
+    /// The primary has not failed, but a failover would not be possible.
     Impossible,
-    /// The operator was told to change nothing, or the cluster to sleep.
+    /// The cluster is paused or hibernated.
     Off,
-    /// Nothing is known.
+    /// The operator has not reported a status yet.
     Unknown,
 }
 
-/// The same with its reason.
+/// A failover state with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {
-    /// What.
+    /// The state.
     pub verdict: Failover,
-    /// Why; one or more sentences.
+    /// The explanation, in one or more sentences.
     pub why: String,
 }
 
-/// Why no failover goes on, or what keeps one that should.
+impl Verdict {
+    fn new(verdict: Failover, why: impl Into<String>) -> Self {
+        Self {
+            verdict,
+            why: why.into(),
+        }
+    }
+}
+
+/// Determines the failover state of `cluster`.
 #[must_use]
 pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     let status = cluster.status.as_ref();
     let Some(status) = status.filter(|status| !status.conditions.is_empty()) else {
-        return said(
+        return Verdict::new(
             Failover::Unknown,
-            "the operator has not looked at this cluster yet",
+            "the operator has not reconciled this cluster yet",
         );
     };
-    let why = because(status);
+    let why = explanation(status);
     if is_paused(cluster) {
-        let text = format!("the operator was told to change nothing, failovers included. {why}");
-        return said(Failover::Off, text);
+        let text = format!("the cluster is paused, which disables failover. {why}");
+        return Verdict::new(Failover::Off, text);
     }
     if cluster.spec.hibernated {
-        return said(Failover::Off, format!("the cluster sleeps. {why}"));
+        return Verdict::new(Failover::Off, format!("the cluster is hibernated. {why}"));
     }
-    // Of a specification that is not valid the last valid one goes on being carried out.
-    let is_invalid = reason(status, names::CONDITION_STALLED) == "Invalid";
-    if holds(status, names::CONDITION_STALLED) && !is_invalid {
+    // An invalid spec does not block failover: the operator keeps using the last valid one.
+    let is_invalid = reason(status, names::CONDITION_STALLED) == Some(ConditionReason::Invalid);
+    if true_condition(status, names::CONDITION_STALLED).is_some() && !is_invalid {
         return stalled(cluster, status, &why);
     }
     match reason(status, names::CONDITION_RECONCILING) {
-        "FailingOver" | "Adopting" | "HandingOver" | "Confirming" | "HeldBack" | "Starting" => {
-            return said(Failover::GoingOn, why);
+        Some(ConditionReason::Phase(
+            Phase::FailingOver
+            | Phase::Adopting
+            | Phase::SwitchingOver
+            | Phase::Confirming
+            | Phase::FailoverThrottled
+            | Phase::Starting,
+        )) => {
+            return Verdict::new(Failover::InProgress, why);
         }
-        "Suspected" => return said(Failover::Suspected, why),
+        Some(ConditionReason::Phase(Phase::Suspected)) => {
+            return Verdict::new(Failover::Suspected, why);
+        }
         _ => {}
     }
-    if reason(status, names::CONDITION_AVAILABLE) == "OnlyOperatorLostPrimary" {
-        return said(Failover::Suspected, why);
+    if reason(status, names::CONDITION_AVAILABLE)
+        == Some(ConditionReason::PrimaryUnreachableFromOperator)
+    {
+        return Verdict::new(Failover::Suspected, why);
     }
-    let safe = find(status, names::CONDITION_SAFE);
-    match safe {
-        Some(safe) if safe.status != "True" => said(
+    match condition(status, names::CONDITION_SAFE) {
+        Some(safe) if safe.status != "True" => Verdict::new(
             Failover::Impossible,
             format!(
-                "nothing is to be failed over now, and if the primary failed it could not be: {}",
+                "the primary has not failed, but a failover would not be possible: {}",
                 sentence(&safe.message)
             ),
         ),
-        _ => said(
+        _ => Verdict::new(
             Failover::NotNeeded,
             format!("the primary has not failed. {why}"),
         ),
@@ -88,29 +111,30 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
 fn stalled(cluster: &StandbyCluster, status: &StandbyClusterStatus, why: &str) -> Verdict {
     let manual = cluster.spec.failover.mode == FailoverMode::Manual;
     match reason(status, names::CONDITION_STALLED) {
-        "AwaitingPerson" if manual => said(
-            Failover::AwaitsPerson,
-            format!("failover.mode is Manual: a person decides. {why}"),
+        Some(ConditionReason::Phase(Phase::AwaitingManualFailover)) if manual => Verdict::new(
+            Failover::AwaitingManualPromotion,
+            format!("failover.mode is Manual. {why}"),
         ),
-        "AwaitingPerson" => said(Failover::AwaitsPerson, why),
-        "PrimaryOutOfSight" => said(Failover::Suspected, why),
-        _ => said(Failover::Blocked, why),
+        Some(ConditionReason::Phase(Phase::AwaitingManualFailover)) => {
+            Verdict::new(Failover::AwaitingManualPromotion, why)
+        }
+        Some(ConditionReason::PrimaryStateUnknown) => Verdict::new(Failover::Suspected, why),
+        _ => Verdict::new(Failover::Blocked, why),
     }
 }
 
-/// The operator's own sentence about where it stands.
-fn because(status: &StandbyClusterStatus) -> String {
-    let stalled = find(status, names::CONDITION_STALLED)
-        .filter(|condition| condition.status == "True")
+/// The operator's own explanation of the current state.
+fn explanation(status: &StandbyClusterStatus) -> String {
+    let stalled = true_condition(status, names::CONDITION_STALLED)
         .map(|condition| condition.message.as_str());
     let text = stalled
         .or(status.why.as_deref())
         .or(status.phase.as_deref())
-        .unwrap_or("no reason is given");
+        .unwrap_or("no reason reported");
     sentence(text)
 }
 
-/// With a full stop, so that another sentence can follow.
+/// Adds a period if needed, so that another sentence can follow.
 fn sentence(text: &str) -> String {
     let text = text.trim();
     if text.ends_with(['.', '!', '?', '…']) {
@@ -118,29 +142,4 @@ fn sentence(text: &str) -> String {
     } else {
         format!("{text}.")
     }
-}
-
-fn said(verdict: Failover, why: impl Into<String>) -> Verdict {
-    Verdict {
-        verdict,
-        why: why.into(),
-    }
-}
-
-fn find<'a>(
-    status: &'a StandbyClusterStatus,
-    kind: &str,
-) -> Option<&'a k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition> {
-    status
-        .conditions
-        .iter()
-        .find(|condition| condition.type_ == kind)
-}
-
-fn holds(status: &StandbyClusterStatus, kind: &str) -> bool {
-    find(status, kind).is_some_and(|condition| condition.status == "True")
-}
-
-fn reason<'a>(status: &'a StandbyClusterStatus, kind: &str) -> &'a str {
-    find(status, kind).map_or("", |condition| condition.reason.as_str())
 }

@@ -1,6 +1,6 @@
-//! Carries out a change: reads the cluster, writes the patch for just that version, and waits for the
-//! operator's answer.
+//! Applies a request as a conditional patch and waits for its outcome.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kube::ResourceExt;
@@ -8,68 +8,69 @@ use serde_json::{Value, json};
 use standby_api::{OrderOutcome, OrderStatus, StandbyCluster};
 use tokio::time::{Instant, sleep};
 
-use super::{Shell, full_name};
-use crate::document::{ChangeDocument, Head, OutcomeDocument};
+use super::ApiClient;
+use crate::cluster::full_name;
+use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
-use crate::orders::{self, Change, Order, Progress};
+use crate::request::{self, Change, Progress, Request};
 
-/// A change that was written, or would be.
+/// A change that was applied, or would be without `--dry-run`.
 #[derive(Debug)]
-pub struct Written {
-    /// What is said about it.
+pub struct Applied {
+    /// The document to print.
     pub document: ChangeDocument,
     change: Change,
-    /// The answers that stood there before.
+    /// The outcomes that were in the status before the patch.
     before: Vec<OrderStatus>,
     namespace: String,
     name: String,
 }
 
-/// Writes what an order changes. `first` hears of it before anything is written.
+/// Applies `request`, rereading the cluster after a conflict. Calls `before_write` once, before the
+/// first patch.
 pub async fn write(
-    shell: &Shell,
+    client: &ApiClient,
     cluster: Option<&str>,
-    order: Order,
+    mut request: Request,
     dry_run: bool,
-    first: impl Fn(&Change),
-) -> Result<Written> {
-    let mut order = order;
-    let mut told = false;
+    before_write: impl Fn(&Change),
+) -> Result<Applied> {
+    let mut notified = false;
     let mut name = String::new();
     for _ in 0..limits::WRITE_ATTEMPTS {
-        let is = shell.find(cluster).await?;
-        if let Order::Restart { pods, .. } = &mut order {
-            *pods = shell.pods(&is).await?;
+        let current = client.find(cluster).await?;
+        if let Request::Restart { pods, .. } = &mut request {
+            *pods = client.pods(&current).await?;
         }
-        let change = orders::change(&is, &order)?;
-        if !told {
-            first(&change);
-            told = true;
+        let change = request::change(&current, &request)?;
+        if !notified {
+            before_write(&change);
+            notified = true;
         }
-        let version = is.resource_version();
+        let version = current.resource_version();
         let patch = change.patch(version.as_deref());
         let Some(patch) = patch else {
-            return Ok(written(&is, change, None, dry_run));
+            return Ok(applied(&current, change, None, dry_run));
         };
-        if dry_run || shell.patch(&is, &patch).await?.is_some() {
-            return Ok(written(&is, change, Some(patch), dry_run));
+        if dry_run || client.patch(&current, &patch).await?.is_some() {
+            return Ok(applied(&current, change, Some(patch), dry_run));
         }
-        name = full_name(&is);
+        name = full_name(&current);
     }
-    Err(Error::Contended(name, limits::WRITE_ATTEMPTS))
+    Err(Error::Conflict(name, limits::WRITE_ATTEMPTS))
 }
 
-fn written(
+fn applied(
     cluster: &StandbyCluster,
     change: Change,
     patch: Option<Value>,
     dry_run: bool,
-) -> Written {
+) -> Applied {
     let status = cluster.status.as_ref();
-    Written {
+    Applied {
         document: ChangeDocument {
-            head: Head::of("Change", cluster),
+            header: Header::of("Change", cluster),
             verb: change.verb,
             dry_run,
             changed: patch.is_some(),
@@ -85,66 +86,71 @@ fn written(
     }
 }
 
-/// Waits until the operator has done it or refused it. An order that was refused is taken back, so
-/// that it is not carried out at some later time when nobody expects it.
-pub async fn wait(shell: &Shell, written: &Written, limit: Duration) -> Result<OutcomeDocument> {
-    let begin = Instant::now();
-    let (namespace, name) = (&written.namespace, &written.name);
+/// Waits until the operator completes or refuses the request. A refused request is withdrawn, so
+/// that it cannot take effect unexpectedly later.
+pub async fn wait(
+    client: &ApiClient,
+    applied: &Applied,
+    timeout: Duration,
+) -> Result<OutcomeDocument> {
+    let start = Instant::now();
+    let (namespace, name) = (&applied.namespace, &applied.name);
     loop {
-        let Some(cluster) = shell.get(namespace, name).await? else {
+        let Some(cluster) = client.get(namespace, name).await? else {
             return Err(Error::Deleted(format!("{namespace}/{name}")));
         };
-        // The same order may have been answered before; the operator need not say it anew.
-        let answered_anew =
-            written.change.goal.is_answered_once() && begin.elapsed() >= ms(limits::OLD_ANSWER_MS);
-        let before = if answered_anew {
+        // If an identical request had the same outcome earlier, the operator does not report it
+        // again.
+        let accept_stale =
+            applied.change.goal.is_one_time() && start.elapsed() >= ms(limits::STALE_OUTCOME_MS);
+        let before = if accept_stale {
             &[][..]
         } else {
-            &written.before
+            &applied.before
         };
-        let last = match orders::progress(&written.change.goal, before, &cluster) {
-            Progress::Ended(mut ended) => {
-                if ended.outcome == OrderOutcome::Refused
-                    && take_back(shell, &written.change, &cluster).await?
+        let last = match request::progress(&applied.change.goal, before, &cluster) {
+            Progress::Finished(mut finished) => {
+                if finished.outcome == OrderOutcome::Refused
+                    && withdraw(client, &applied.change, &cluster).await?
                 {
-                    ended.reason += " (the order has been taken back)";
+                    finished.reason += " (the request was withdrawn)";
                 }
-                return Ok(ended);
+                return Ok(finished);
             }
             Progress::Pending(last) => last,
         };
-        if begin.elapsed() >= limit {
-            return Err(Error::Unanswered {
-                what: format!("{namespace}/{name}: {}", written.change.verb),
-                seconds: limit.as_secs(),
+        if start.elapsed() >= timeout {
+            return Err(Error::WaitTimeout {
+                what: format!("{namespace}/{name}: {}", applied.change.verb),
+                seconds: timeout.as_secs(),
                 last,
             });
         }
-        sleep(ms(limits::WAIT_LOOK_MS)).await;
+        sleep(ms(limits::WAIT_POLL_MS)).await;
     }
 }
 
-/// Removes the order's annotation if it is still this order.
-async fn take_back(shell: &Shell, change: &Change, cluster: &StandbyCluster) -> Result<bool> {
-    if !change.goal.is_answered_once() {
+/// Removes the request's annotation unless its value has changed. Returns whether it did.
+async fn withdraw(client: &ApiClient, change: &Change, cluster: &StandbyCluster) -> Result<bool> {
+    if !change.goal.is_one_time() {
         return Ok(false);
     }
-    let stands = change
+    let is_unchanged = change
         .annotations
         .iter()
         .all(|(name, value)| cluster.annotations().get(*name) == value.as_ref());
-    if !stands {
+    if !is_unchanged {
         return Ok(false);
     }
-    let nothing: std::collections::BTreeMap<_, Option<String>> = change
+    let removals: BTreeMap<_, Option<String>> = change
         .annotations
         .keys()
         .map(|name| (*name, None))
         .collect();
     let patch = json!({"metadata": {
-        "annotations": nothing,
+        "annotations": removals,
         "resourceVersion": cluster.resource_version(),
     }});
-    // If somebody was faster, the order is theirs to judge now.
-    Ok(shell.patch(cluster, &patch).await?.is_some())
+    // On a conflict another client has modified the cluster, so the annotation is left alone.
+    Ok(client.patch(cluster, &patch).await?.is_some())
 }

@@ -1,15 +1,15 @@
-//! From kubeconfig, context and flags to a client.
+//! Creates the client from the kubeconfig and the global flags.
 
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 
-use super::Shell;
+use super::ApiClient;
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits;
 
-/// Connects as the flags say.
-pub async fn connect(global: &Global) -> Result<Shell> {
+/// Creates a client for the selected context and namespace.
+pub async fn connect(global: &Global) -> Result<ApiClient> {
     let options = KubeConfigOptions {
         context: global.context.clone(),
         ..KubeConfigOptions::default()
@@ -20,7 +20,8 @@ pub async fn connect(global: &Global) -> Result<Shell> {
         }
         None => match Config::from_kubeconfig(&options).await {
             Ok(config) => config,
-            // Inside a pod there is no kubeconfig; the first error says more than the second.
+            // Fall back to the in-cluster configuration. If that fails too, the kubeconfig error is
+            // the more useful one.
             Err(error) if global.context.is_none() => Config::incluster().map_err(|_| error)?,
             Err(error) => return Err(error.into()),
         },
@@ -33,6 +34,6 @@ pub async fn connect(global: &Global) -> Result<Shell> {
         .namespace
         .clone()
         .unwrap_or_else(|| config.default_namespace.clone());
-    let client = Client::try_from(config).map_err(|error| Error::Connect(Box::new(error)))?;
-    Ok(Shell { client, namespace })
+    let kube = Client::try_from(config).map_err(|error| Error::Connect(Box::new(error)))?;
+    Ok(ApiClient { kube, namespace })
 }

@@ -1,7 +1,7 @@
-//! Everything that asks the API server: each call with a limit, each failure with what was tried and
-//! which right it needs.
+//! Kubernetes API access. Every call has a timeout, and errors name the call and the permission it
+//! needs.
 
-pub mod act;
+pub mod apply;
 pub mod connect;
 pub mod report;
 pub mod watch;
@@ -20,29 +20,30 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use standby_api::{StandbyCluster, names};
 
+use crate::cluster::full_name;
 use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
-use crate::orders::PodIdentity;
+use crate::request::PodIdentity;
 
-/// The field manager of every change.
+/// The field manager of every patch.
 pub const MANAGER: &str = "kubectl-standby";
-/// The lease of the operators' election.
+/// Name of the operator's leader election Lease.
 const OPERATOR_LEASE: &str = "standby-operator";
 const CLUSTERS: &str = "standbyclusters.standby.dev";
 
-/// A call of the API, as errors tell of it.
+/// Describes an API call for error messages.
 #[derive(Clone, Debug)]
-pub(crate) struct Asks {
-    /// The verb of the right it needs.
+pub(crate) struct ApiCall {
+    /// The RBAC verb.
     verb: &'static str,
     /// The resource.
     resource: &'static str,
-    /// The namespace; none: none, or all.
+    /// The namespace, or `None` for a cluster-wide call.
     namespace: Option<String>,
 }
 
-impl Asks {
+impl ApiCall {
     pub(crate) fn new(verb: &'static str, resource: &'static str, namespace: Option<&str>) -> Self {
         Self {
             verb,
@@ -51,18 +52,18 @@ impl Asks {
         }
     }
 
-    fn what(&self) -> String {
+    fn describe(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!("{} {} in {namespace}", self.verb, self.resource),
             None => format!("{} {}", self.verb, self.resource),
         }
     }
 
-    /// The error in words.
+    /// Converts a client error of this call into the plugin's error.
     fn explain(self, error: kube::Error) -> Error {
-        let what = self.what();
+        let what = self.describe();
         let kube::Error::Api(status) = error else {
-            return Error::Unreached {
+            return Error::Unreachable {
                 what,
                 source: Box::new(error),
             };
@@ -75,11 +76,12 @@ impl Asks {
                 namespace: self.namespace,
                 message: status.message.clone(),
             },
-            // A list is never missing, and a missing object has a reason: the whole path is unknown.
+            // A list never returns 404, and a missing object comes with the reason NotFound. Any
+            // other 404 means that the CRD is missing.
             404 if self.resource == CLUSTERS && (self.verb == "list" || !status.is_not_found()) => {
                 Error::NotInstalled(self.resource.to_owned())
             }
-            _ => Error::Answered {
+            _ => Error::Api {
                 what,
                 message: if status.message.is_empty() {
                     status.reason.clone()
@@ -91,38 +93,38 @@ impl Asks {
     }
 }
 
-/// Runs a call under a limit.
-pub(crate) async fn within<T>(
+/// Runs an API call with a timeout.
+pub(crate) async fn with_timeout<T>(
     limit_ms: u64,
-    asks: Asks,
+    api_call: ApiCall,
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T> {
-    let what = asks.what();
-    let call = call.map_err(|error| asks.explain(error));
+    let what = api_call.describe();
+    let call = call.map_err(|error| api_call.explain(error));
     match tokio::time::timeout(ms(limit_ms), call).await {
         Ok(done) => done,
-        Err(_) => Err(Error::Silent {
+        Err(_) => Err(Error::ApiTimeout {
             what,
             seconds: limit_ms / 1_000,
         }),
     }
 }
 
-/// The API server, and the namespace that is meant unless another is named.
+/// A Kubernetes client with a default namespace.
 #[derive(Clone)]
-pub struct Shell {
-    /// The client.
-    pub client: Client,
-    /// The namespace.
+pub struct ApiClient {
+    /// The underlying client.
+    pub kube: Client,
+    /// The namespace used unless a cluster name includes one.
     pub namespace: String,
 }
 
-impl Shell {
+impl ApiClient {
     fn clusters(&self, namespace: &str) -> Api<StandbyCluster> {
-        Api::namespaced(self.client.clone(), namespace)
+        Api::namespaced(self.kube.clone(), namespace)
     }
 
-    /// The cluster that is meant: by name, by `NAMESPACE/NAME`, or the only one there is.
+    /// Resolves `NAME` or `NAMESPACE/NAME`; without a name, the only cluster in the namespace.
     pub async fn find(&self, given: Option<&str>) -> Result<StandbyCluster> {
         let Some(given) = given else {
             return self.only().await;
@@ -133,16 +135,16 @@ impl Shell {
         match self.get(namespace, name).await? {
             Some(cluster) => Ok(cluster),
             None => Err(self
-                .no_cluster(format!("there is no StandbyCluster {namespace}/{name}"))
+                .no_cluster(format!("StandbyCluster {namespace}/{name} not found"))
                 .await),
         }
     }
 
-    /// The cluster of that name; none: there is none.
+    /// Gets a cluster, or `None` if it does not exist.
     pub async fn get(&self, namespace: &str, name: &str) -> Result<Option<StandbyCluster>> {
-        let asks = Asks::new("get", CLUSTERS, Some(namespace));
+        let api_call = ApiCall::new("get", CLUSTERS, Some(namespace));
         let api = self.clusters(namespace);
-        within(limits::API_CALL_MS, asks, api.get_opt(name)).await
+        with_timeout(limits::API_CALL_MS, api_call, api.get_opt(name)).await
     }
 
     async fn only(&self) -> Result<StandbyCluster> {
@@ -157,7 +159,7 @@ impl Shell {
                 Err(Error::Cluster {
                     message: format!("namespace {namespace} has more than one StandbyCluster"),
                     found: names,
-                    everywhere: false,
+                    all_namespaces: false,
                 })
             }
             (None, _) => Err(self
@@ -166,34 +168,34 @@ impl Shell {
         }
     }
 
-    /// The error that says which clusters there are, as far as they may be seen.
+    /// Builds a not-found error that lists the clusters visible to the user.
     async fn no_cluster(&self, message: String) -> Error {
-        let (found, everywhere) = match self.list(None).await {
+        let (found, all_namespaces) = match self.list(None).await {
             Ok(all) => (all, true),
             Err(error @ Error::NotInstalled(_)) => return error,
             Err(_) => match self.list(Some(&self.namespace)).await {
-                Ok(here) => (here, false),
+                Ok(in_namespace) => (in_namespace, false),
                 Err(error) => return error,
             },
         };
         Error::Cluster {
             message,
             found: found.iter().map(full_name).collect(),
-            everywhere,
+            all_namespaces,
         }
     }
 
-    /// The clusters of a namespace, or of all, in order of their names.
+    /// Lists the clusters in one namespace or in all, sorted by full name.
     pub async fn list(&self, namespace: Option<&str>) -> Result<Vec<StandbyCluster>> {
         let api: Api<StandbyCluster> = match namespace {
             Some(namespace) => self.clusters(namespace),
-            None => Api::all(self.client.clone()),
+            None => Api::all(self.kube.clone()),
         };
         let mut found = Vec::new();
         let mut parameters = ListParams::default().limit(limits::LIST_ITEMS);
         for _ in 0..limits::LIST_PAGES {
-            let asks = Asks::new("list", CLUSTERS, namespace);
-            let page = within(limits::API_CALL_MS, asks, api.list(&parameters)).await?;
+            let api_call = ApiCall::new("list", CLUSTERS, namespace);
+            let page = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await?;
             found.extend(page.items);
             match page.metadata.continue_ {
                 Some(next) if !next.is_empty() => parameters = parameters.continue_token(&next),
@@ -204,7 +206,7 @@ impl Shell {
         Ok(found)
     }
 
-    /// Writes a merge patch; none: somebody else was faster.
+    /// Applies a merge patch. Returns `None` on a conflict.
     pub async fn patch(
         &self,
         cluster: &StandbyCluster,
@@ -225,38 +227,38 @@ impl Shell {
                 Err(error) => Err(error),
             }
         };
-        let asks = Asks::new("patch", CLUSTERS, Some(&namespace));
-        within(limits::API_CALL_MS, asks, write).await
+        let api_call = ApiCall::new("patch", CLUSTERS, Some(&namespace));
+        with_timeout(limits::API_CALL_MS, api_call, write).await
     }
 
-    /// Who asks, as the API server knows them.
-    pub async fn who(&self) -> Result<String> {
-        let api: Api<SelfSubjectReview> = Api::all(self.client.clone());
-        let asks = Asks::new("create", "selfsubjectreviews.authentication.k8s.io", None);
+    /// The user name, as authenticated by the API server.
+    pub async fn user_name(&self) -> Result<String> {
+        let api: Api<SelfSubjectReview> = Api::all(self.kube.clone());
+        let api_call = ApiCall::new("create", "selfsubjectreviews.authentication.k8s.io", None);
         let parameters = PostParams::default();
-        let question = SelfSubjectReview::default();
-        let answer = within(
+        let review = SelfSubjectReview::default();
+        let response = with_timeout(
             limits::API_CALL_MS,
-            asks,
-            api.create(&parameters, &question),
+            api_call,
+            api.create(&parameters, &review),
         )
         .await?;
-        let name = answer
+        let name = response
             .status
             .and_then(|status| status.user_info)
             .and_then(|user| user.username)
             .filter(|name| !name.is_empty());
-        name.ok_or_else(|| Error::Unauthorized("it does not say who asks".to_owned()))
+        name.ok_or_else(|| Error::Unauthorized("it reported no user name".to_owned()))
     }
 
-    /// The pods of a cluster.
+    /// Lists the pods of a cluster.
     pub async fn pods(&self, cluster: &StandbyCluster) -> Result<Vec<PodIdentity>> {
         let namespace = cluster.namespace().unwrap_or_default();
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
+        let api: Api<Pod> = Api::namespaced(self.kube.clone(), &namespace);
         let label = format!("{}={}", names::LABEL_CLUSTER, cluster.name_any());
         let parameters = ListParams::default().labels(&label);
-        let asks = Asks::new("list", "pods", Some(&namespace));
-        let pods = within(limits::API_CALL_MS, asks, api.list(&parameters)).await?;
+        let api_call = ApiCall::new("list", "pods", Some(&namespace));
+        let pods = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await?;
         Ok(pods
             .items
             .iter()
@@ -269,13 +271,13 @@ impl Shell {
             .collect())
     }
 
-    /// The operators by their leases; none: they may not be looked at. A status is worth showing
-    /// without.
+    /// Reads the operators' Leases. Returns `None` on any error, because the status is useful
+    /// without them.
     pub async fn operators(&self, now: Timestamp) -> Option<Vec<OperatorDocument>> {
-        let api: Api<Lease> = Api::all(self.client.clone());
+        let api: Api<Lease> = Api::all(self.kube.clone());
         let parameters = ListParams::default().fields(&format!("metadata.name={OPERATOR_LEASE}"));
-        let asks = Asks::new("list", "leases.coordination.k8s.io", None);
-        let leases = within(limits::API_CALL_MS, asks, api.list(&parameters)).await;
+        let api_call = ApiCall::new("list", "leases.coordination.k8s.io", None);
+        let leases = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await;
         let leases = leases.ok()?;
         Some(
             leases
@@ -286,26 +288,26 @@ impl Shell {
         )
     }
 
-    /// Any object or list, by its path.
+    /// Gets an object or a list by URL path.
     pub(crate) async fn raw<T: DeserializeOwned + Debug>(
         &self,
-        asks: Asks,
+        api_call: ApiCall,
         path: &str,
     ) -> Result<T> {
         let call = async {
             let request = request(path)?;
-            self.client.request::<T>(request).await
+            self.kube.request::<T>(request).await
         };
-        within(limits::API_CALL_MS, asks, call).await
+        with_timeout(limits::API_CALL_MS, api_call, call).await
     }
 
-    /// Any text, by its path.
-    pub(crate) async fn text(&self, asks: Asks, path: &str) -> Result<String> {
+    /// Gets a text response, such as a log, by URL path.
+    pub(crate) async fn text(&self, api_call: ApiCall, path: &str) -> Result<String> {
         let call = async {
             let request = request(path)?;
-            self.client.request_text(request).await
+            self.kube.request_text(request).await
         };
-        within(limits::LOG_CALL_MS, asks, call).await
+        with_timeout(limits::LOG_CALL_MS, api_call, call).await
     }
 }
 
@@ -324,20 +326,12 @@ fn operator(lease: &Lease, now: Timestamp) -> OperatorDocument {
         .and_then(|spec| spec.renew_time.as_ref())
         .map(|time| time.0);
     let fresh = renewed.is_some_and(|then| {
-        now.duration_since(then).as_millis() < i128::from(limits::OPERATOR_SILENT_MS)
+        now.duration_since(then).as_millis() < i128::from(limits::LEASE_EXPIRED_MS)
     });
     OperatorDocument {
         namespace: lease.namespace().unwrap_or_default(),
-        leads: holder.is_some() && fresh,
+        is_leader: holder.is_some() && fresh,
         holder,
         renewed,
     }
-}
-
-pub(crate) fn full_name(cluster: &StandbyCluster) -> String {
-    format!(
-        "{}/{}",
-        cluster.namespace().unwrap_or_default(),
-        cluster.name_any()
-    )
 }

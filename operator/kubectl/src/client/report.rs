@@ -1,4 +1,5 @@
-//! Collects a report: everything about one cluster that may be read, and what may not is named.
+//! Collects a report: everything about one cluster that the user may read, and a list of what could
+//! not be read.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -9,50 +10,58 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 use standby_api::{StandbyCluster, names};
 
-use super::{Asks, Shell};
-use crate::document::{Head, LeftOut, PlanDocument, ReportDocument, StatusDocument, WhyDocument};
+use super::{ApiCall, ApiClient};
+use crate::document::{
+    Header, Omission, PlanDocument, ReportDocument, StatusDocument, WhyDocument,
+};
 use crate::error::{Error, Result};
 use crate::limits;
-use crate::render::Show;
-use crate::report::{Entry, never, pack, redact};
+use crate::render::Render;
+use crate::report::{Entry, pack, redact, standard_omissions};
 
-/// What of a Kubernetes node is of use.
+/// The fields of a Kubernetes Node's spec that a report includes.
 const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
 
-/// What to collect.
+/// Options for collecting a report.
 #[derive(Clone, Debug)]
-pub struct Wanted {
-    /// How many lines of each log.
+pub struct ReportOptions {
+    /// Number of lines to collect from each log.
     pub log_lines: i64,
-    /// Where the operator is when it cannot be looked for in all namespaces.
+    /// The operator's namespace, used if pods cannot be listed across all namespaces.
     pub operator_namespace: String,
 }
 
-/// A report in memory.
+/// The contents of a report before packing.
 pub struct Collected {
     /// The files.
     pub entries: Vec<Entry>,
-    /// What could not be had.
-    pub left_out: Vec<LeftOut>,
+    /// What could not be collected.
+    pub left_out: Vec<Omission>,
 }
 
-/// Collects everything about a cluster, and packs it.
+/// Collects a report and writes its archive.
 pub async fn report(
-    shell: &Shell,
+    client: &ApiClient,
     cluster: &StandbyCluster,
-    wanted: &Wanted,
+    options: &ReportOptions,
     now: Timestamp,
     file: Option<&Path>,
 ) -> Result<ReportDocument> {
-    let collected = collect(shell, cluster, wanted, now).await;
-    let mut left_out = never();
+    let collected = collect(client, cluster, options, now).await;
+    let mut left_out = standard_omissions();
     left_out.extend(collected.left_out);
-    let head = Head::of("Report", cluster);
+    let header = Header::of("Report", cluster);
     let stamp = now.strftime("%Y%m%dT%H%M%SZ");
-    let folder = format!("standby-report-{}-{}-{stamp}", head.namespace, head.name);
-    let mut document = pack::document(head, now, &collected.entries, left_out);
-    let bytes = pack::archive(&folder, &document, &collected.entries)?;
-    let path = file.map_or_else(|| PathBuf::from(format!("{folder}.zip")), Path::to_path_buf);
+    let directory = format!(
+        "standby-report-{}-{}-{stamp}",
+        header.namespace, header.name
+    );
+    let mut document = pack::document(header, now, &collected.entries, left_out);
+    let bytes = pack::archive(&directory, &document, &collected.entries)?;
+    let path = file.map_or_else(
+        || PathBuf::from(format!("{directory}.zip")),
+        Path::to_path_buf,
+    );
     save(&path, &bytes).map_err(|source| Error::File {
         path: path.clone(),
         source,
@@ -61,7 +70,7 @@ pub async fn report(
     Ok(document)
 }
 
-/// A new file that only its owner can read.
+/// Creates a new file that only its owner can read.
 fn save(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     let mut file = options
@@ -74,17 +83,17 @@ fn save(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
 }
 
 async fn collect(
-    shell: &Shell,
+    client: &ApiClient,
     cluster: &StandbyCluster,
-    wanted: &Wanted,
+    options: &ReportOptions,
     now: Timestamp,
 ) -> Collected {
     let namespace = cluster.namespace().unwrap_or_default();
     let mut collector = Collector {
-        shell,
+        client,
         cluster: cluster.name_any(),
         namespace,
-        log_lines: wanted.log_lines,
+        log_lines: options.log_lines,
         collected: Collected {
             entries: Vec::new(),
             left_out: Vec::new(),
@@ -98,13 +107,13 @@ async fn collect(
     for pod in &pods {
         collector.logs(pod, "nodes").await;
     }
-    collector.operator(&wanted.operator_namespace).await;
+    collector.operator(&options.operator_namespace).await;
     collector.versions().await;
     collector.collected
 }
 
 struct Collector<'a> {
-    shell: &'a Shell,
+    client: &'a ApiClient,
     cluster: String,
     namespace: String,
     log_lines: i64,
@@ -120,46 +129,46 @@ impl Collector<'_> {
         });
     }
 
-    fn leave(&mut self, what: impl Into<String>, why: &impl ToString) {
-        self.collected.left_out.push(LeftOut {
+    fn omit(&mut self, what: impl Into<String>, why: &impl ToString) {
+        self.collected.left_out.push(Omission {
             what: what.into(),
             why: why.to_string(),
         });
     }
 
-    /// Adds an object without its secrets.
+    /// Redacts an object and adds it.
     fn object(&mut self, file: &str, what: &str, object: Value) {
         let Some(clean) = redact::object(object) else {
-            self.leave(what, &"it is a secret as a whole");
+            self.omit(what, &"the whole object is sensitive");
             return;
         };
         match serde_yaml::to_string(&clean) {
             Ok(text) => self.add(file, what, text),
-            Err(error) => self.leave(what, &error),
+            Err(error) => self.omit(what, &error),
         }
     }
 
-    /// Reads an object or list and adds it; none: it could not be read.
+    /// Reads an object or a list. On failure, records the omission and returns `None`.
     async fn read(&mut self, resource: &'static str, path: &str, what: &str) -> Option<Value> {
         let verb = if path.contains('?') { "list" } else { "get" };
-        let asks = Asks::new(verb, resource, Some(&self.namespace));
-        match self.shell.raw::<Value>(asks, path).await {
+        let api_call = ApiCall::new(verb, resource, Some(&self.namespace));
+        match self.client.raw::<Value>(api_call, path).await {
             Ok(value) => Some(value),
             Err(error) => {
-                self.leave(what, &error);
+                self.omit(what, &error);
                 None
             }
         }
     }
 
-    /// What people would see.
+    /// Adds the output of `status`, `plan` and `why`.
     async fn rendered(&mut self, cluster: &StandbyCluster, now: Timestamp) {
-        let operators = self.shell.operators(now).await;
-        let status = StatusDocument::new(cluster, operators).show(now);
+        let operators = self.client.operators(now).await;
+        let status = StatusDocument::new(cluster, operators).render(now);
         self.add("status.txt", "what `status` shows", redact::text(&status));
-        let plan = PlanDocument::new(cluster).show(now);
+        let plan = PlanDocument::new(cluster).render(now);
         self.add("plan.txt", "what `plan` shows", redact::text(&plan));
-        let why = WhyDocument::new(cluster).show(now);
+        let why = WhyDocument::new(cluster).render(now);
         self.add("why.txt", "what `why` shows", redact::text(&why));
     }
 
@@ -174,7 +183,7 @@ impl Collector<'_> {
         let listed = |api: &str, kind: &str| {
             format!("/{api}/namespaces/{namespace}/{kind}?labelSelector={label}")
         };
-        let wanted = [
+        let resources = [
             (
                 "standbyclusters.standby.dev",
                 format!("{own}/standbyclusters/{cluster}"),
@@ -207,7 +216,7 @@ impl Collector<'_> {
                 "networkpolicies.yaml",
             ),
         ];
-        for (resource, path, file) in wanted {
+        for (resource, path, file) in resources {
             if let Some(object) = self.read(resource, &path, resource).await {
                 self.object(file, resource, object);
             }
@@ -229,24 +238,24 @@ impl Collector<'_> {
         pods
     }
 
-    /// The Events about the cluster and everything that is named after it.
+    /// Adds the Events of the cluster and of the objects named after it.
     async fn events(&mut self) {
         let path = format!("/api/v1/namespaces/{}/events?limit=5000", self.namespace);
         let Some(list) = self.read("events", &path, "events").await else {
             return;
         };
-        let about = |event: &Value| {
+        let is_related = |event: &Value| {
             let name = event["involvedObject"]["name"].as_str().unwrap_or_default();
             let rest = name.strip_prefix(self.cluster.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
         };
-        let events: Vec<Value> = items(&list).into_iter().filter(about).collect();
+        let events: Vec<Value> = items(&list).into_iter().filter(is_related).collect();
         let text = events.iter().map(event_line).collect::<String>();
-        self.add("events.txt", "Events, one a line", redact::text(&text));
+        self.add("events.txt", "Events, one per line", redact::text(&text));
         self.object("events.yaml", "Events in full", json!({ "items": events }));
     }
 
-    /// The Kubernetes nodes the pods run on: conditions, taints, zones, versions.
+    /// Adds the hosts that the pods run on: conditions, taints, zones and versions.
     async fn hosts(&mut self, pods: &[Value]) {
         let Some(list) = self
             .read("nodes", "/api/v1/nodes?limit=5000", "nodes")
@@ -262,13 +271,13 @@ impl Collector<'_> {
             let name = host["metadata"]["name"].as_str().unwrap_or_default();
             used.contains(&name)
         });
-        let hosts: Vec<Value> = hosts.map(|host| short_host(&host)).collect();
-        let what = "the Kubernetes nodes that the pods run on, in short";
+        let hosts: Vec<Value> = hosts.map(|host| host_summary(&host)).collect();
+        let what = "summary of the Kubernetes Nodes that the pods run on";
         self.object("hosts.yaml", what, json!({ "items": hosts }));
     }
 
-    /// The logs of all containers of a pod, of the present and of the previous process.
-    async fn logs(&mut self, pod: &Value, folder: &str) {
+    /// Adds the current and previous log of each container in a pod.
+    async fn logs(&mut self, pod: &Value, directory: &str) {
         let name = pod["metadata"]["name"]
             .as_str()
             .unwrap_or_default()
@@ -280,48 +289,48 @@ impl Collector<'_> {
             .into_iter()
             .flatten()
         {
-            let part = container["name"].as_str().unwrap_or_default();
+            let container_name = container["name"].as_str().unwrap_or_default();
             let restarted = container["restartCount"].as_i64().unwrap_or_default() > 0;
             for previous in [false, true].into_iter().take(1 + usize::from(restarted)) {
                 let path = format!(
-                    "/api/v1/namespaces/{namespace}/pods/{name}/log?container={part}\
+                    "/api/v1/namespaces/{namespace}/pods/{name}/log?container={container_name}\
                      &timestamps=true&tailLines={}&limitBytes={}&previous={previous}",
                     self.log_lines,
                     limits::LOG_BYTES,
                 );
-                let when = if previous { ".previous" } else { "" };
-                let file = format!("logs/{folder}/{name}.{part}{when}.log");
-                let asks = Asks::new("get", "pods/log", Some(&namespace));
-                match self.shell.text(asks, &path).await {
+                let suffix = if previous { ".previous" } else { "" };
+                let file = format!("logs/{directory}/{name}.{container_name}{suffix}.log");
+                let api_call = ApiCall::new("get", "pods/log", Some(&namespace));
+                match self.client.text(api_call, &path).await {
                     Ok(log) => {
                         let what = format!("the last {} lines", self.log_lines);
                         self.add(file, what, redact::text(&log));
                     }
-                    Err(error) => self.leave(file, &error),
+                    Err(error) => self.omit(file, &error),
                 }
             }
         }
     }
 
-    /// The operator: its pods, Deployment, lease and logs.
+    /// Adds the operator's pods, Deployment, Lease and logs.
     async fn operator(&mut self, fallback: &str) {
         let selector = format!(
             "{}%2C{}",
             label("app.kubernetes.io/name", names::APP_NAME),
             label("app.kubernetes.io/component", names::COMPONENT_OPERATOR)
         );
-        let everywhere = format!("/api/v1/pods?labelSelector={selector}");
-        let asks = Asks::new("list", "pods", None);
-        let mut pods = self.shell.raw::<Value>(asks, &everywhere).await;
+        let cluster_wide = format!("/api/v1/pods?labelSelector={selector}");
+        let api_call = ApiCall::new("list", "pods", None);
+        let mut pods = self.client.raw::<Value>(api_call, &cluster_wide).await;
         if pods.is_err() {
             let path = format!("/api/v1/namespaces/{fallback}/pods?labelSelector={selector}");
-            let asks = Asks::new("list", "pods", Some(fallback));
-            pods = self.shell.raw::<Value>(asks, &path).await;
+            let api_call = ApiCall::new("list", "pods", Some(fallback));
+            pods = self.client.raw::<Value>(api_call, &path).await;
         }
         let list = match pods {
             Ok(list) => list,
             Err(error) => {
-                self.leave("the operator: pods, Deployment, lease, logs", &error);
+                self.omit("the operator: pods, Deployment, lease, logs", &error);
                 return;
             }
         };
@@ -334,10 +343,10 @@ impl Collector<'_> {
         namespaces.sort();
         namespaces.dedup();
         if namespaces.is_empty() {
-            self.leave("the operator", &"no pod of it was found");
+            self.omit("the operator", &"no operator pod was found");
         }
         for namespace in namespaces {
-            let wanted = [
+            let resources = [
                 (
                     "deployments.apps",
                     format!(
@@ -354,7 +363,7 @@ impl Collector<'_> {
                     "lease",
                 ),
             ];
-            for (resource, path, name) in wanted {
+            for (resource, path, name) in resources {
                 let what = format!("{name} of the operator in {namespace}");
                 if let Some(object) = self.read(resource, &path, &what).await {
                     self.object(&format!("operator/{namespace}-{name}.yaml"), &what, object);
@@ -366,7 +375,7 @@ impl Collector<'_> {
         }
     }
 
-    /// Versions: Kubernetes, the resource definitions, this plugin.
+    /// Adds the versions of Kubernetes, the CRDs and this plugin.
     async fn versions(&mut self) {
         let kubernetes = self
             .read("version", "/version", "version of Kubernetes")
@@ -374,10 +383,10 @@ impl Collector<'_> {
         let mut definitions = Vec::new();
         for name in ["standbyclusters.standby.dev", "standbyviews.standby.dev"] {
             let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}");
-            let what = format!("definition of {name}");
+            let what = format!("CRD {name}");
             let resource = "customresourcedefinitions.apiextensions.k8s.io";
             if let Some(found) = self.read(resource, &path, &what).await {
-                definitions.push(short_definition(&found));
+                definitions.push(crd_summary(&found));
             }
         }
         let versions = json!({
@@ -385,7 +394,7 @@ impl Collector<'_> {
             "kubernetes": kubernetes,
             "definitions": definitions,
         });
-        let what = "versions of Kubernetes, the definitions and the plugin";
+        let what = "versions of Kubernetes, the CRDs and the plugin";
         self.object("versions.yaml", what, versions);
     }
 }
@@ -394,7 +403,7 @@ fn items(list: &Value) -> Vec<Value> {
     list["items"].as_array().cloned().unwrap_or_default()
 }
 
-/// A label and its value, as part of an address.
+/// Encodes a label selector for a URL query.
 fn label(name: &str, value: &str) -> String {
     format!("{}%3D{value}", name.replace('/', "%2F"))
 }
@@ -421,8 +430,8 @@ fn event_line(event: &Value) -> String {
     )
 }
 
-fn short_host(host: &Value) -> Value {
-    let mut short = json!({
+fn host_summary(host: &Value) -> Value {
+    let mut summary = json!({
         "metadata": {"name": host["metadata"]["name"]},
         "spec": {},
         "status": {
@@ -433,15 +442,15 @@ fn short_host(host: &Value) -> Value {
     });
     for field in HOST_FIELDS {
         if !host["spec"][field].is_null() {
-            short["spec"][field] = host["spec"][field].clone();
+            summary["spec"][field] = host["spec"][field].clone();
         }
     }
     let zone = &host["metadata"]["labels"]["topology.kubernetes.io/zone"];
-    short["metadata"]["zone"] = zone.clone();
-    short
+    summary["metadata"]["zone"] = zone.clone();
+    summary
 }
 
-fn short_definition(definition: &Value) -> Value {
+fn crd_summary(definition: &Value) -> Value {
     let versions = definition["spec"]["versions"].as_array();
     let versions: Vec<&Value> = versions
         .into_iter()

@@ -1,5 +1,5 @@
-//! `status --watch`: shows a cluster anew whenever it changes. On a terminal it stays in place; into a
-//! file or pipe it writes one document after the other.
+//! `status --watch`: redraws in place on a terminal, and appends one document per change to a file
+//! or pipe.
 
 use std::io::Write;
 
@@ -7,76 +7,78 @@ use futures::{StreamExt, pin_mut};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::api::Api;
+use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event};
-use kube::runtime::{WatchStreamExt, watcher as start};
 use standby_api::StandbyCluster;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Asks, CLUSTERS, Shell, full_name};
+use super::{ApiCall, ApiClient, CLUSTERS};
 use crate::cli::Format;
+use crate::cluster::full_name;
 use crate::document::{OperatorDocument, StatusDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::output::Output;
-use crate::render::Show;
+use crate::render::Render;
 
-/// Home, and everything below it away.
+/// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Shows the cluster until it is deleted.
 pub async fn watch<W: Write>(
-    shell: &Shell,
+    client: &ApiClient,
     cluster: StandbyCluster,
     output: &mut Output<W>,
 ) -> Result<()> {
     let name = full_name(&cluster);
     let namespace = cluster.namespace().unwrap_or_default();
-    let api: Api<StandbyCluster> = Api::namespaced(shell.client.clone(), &namespace);
-    let only = format!("metadata.name={}", cluster.name_any());
-    let events = start(api, watcher::Config::default().fields(&only)).default_backoff();
+    let api: Api<StandbyCluster> = Api::namespaced(client.kube.clone(), &namespace);
+    let selector = format!("metadata.name={}", cluster.name_any());
+    let events =
+        watcher::watcher(api, watcher::Config::default().fields(&selector)).default_backoff();
     pin_mut!(events);
     let mut ticks = interval(ms(limits::REDRAW_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut look_in = limits::REDRAWS_PER_OPERATOR_LOOK;
-    let mut operators = shell.operators(Timestamp::now()).await;
-    let mut shown = Shown {
+    let mut redraws_until_poll = limits::REDRAWS_PER_LEASE_POLL;
+    let mut operators = client.operators(Timestamp::now()).await;
+    let mut state = WatchState {
         cluster,
-        trouble: None,
-        there: false,
+        watch_error: None,
+        listed: false,
     };
-    shown.draw(operators.as_deref(), output)?;
+    state.draw(operators.as_deref(), output)?;
     loop {
         let changed = tokio::select! {
             event = events.next() => match event {
-                Some(event) => shown.hear(event, &name, &namespace)?,
+                Some(event) => state.apply(event, &name, &namespace)?,
                 None => return Err(Error::Deleted(name)),
             },
             _ = ticks.tick() => {
-                if look_in == 0 {
-                    operators = shell.operators(Timestamp::now()).await;
-                    look_in = limits::REDRAWS_PER_OPERATOR_LOOK;
+                if redraws_until_poll == 0 {
+                    operators = client.operators(Timestamp::now()).await;
+                    redraws_until_poll = limits::REDRAWS_PER_LEASE_POLL;
                 }
-                look_in -= 1;
+                redraws_until_poll -= 1;
                 false
             }
         };
-        // Ages move on a terminal; a file gets what is new.
+        // A terminal is also redrawn on each tick to update the ages.
         if changed || output.size().is_some() {
-            shown.draw(operators.as_deref(), output)?;
+            state.draw(operators.as_deref(), output)?;
         }
     }
 }
 
-struct Shown {
+struct WatchState {
     cluster: StandbyCluster,
-    trouble: Option<String>,
-    /// Whether the first list that is going on has had the cluster.
-    there: bool,
+    watch_error: Option<String>,
+    /// Whether the current initial list has included the cluster.
+    listed: bool,
 }
 
-impl Shown {
-    /// Takes an event in; whether there is something new.
-    fn hear(
+impl WatchState {
+    /// Applies a watch event and returns whether to redraw.
+    fn apply(
         &mut self,
         event: watcher::Result<Event<StandbyCluster>>,
         name: &str,
@@ -84,25 +86,25 @@ impl Shown {
     ) -> Result<bool> {
         match event {
             Ok(Event::Apply(cluster) | Event::InitApply(cluster)) => {
-                self.there = true;
-                self.trouble = None;
+                self.listed = true;
+                self.watch_error = None;
                 let new = cluster.resource_version() != self.cluster.resource_version();
                 self.cluster = cluster;
                 Ok(new)
             }
             Ok(Event::Init) => {
-                self.there = false;
+                self.listed = false;
                 Ok(false)
             }
-            Ok(Event::InitDone) if self.there => Ok(false),
-            // Deleted while it was followed, or while it was not.
+            Ok(Event::InitDone) if self.listed => Ok(false),
+            // Deleted either during the watch or before a relist.
             Ok(Event::Delete(_) | Event::InitDone) => Err(Error::Deleted(name.to_owned())),
             Err(error) => {
                 let text = error.to_string();
                 if let Some(refused) = forbidden(error, namespace) {
                     return Err(refused);
                 }
-                self.trouble = Some(text);
+                self.watch_error = Some(text);
                 Ok(true)
             }
         }
@@ -117,9 +119,9 @@ impl Shown {
         if output.format() != Format::Text {
             return output.line(&document);
         }
-        let mut text = document.show(Timestamp::now());
-        if let Some(trouble) = &self.trouble {
-            text = format!("The API server cannot be followed now: {trouble}\n\n{text}");
+        let mut text = document.render(Timestamp::now());
+        if let Some(watch_error) = &self.watch_error {
+            text = format!("The watch on the API server is failing: {watch_error}\n\n{text}");
         }
         match output.size() {
             Some((columns, rows)) => output.write(&format!("{CLEAR}{}", fit(&text, columns, rows))),
@@ -128,7 +130,7 @@ impl Shown {
     }
 }
 
-/// A right that is missing, which no trying again helps.
+/// Extracts authentication and authorization errors, which retrying cannot fix.
 fn forbidden(error: watcher::Error, namespace: &str) -> Option<Error> {
     let (verb, error) = match error {
         watcher::Error::InitialListFailed(error) => ("list", error),
@@ -138,11 +140,11 @@ fn forbidden(error: watcher::Error, namespace: &str) -> Option<Error> {
         watcher::Error::WatchError(status) => ("watch", kube::Error::Api(status)),
         watcher::Error::NoResourceVersion => return None,
     };
-    let explained = Asks::new(verb, CLUSTERS, Some(namespace)).explain(error);
+    let explained = ApiCall::new(verb, CLUSTERS, Some(namespace)).explain(error);
     matches!(explained, Error::Forbidden { .. } | Error::Unauthorized(_)).then_some(explained)
 }
 
-/// As much as the terminal shows: no line is broken, so that the page stays a page.
+/// Crops text to the terminal, so that it neither wraps nor scrolls.
 fn fit(text: &str, columns: usize, rows: usize) -> String {
     let lines = text
         .lines()
@@ -156,7 +158,7 @@ mod tests {
     use super::fit;
 
     #[test]
-    fn a_page_never_grows_beyond_the_terminal() {
+    fn output_is_cropped_to_the_terminal() {
         assert_eq!(fit("abcdef\nb\nc\nd\n", 4, 3), "abcd\nb");
         assert_eq!(fit("größe\n", 3, 9), "grö");
     }

@@ -1,19 +1,19 @@
-//! What a change says as text.
+//! Renders the output of the verbs that modify a cluster.
 
 use standby_api::OrderOutcome;
 
 use super::table::one_line;
 use crate::document::{ChangeDocument, OutcomeDocument};
 
-/// What was, or would be, changed, and what became of it.
+/// Renders the request, its notes, the patch of a dry run, and the outcome if there is one.
 pub(super) fn change(document: &ChangeDocument) -> String {
-    let name = document.head.full_name();
-    let how = match (document.changed, document.dry_run) {
+    let name = document.header.full_name();
+    let suffix = match (document.changed, document.dry_run) {
         (false, _) => " (nothing to change)",
-        (true, true) => " (dry run: not written)",
+        (true, true) => " (dry run)",
         (true, false) => "",
     };
-    let mut parts = vec![format!("{name}: {}{how}\n", document.message)];
+    let mut parts = vec![format!("{name}: {}{suffix}\n", document.message)];
     for note in &document.notes {
         parts.push(format!("note: {}\n", one_line(note)));
     }
@@ -24,7 +24,7 @@ pub(super) fn change(document: &ChangeDocument) -> String {
     parts.concat()
 }
 
-/// What became of an order.
+/// Renders the outcome of a request as one line.
 #[must_use]
 pub fn outcome(outcome: &OutcomeDocument) -> String {
     let word = match outcome.outcome {

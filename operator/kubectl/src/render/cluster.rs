@@ -1,4 +1,4 @@
-//! `status` as text: one cluster in full, or one line for each.
+//! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
 use standby_api::{
@@ -6,9 +6,10 @@ use standby_api::{
 };
 
 use super::table::{NONE, one_line, or_none, pairs, table, yes_no};
-use super::{NO_CLUSTER, age, standing};
-use crate::document::{Head, OperatorDocument, StatusDocument};
-use crate::orders::command;
+use super::{NO_CLUSTER, age, pending_requests};
+use crate::cluster::condition;
+use crate::document::{Header, OperatorDocument, StatusDocument};
+use crate::request::command;
 
 /// One cluster in full.
 pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
@@ -20,9 +21,9 @@ pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
     if !status.nodes.is_empty() {
         sections.push(nodes(document, now));
     }
-    sections.extend(options(&document.head, &status.options));
+    sections.extend(options(&document.header, &status.options));
     sections.extend(failovers(&status.failovers, now));
-    sections.extend(orders(&status.orders, now));
+    sections.extend(requests(&status.orders, now));
     sections.extend(losses(&status.data_loss, now));
     sections.join("\n")
 }
@@ -37,19 +38,19 @@ pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
         let epoch = status.epoch.map(|epoch| epoch.to_string());
         let created = document.created.map(|then| age(then, now));
         vec![
-            document.head.namespace.clone(),
-            document.head.name.clone(),
-            condition(status, names::CONDITION_READY),
+            document.header.namespace.clone(),
+            document.header.name.clone(),
+            condition_status(status, names::CONDITION_READY),
             or_none(status.phase.as_deref()),
             or_none(status.primary.as_deref()),
             or_none(status.synchronous_standby.as_deref()),
             or_none(status.nodes_ready.as_deref()),
-            condition(status, names::CONDITION_SAFE),
+            condition_status(status, names::CONDITION_SAFE),
             or_none(epoch.as_deref()),
             or_none(created.as_deref()),
         ]
     });
-    let header = [
+    let columns = [
         "NAMESPACE",
         "NAME",
         "READY",
@@ -61,56 +62,53 @@ pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
         "EPOCH",
         "AGE",
     ];
-    table(&header, rows)
+    table(&columns, rows)
 }
 
-fn condition(status: &StandbyClusterStatus, kind: &str) -> String {
-    let found = status
-        .conditions
-        .iter()
-        .find(|condition| condition.type_ == kind);
+fn condition_status(status: &StandbyClusterStatus, kind: &str) -> String {
+    let found = condition(status, kind);
     or_none(found.map(|condition| condition.status.as_str()))
 }
 
 fn summary(document: &StatusDocument, now: Timestamp) -> String {
-    let (asked, status) = (&document.asked, &document.status);
-    let instances = match asked.instances {
+    let (desired, status) = (&document.desired, &document.status);
+    let instances = match desired.instances {
         1 => "1 instance".to_owned(),
         more => format!("{more} instances"),
     };
     let what = format!(
         "{}: {:?}, {instances}, {:?}, failover {:?}",
-        document.head.full_name(),
-        asked.interface,
-        asked.durability,
-        asked.failover_mode,
+        document.header.full_name(),
+        desired.interface,
+        desired.durability,
+        desired.failover_mode,
     );
-    let unseen = || "the operator has not looked at it yet".to_owned();
+    let unreconciled = || "not reconciled by the operator yet".to_owned();
     let mut rows = vec![
         ("Cluster", what),
-        ("Status", status.phase.clone().unwrap_or_else(unseen)),
+        ("Status", status.phase.clone().unwrap_or_else(unreconciled)),
     ];
     rows.extend(status.why.clone().map(|why| ("Why", why)));
     rows.push(("View", view(status)));
     rows.push(("Nodes ready", or_none(status.nodes_ready.as_deref())));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));
-    if asked.paused {
-        let text = "yes: the operator changes nothing, and there is no failover";
+    if desired.paused {
+        let text = "yes: the operator changes nothing, and failover is disabled";
         rows.push(("Paused", text.into()));
     }
-    if asked.hibernated {
+    if desired.hibernated {
         let text = "yes: `kubectl standby wake` starts it again";
         rows.push(("Hibernated", text.into()));
     }
-    if !asked.fenced.is_empty() {
-        rows.push(("Fenced", asked.fenced.join(", ")));
+    if !desired.fenced.is_empty() {
+        rows.push(("Fenced", desired.fenced.join(", ")));
     }
-    let standing = standing(&document.orders);
-    if !standing.is_empty() {
-        rows.push(("Ordered", standing));
+    let pending = pending_requests(&document.requests);
+    if !pending.is_empty() {
+        rows.push(("Requested", pending));
     }
     if !document.current && status.observed_generation.is_some() {
-        let text = "the specification has changed since the operator looked at it last";
+        let text = "the spec has changed since the operator last reconciled it";
         rows.push(("Note", text.into()));
     }
     pairs(rows)
@@ -118,10 +116,10 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
 
 fn view(status: &StandbyClusterStatus) -> String {
     let (Some(epoch), Some(primary)) = (status.epoch, &status.primary) else {
-        return "none is recorded".into();
+        return "none recorded".into();
     };
     if status.synchronous.is_empty() {
-        return format!("epoch {epoch}: primary {primary}, nobody synchronous");
+        return format!("epoch {epoch}: primary {primary}, no synchronous standby");
     }
     format!(
         "epoch {epoch}: primary {primary}, synchronous {}",
@@ -129,26 +127,33 @@ fn view(status: &StandbyClusterStatus) -> String {
     )
 }
 
-/// Who leads, by each lease: releases may share the namespaces between them. None: it could not be looked at.
+/// Describes the leader of each Lease; there are several if Helm releases divide the namespaces
+/// between them. `None` if the Leases could not be listed.
 fn operators(operators: Option<&[OperatorDocument]>, now: Timestamp) -> Option<String> {
     let operators = operators?;
-    let lacks = "what stands here may be old, and nothing is failed over";
+    let warning = "this status may be stale, and no failover can happen";
     if operators.is_empty() {
-        return Some(format!("NONE leads: {lacks}"));
+        return Some(format!("NO LEADER: {warning}"));
     }
-    let leads = |operator: &OperatorDocument| {
+    let describe = |operator: &OperatorDocument| {
         let namespace = &operator.namespace;
-        if operator.leads {
+        if operator.is_leader {
             let holder = or_none(operator.holder.as_deref());
-            return format!("{namespace}/{holder} leads");
+            return format!("{namespace}/{holder} is the leader");
         }
         let since = operator
             .renewed
             .map(|last| format!(" for {}", age(last, now)));
         let since = since.unwrap_or_default();
-        format!("{namespace}: NONE leads{since}: {lacks}")
+        format!("{namespace}: NO LEADER{since}: {warning}")
     };
-    Some(operators.iter().map(leads).collect::<Vec<_>>().join("; "))
+    Some(
+        operators
+            .iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join("; "),
+    )
 }
 
 fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> String {
@@ -167,7 +172,7 @@ fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> String {
 fn nodes(document: &StatusDocument, now: Timestamp) -> String {
     let row = |node: &NodeStatus| {
         let role = node.role.as_str();
-        let fenced = document.asked.fenced.contains(&node.name);
+        let fenced = document.desired.fenced.contains(&node.name);
         let since = node.since.as_ref().map(|since| age(since.0, now));
         let lag = node.lag.map(|lag| lag.to_string());
         vec![
@@ -186,7 +191,7 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> String {
             node.reason.clone(),
         ]
     };
-    let header = [
+    let columns = [
         "NODE",
         "ROLE",
         "HEALTHY",
@@ -197,15 +202,15 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> String {
         "PROMOTABLE",
         "REASON",
     ];
-    table(&header, document.status.nodes.iter().map(row))
+    table(&columns, document.status.nodes.iter().map(row))
 }
 
-/// What a person can do now; none: nobody is needed.
-pub(super) fn options(head: &Head, options: &[OptionStatus]) -> Option<String> {
+/// Renders the administrator's options, or `None` if no intervention is needed.
+pub(super) fn options(header: &Header, options: &[OptionStatus]) -> Option<String> {
     if options.is_empty() {
         return None;
     }
-    let mut lines = vec!["A person is needed. What can be done now:\n".to_owned()];
+    let mut lines = vec!["Manual intervention is needed. Options:\n".to_owned()];
     for option in options {
         let node = option.node.as_deref().unwrap_or_default();
         let what = format!("{} {node}", option.action);
@@ -214,8 +219,8 @@ pub(super) fn options(head: &Head, options: &[OptionStatus]) -> Option<String> {
             what.trim_end(),
             one_line(&option.cost)
         ));
-        // The plugin's own command where it has one; the operator names what works without it.
-        let command = command(&head.full_name(), option);
+        // Prefer the plugin's command; the operator's version needs only plain kubectl.
+        let command = command(&header.full_name(), option);
         let command = command.or_else(|| option.command.as_deref().map(one_line));
         lines.extend(command.map(|command| format!("      {command}\n")));
     }
@@ -242,7 +247,7 @@ fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
             ms(failover.total_ms),
         ]
     });
-    let header = [
+    let columns = [
         "FAILOVER",
         "AGO",
         "FROM",
@@ -250,28 +255,31 @@ fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
         "FAULT",
         "DETECTED",
         "RECORDED",
-        "ANNOUNCED",
+        "PUBLISHED",
         "PROMOTED",
         "SYNCHRONOUS",
         "TOTAL",
     ];
-    Some(table(&header, rows))
+    Some(table(&columns, rows))
 }
 
-fn orders(orders: &[OrderStatus], now: Timestamp) -> Option<String> {
-    if orders.is_empty() {
+fn requests(requests: &[OrderStatus], now: Timestamp) -> Option<String> {
+    if requests.is_empty() {
         return None;
     }
-    let rows = orders.iter().map(|order| {
+    let rows = requests.iter().map(|request| {
         vec![
-            order.order.clone(),
-            format!("{:?}", order.outcome),
-            age(order.time.0, now),
-            order.value.clone(),
-            order.reason.clone(),
+            request.order.clone(),
+            format!("{:?}", request.outcome),
+            age(request.time.0, now),
+            request.value.clone(),
+            request.reason.clone(),
         ]
     });
-    Some(table(&["ORDER", "OUTCOME", "AGO", "VALUE", "REASON"], rows))
+    Some(table(
+        &["REQUEST", "OUTCOME", "AGO", "VALUE", "REASON"],
+        rows,
+    ))
 }
 
 fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
@@ -281,7 +289,7 @@ fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
     let rows = losses.iter().map(|loss| {
         let up_to = loss
             .loses_up_to
-            .map_or("nobody knows where".to_owned(), |index| index.to_string());
+            .map_or("an unknown index".to_owned(), |index| index.to_string());
         vec![
             loss.epoch.to_string(),
             age(loss.time.0, now),
@@ -291,6 +299,6 @@ fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
             loss.why.clone(),
         ]
     });
-    let header = ["DATA-LOSS", "AGO", "PROMOTED", "LOST", "BY", "WHY"];
-    Some(table(&header, rows))
+    let columns = ["DATA-LOSS", "AGO", "PROMOTED", "LOST", "BY", "WHY"];
+    Some(table(&columns, rows))
 }

@@ -1,4 +1,5 @@
-//! Documents as text for people. Pure: the present moment is an argument.
+//! Renders documents as human-readable text. The current time is a parameter, so output is
+//! deterministic.
 
 mod change;
 mod cluster;
@@ -18,85 +19,85 @@ use crate::document::{
     ChangeDocument, ListDocument, PlanDocument, ReportDocument, StatusDocument, WhyDocument,
 };
 
-/// A document that can be shown to people.
-pub trait Show {
-    /// The document as text, with a line end at its end.
-    fn show(&self, now: Timestamp) -> String;
+/// A document with a human-readable form.
+pub trait Render {
+    /// Renders the document, ending with a newline.
+    fn render(&self, now: Timestamp) -> String;
 }
 
-impl Show for StatusDocument {
-    fn show(&self, now: Timestamp) -> String {
+impl Render for StatusDocument {
+    fn render(&self, now: Timestamp) -> String {
         cluster::status(self, now)
     }
 }
 
-impl Show for ListDocument<StatusDocument> {
-    fn show(&self, now: Timestamp) -> String {
+impl Render for ListDocument<StatusDocument> {
+    fn render(&self, now: Timestamp) -> String {
         cluster::clusters(&self.items, now)
     }
 }
 
-impl Show for PlanDocument {
-    fn show(&self, _: Timestamp) -> String {
+impl Render for PlanDocument {
+    fn render(&self, _: Timestamp) -> String {
         plan::plan(self)
     }
 }
 
-impl Show for ListDocument<PlanDocument> {
-    fn show(&self, _: Timestamp) -> String {
-        each(&self.items, plan::plan)
+impl Render for ListDocument<PlanDocument> {
+    fn render(&self, _: Timestamp) -> String {
+        render_each(&self.items, plan::plan)
     }
 }
 
-impl Show for WhyDocument {
-    fn show(&self, _: Timestamp) -> String {
+impl Render for WhyDocument {
+    fn render(&self, _: Timestamp) -> String {
         why::why(self)
     }
 }
 
-impl Show for ListDocument<WhyDocument> {
-    fn show(&self, _: Timestamp) -> String {
-        each(&self.items, why::why)
+impl Render for ListDocument<WhyDocument> {
+    fn render(&self, _: Timestamp) -> String {
+        render_each(&self.items, why::why)
     }
 }
 
-impl Show for ChangeDocument {
-    fn show(&self, _: Timestamp) -> String {
+impl Render for ChangeDocument {
+    fn render(&self, _: Timestamp) -> String {
         change::change(self)
     }
 }
 
-impl Show for ReportDocument {
-    fn show(&self, _: Timestamp) -> String {
+impl Render for ReportDocument {
+    fn render(&self, _: Timestamp) -> String {
         report::report(self)
     }
 }
 
-/// One after the other, with an empty line between.
-fn each<T>(items: &[T], show: impl Fn(&T) -> String) -> String {
+/// Renders each item, separated by blank lines.
+fn render_each<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
     if items.is_empty() {
         return NO_CLUSTER.to_owned();
     }
-    items.iter().map(show).collect::<Vec<_>>().join("\n")
+    items.iter().map(render).collect::<Vec<_>>().join("\n")
 }
 
-/// What is said when there is no cluster at all.
-const NO_CLUSTER: &str = "There is no StandbyCluster.\n";
+/// The output for an empty list of clusters.
+const NO_CLUSTER: &str = "No StandbyCluster found.\n";
 
-/// Orders that are lasting states and have lines of their own.
-const SHOWN_APART: [&str; 2] = ["fence", "paused"];
+/// Persistent requests, which have their own lines in the summary.
+const PERSISTENT_REQUESTS: [&str; 2] = ["fence", "paused"];
 
-/// Orders that stand, for a line.
-fn standing(orders: &BTreeMap<String, String>) -> String {
-    orders
+/// Formats the pending one-time requests as one line.
+fn pending_requests(requests: &BTreeMap<String, String>) -> String {
+    requests
         .iter()
-        .filter(|(name, _)| !SHOWN_APART.contains(&name.as_str()))
+        .filter(|(name, _)| !PERSISTENT_REQUESTS.contains(&name.as_str()))
         .map(|(name, value)| format!("{name} {value}"))
         .collect::<Vec<_>>()
         .join("; ")
 }
 
-/// How long ago, as kubectl writes it: `42s`, `5m10s`, `3h`, `8d`.
+/// Formats an age as kubectl does: `42s`, `5m10s`, `3h`, `8d`.
 #[must_use]
 pub fn age(then: Timestamp, now: Timestamp) -> String {
     let seconds = now.duration_since(then).as_secs().max(0);
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_are_written_as_kubectl_writes_them() {
+    fn ages_match_kubectl() {
         let after = |seconds: i64| {
             let now = Timestamp::from_second(seconds).expect("a time");
             age(Timestamp::UNIX_EPOCH, now)
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_ahead_of_this_machines_clock_is_now() {
+    fn a_future_timestamp_has_age_zero() {
         let ahead = Timestamp::from_second(5).expect("a time");
         assert_eq!(age(ahead, Timestamp::UNIX_EPOCH), "0s");
     }

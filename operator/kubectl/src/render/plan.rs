@@ -1,34 +1,37 @@
-//! `plan` as text.
+//! Renders `plan`.
 
 use super::cluster::options;
-use super::standing;
+use super::pending_requests;
 use super::table::{one_line, pairs};
 use crate::document::PlanDocument;
 
-/// What comes next, and why.
+/// Renders the operator's next steps with their reasons.
 pub(super) fn plan(document: &PlanDocument) -> String {
-    let unseen = || "the operator has not looked at it yet".to_owned();
+    let unreconciled = || "not reconciled by the operator yet".to_owned();
     let mut rows = vec![
-        ("Cluster", document.head.full_name()),
-        ("Status", document.phase.clone().unwrap_or_else(unseen)),
+        ("Cluster", document.header.full_name()),
+        (
+            "Status",
+            document.phase.clone().unwrap_or_else(unreconciled),
+        ),
     ];
     rows.extend(document.why.clone().map(|why| ("Why", why)));
     if document.paused {
-        let text = "yes: nothing of this is done before `kubectl standby resume`";
+        let text = "yes: no step is executed until `kubectl standby resume`";
         rows.push(("Paused", text.into()));
     }
-    let standing = standing(&document.orders);
-    if !standing.is_empty() {
-        rows.push(("Ordered", standing));
+    let pending = pending_requests(&document.requests);
+    if !pending.is_empty() {
+        rows.push(("Requested", pending));
     }
     if !document.current {
-        let text = "the specification has changed since this was planned";
+        let text = "the spec has changed since this plan was made";
         rows.push(("Note", text.into()));
     }
     let next = match (document.next.is_empty(), document.paused) {
-        (true, _) => "\nNothing is to be done.\n",
-        (false, true) => "\nWhat would be done:\n",
-        (false, false) => "\nWhat is done next:\n",
+        (true, _) => "\nNothing to do.\n",
+        (false, true) => "\nSteps if resumed:\n",
+        (false, false) => "\nNext steps:\n",
     };
     let mut parts = vec![pairs(rows), next.to_owned()];
     for (number, step) in document.next.iter().enumerate() {
@@ -38,7 +41,7 @@ pub(super) fn plan(document: &PlanDocument) -> String {
             number + 1
         ));
     }
-    let options = options(&document.head, &document.options);
+    let options = options(&document.header, &document.options);
     parts.extend(options.map(|options| format!("\n{options}")));
     parts.concat()
 }

@@ -1,14 +1,14 @@
-//! What a report says about itself: on the terminal, and as a text inside it.
+//! Renders a report's summary for the terminal, and its manifest.
 
-use crate::document::{LeftOut, ReportDocument};
+use crate::document::{Omission, ReportDocument};
 
-/// What is said when it was written.
+/// The summary printed after the archive is written.
 pub(super) fn report(document: &ReportDocument) -> String {
     let bytes: usize = document.files.iter().map(|file| file.bytes).sum();
     format!(
-        "{}: wrote {} with {} files ({} KiB before packing)\nLeft out:\n{}\
-         Look through it before you hand it on: MANIFEST.txt says what is in it.\n",
-        document.head.full_name(),
+        "{}: wrote {} with {} files ({} KiB uncompressed)\nOmitted:\n{}Review the archive before \
+         sharing it; MANIFEST.txt lists its contents.\n",
+        document.header.full_name(),
         document.archive.as_deref().unwrap_or("nothing"),
         document.files.len(),
         bytes.div_ceil(1024),
@@ -16,7 +16,7 @@ pub(super) fn report(document: &ReportDocument) -> String {
     )
 }
 
-/// `MANIFEST.txt`.
+/// The content of `MANIFEST.txt`.
 #[must_use]
 pub fn manifest(document: &ReportDocument) -> String {
     let files = document
@@ -26,18 +26,18 @@ pub fn manifest(document: &ReportDocument) -> String {
         .collect::<Vec<_>>()
         .concat();
     format!(
-        "Report about {}, made {} by kubectl-standby {}\n\n\
-         What is in it:\n{files}\nWhat was left out:\n{}",
-        document.head.full_name(),
+        "Report on {}, collected {} by kubectl-standby {}\n\nContents:\n{files}\nOmitted:\n{}",
+        document.header.full_name(),
         document.time,
         document.plugin_version,
         left_out(&document.left_out),
     )
 }
 
-fn left_out(left: &[LeftOut]) -> String {
-    left.iter()
-        .map(|left| format!("  {}: {}\n", left.what, left.why))
+fn left_out(omitted: &[Omission]) -> String {
+    omitted
+        .iter()
+        .map(|omitted| format!("  {}: {}\n", omitted.what, omitted.why))
         .collect::<Vec<_>>()
         .concat()
 }

@@ -1,16 +1,16 @@
-//! Tables without lines, as kubectl prints them, and pairs of a name and what there is to say.
+//! Borderless tables in kubectl's style, and key-value lists.
 
 use comfy_table::{ContentArrangement, Table, presets};
 
-/// Blanks between two columns.
+/// Spaces between columns.
 const GAP: u16 = 2;
 
-/// What stands for something that is not known.
+/// Placeholder for a missing value.
 pub(super) const NONE: &str = "-";
 
-/// A table with its header; every row has as many cells as the header.
+/// Renders a table. Every row must have as many cells as the header.
 pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut table = bare();
+    let mut table = borderless();
     table.set_header(header.to_vec());
     for row in rows {
         assert_eq!(
@@ -23,16 +23,16 @@ pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     finish(&mut table)
 }
 
-/// Names and what there is to say about them.
+/// Renders aligned key-value pairs.
 pub(super) fn pairs(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
-    let mut table = bare();
+    let mut table = borderless();
     for (name, text) in rows {
         table.add_row([name.to_owned(), one_line(&text)]);
     }
     finish(&mut table)
 }
 
-/// A text that may be missing.
+/// Returns the text, or [`NONE`] if it is missing or empty.
 pub(super) fn or_none(text: Option<&str>) -> String {
     text.filter(|text| !text.is_empty())
         .unwrap_or(NONE)
@@ -43,14 +43,15 @@ pub(super) fn yes_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
 }
 
-/// A row must stay a row, and a terminal must not take orders from a text that others wrote.
+/// Replaces control characters, so that text from the cluster can neither break a row nor inject
+/// terminal escape sequences.
 pub(super) fn one_line(text: &str) -> String {
     text.chars()
         .map(|c| if c.is_control() { ' ' } else { c })
         .collect()
 }
 
-fn bare() -> Table {
+fn borderless() -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_content_arrangement(ContentArrangement::Disabled);

@@ -1,10 +1,10 @@
-//! `why` as text.
+//! Renders `why`.
 
 use super::table::{or_none, pairs, table, yes_no};
 use crate::document::WhyDocument;
 use crate::verdict::Failover;
 
-/// Why each node could, or could not, be promoted.
+/// Renders the failover state and the promotability of each node.
 pub(super) fn why(document: &WhyDocument) -> String {
     let primary = or_none(document.primary.as_deref());
     let primary = match document.epoch {
@@ -12,20 +12,20 @@ pub(super) fn why(document: &WhyDocument) -> String {
         None => primary,
     };
     let verdict = &document.failover;
-    let head = pairs([
-        ("Cluster", document.head.full_name()),
+    let summary = pairs([
+        ("Cluster", document.header.full_name()),
         ("Primary", primary),
         (
             "Failover",
-            format!("{}: {}", words(verdict.verdict), verdict.why),
+            format!("{}: {}", label(verdict.verdict), verdict.why),
         ),
     ]);
     if document.candidates.is_empty() {
-        return head;
+        return summary;
     }
     let rows = document.candidates.iter().map(|node| {
         let reason = if node.fenced && !node.promotable {
-            format!("it is fenced; {}", node.reason)
+            format!("fenced; {}", node.reason)
         } else {
             node.reason.clone()
         };
@@ -43,18 +43,18 @@ pub(super) fn why(document: &WhyDocument) -> String {
         ]
     });
     let nodes = table(&["NODE", "ROLE", "PROMOTABLE", "WHY", "HEALTH"], rows);
-    format!("{head}\n{nodes}")
+    format!("{summary}\n{nodes}")
 }
 
-fn words(verdict: Failover) -> &'static str {
+fn label(verdict: Failover) -> &'static str {
     match verdict {
         Failover::NotNeeded => "not needed",
-        Failover::GoingOn => "going on",
-        Failover::Suspected => "suspected, not proven",
-        Failover::Blocked => "needed, and not possible",
-        Failover::AwaitsPerson => "needed, and waiting for a person",
-        Failover::Impossible => "not needed, and not possible",
+        Failover::InProgress => "in progress",
+        Failover::Suspected => "suspected, not confirmed",
+        Failover::Blocked => "blocked",
+        Failover::AwaitingManualPromotion => "waiting for manual promotion",
+        Failover::Impossible => "not possible",
         Failover::Off => "off",
-        Failover::Unknown => "not known",
+        Failover::Unknown => "unknown",
     }
 }

@@ -1,48 +1,47 @@
-//! A report for support: what is taken out of the objects before they go in, and how they are packed.
-//! Pure: collecting stands in [`crate::shell::report`].
+//! Redaction and packing of a support bundle. Collection is in `client::report`.
 
 pub mod pack;
 pub mod redact;
 
-use crate::document::LeftOut;
+use crate::document::Omission;
 
-/// One file of a report.
+/// A file in a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its name in the archive.
+    /// Path in the archive.
     pub file: String,
-    /// What it holds.
+    /// Description of the content.
     pub what: String,
-    /// Its content.
+    /// The content.
     pub content: String,
 }
 
-/// What no report ever holds.
+/// What every report omits.
 #[must_use]
-pub fn never() -> Vec<LeftOut> {
-    let left = |what: &str, why: &str| LeftOut {
+pub fn standard_omissions() -> Vec<Omission> {
+    let omission = |what: &str, why: &str| Omission {
         what: what.into(),
         why: why.into(),
     };
     vec![
-        left("Secrets", "never read: they hold keys and passwords"),
-        left("ConfigMaps", "never read"),
-        left(
-            "data of the cluster",
-            "never read: no key or value of a client is asked for",
+        omission("Secrets", "never read"),
+        omission("ConfigMaps", "never read"),
+        omission(
+            "stored data",
+            "never read: no client keys or values are requested",
         ),
-        left(
+        omission(
             "values of environment variables",
-            "replaced, but for the operator's own settings (STANDBY_...)",
+            "redacted, except for Standby's own settings (STANDBY_...)",
         ),
-        left(
-            "annotations of others",
-            "values replaced, but for those of Standby and Kubernetes",
+        omission(
+            "third-party annotations",
+            "values redacted; those of Standby and Kubernetes are kept",
         ),
-        left(
-            "fields named like secrets, private keys, bearer tokens, passwords in addresses",
-            "replaced in objects, Events and logs",
+        omission(
+            "secret-like fields, private keys, bearer tokens, passwords in URLs",
+            "redacted in objects, Events and logs",
         ),
-        left("managedFields", "taken out: long, and of no use here"),
+        omission("managedFields", "removed to save space"),
     ]
 }

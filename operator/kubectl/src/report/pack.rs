@@ -1,4 +1,4 @@
-//! Packs a report into a zip archive, with a manifest of what is in it and what was left out.
+//! Packs a report into a zip archive with a manifest.
 
 use std::io::{Cursor, Write};
 
@@ -8,20 +8,20 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
 use super::Entry;
-use crate::document::{Head, LeftOut, ReportDocument, ReportFile};
+use crate::document::{Header, Omission, ReportDocument, ReportFile};
 use crate::error::Result;
 use crate::render;
 
-/// The document about these files.
+/// Builds the manifest for `entries`.
 #[must_use]
 pub fn document(
-    head: Head,
+    header: Header,
     time: Timestamp,
     entries: &[Entry],
-    left_out: Vec<LeftOut>,
+    left_out: Vec<Omission>,
 ) -> ReportDocument {
     ReportDocument {
-        head,
+        header,
         time,
         plugin_version: env!("CARGO_PKG_VERSION"),
         archive: None,
@@ -37,8 +37,8 @@ pub fn document(
     }
 }
 
-/// The archive: the manifest as text and as JSON, and the files below a folder of that name.
-pub fn archive(folder: &str, document: &ReportDocument, entries: &[Entry]) -> Result<Vec<u8>> {
+/// Builds the archive: the manifest as text and JSON, then the entries, all under `directory`.
+pub fn archive(directory: &str, document: &ReportDocument, entries: &[Entry]) -> Result<Vec<u8>> {
     let options = SimpleFileOptions::default()
         .compression_method(CompressionMethod::Deflated)
         .last_modified_time(modified(document.time))
@@ -54,13 +54,13 @@ pub fn archive(folder: &str, document: &ReportDocument, entries: &[Entry]) -> Re
         .iter()
         .map(|entry| (entry.file.as_str(), entry.content.as_str()));
     for (name, content) in manifests.into_iter().chain(files) {
-        archive.start_file(format!("{folder}/{name}"), options)?;
+        archive.start_file(format!("{directory}/{name}"), options)?;
         archive.write_all(content.as_bytes())?;
     }
     Ok(archive.finish()?.into_inner())
 }
 
-/// Zip knows years from 1980 to 2107, and no time zone: UTC.
+/// Converts to a zip timestamp, which covers 1980 to 2107 and has no time zone; UTC is used.
 fn modified(time: Timestamp) -> DateTime {
     let time = time.to_zoned(TimeZone::UTC);
     let part = |number: i8| u8::try_from(number).unwrap_or_default();

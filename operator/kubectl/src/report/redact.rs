@@ -1,21 +1,21 @@
-//! Takes out of objects and texts what could be a secret. When in doubt it goes: a report is sent to
-//! people who have no business with it.
+//! Removes possible secrets from objects and text. Errs toward redacting, because reports are
+//! shared with third parties.
 
 use std::sync::LazyLock;
 
 use regex_lite::Regex;
 use serde_json::{Map, Value};
 
-/// What stands where something was.
-pub const GONE: &str = "(left out)";
+/// The replacement for a redacted value.
+pub const REDACTED: &str = "(redacted)";
 
-/// Annotations whose values stay: by the end of the domain in their names.
+/// Domain suffixes of the annotations whose values are kept.
 const DOMAINS: [&str; 3] = ["standby.dev", "kubernetes.io", "k8s.io"];
-/// An annotation that repeats the whole object, with everything in it.
+/// An annotation that contains an unredacted copy of the whole object.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// Environment variables whose values stay begin with this.
-const OWN_ENVIRONMENT: &str = "STANDBY_";
-/// Words in a field's or flag's name that mark its text as a secret.
+/// Prefix of the environment variables whose values are kept.
+const KEPT_ENV_PREFIX: &str = "STANDBY_";
+/// Substrings that mark a field or flag name as secret.
 const SECRET_WORDS: [&str; 8] = [
     "password",
     "passwd",
@@ -41,10 +41,10 @@ static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("the pattern is written correctly")
+    Regex::new(text).expect("the pattern is valid")
 }
 
-/// An object without what could be a secret; none: it is a secret as a whole.
+/// Redacts an object. Returns `None` if the whole object is sensitive.
 #[must_use]
 pub fn object(mut object: Value) -> Option<Value> {
     if matches!(
@@ -57,40 +57,40 @@ pub fn object(mut object: Value) -> Option<Value> {
     Some(object)
 }
 
-/// A text, such as a log, without what could be a secret.
+/// Redacts text, such as a log.
 #[must_use]
 pub fn text(text: &str) -> String {
-    let text = PRIVATE_KEY.replace_all(text, GONE);
-    let text = WEB_TOKEN.replace_all(&text, GONE);
-    let text = BEARER.replace_all(&text, format!("$1 {GONE}"));
-    let text = USER_INFO.replace_all(&text, format!("://{GONE}@"));
+    let text = PRIVATE_KEY.replace_all(text, REDACTED);
+    let text = WEB_TOKEN.replace_all(&text, REDACTED);
+    let text = BEARER.replace_all(&text, format!("$1 {REDACTED}"));
+    let text = USER_INFO.replace_all(&text, format!("://{REDACTED}@"));
     ASSIGNED
-        .replace_all(&text, format!("${{1}}{GONE}"))
+        .replace_all(&text, format!("${{1}}{REDACTED}"))
         .into_owned()
 }
 
 fn walk(value: &mut Value) {
     match value {
-        Value::Object(fields) => fields_of(fields),
+        Value::Object(fields) => redact_fields(fields),
         Value::Array(items) => items.iter_mut().for_each(walk),
         Value::String(string) => {
-            let clean = text(string);
-            if clean != *string {
-                *string = clean;
+            let redacted = text(string);
+            if redacted != *string {
+                *string = redacted;
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn fields_of(fields: &mut Map<String, Value>) {
+fn redact_fields(fields: &mut Map<String, Value>) {
     fields.remove("managedFields");
     for (name, value) in fields.iter_mut() {
         match (name.as_str(), &mut *value) {
             ("annotations", Value::Object(annotations)) => self::annotations(annotations),
             ("env", Value::Array(variables)) => variables.iter_mut().for_each(variable),
             ("args" | "command", Value::Array(words)) => arguments(words),
-            (name, Value::String(_)) if is_secret_name(name) => *value = GONE.into(),
+            (name, Value::String(_)) if is_secret_name(name) => *value = REDACTED.into(),
             (_, value) => walk(value),
         }
     }
@@ -108,37 +108,39 @@ fn annotations(annotations: &mut Map<String, Value>) {
         if known {
             walk(value);
         } else {
-            *value = GONE.into();
+            *value = REDACTED.into();
         }
     }
 }
 
 fn variable(variable: &mut Value) {
     let name = variable.get("name").and_then(Value::as_str);
-    let stays = name.is_some_and(|name| name.starts_with(OWN_ENVIRONMENT) && !is_secret_name(name));
+    let kept = name.is_some_and(|name| name.starts_with(KEPT_ENV_PREFIX) && !is_secret_name(name));
     if let Some(value) = variable.get_mut("value") {
-        if stays {
+        if kept {
             walk(value);
         } else {
-            *value = GONE.into();
+            *value = REDACTED.into();
         }
     }
 }
 
-/// Flags of containers: `--password=x`, and `--password x`.
+/// Redacts container arguments in both forms, `--password=x` and `--password x`.
 fn arguments(words: &mut [Value]) {
-    let mut follows = false;
+    let mut is_secret_value = false;
     for word in words {
         let Value::String(string) = word else {
             continue;
         };
         let flag = string.starts_with('-');
         match string.split_once('=') {
-            _ if follows && !flag => GONE.clone_into(string),
-            Some((name, _)) if flag && is_secret_name(name) => *string = format!("{name}={GONE}"),
+            _ if is_secret_value && !flag => REDACTED.clone_into(string),
+            Some((name, _)) if flag && is_secret_name(name) => {
+                *string = format!("{name}={REDACTED}")
+            }
             _ => *string = text(string),
         }
-        follows = flag && !string.contains('=') && is_secret_name(string);
+        is_secret_value = flag && !string.contains('=') && is_secret_name(string);
     }
 }
 
@@ -158,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_goes_as_a_whole() {
+    fn a_secret_is_dropped_entirely() {
         assert_eq!(
             object(json!({"kind": "Secret", "data": {"a": "eA=="}})),
             None
@@ -167,7 +169,7 @@ mod tests {
 
     #[test]
     fn only_known_annotations_keep_their_values() {
-        let clean = object(json!({"metadata": {
+        let redacted = object(json!({"metadata": {
             "managedFields": [1],
             "annotations": {
                 "standby.dev/fence": "db-3",
@@ -180,18 +182,18 @@ mod tests {
         let annotations = json!({
             "standby.dev/fence": "db-3",
             "volume.kubernetes.io/selected-node": "host-1",
-            "notkubernetes.io/x": GONE,
-            "team": GONE,
+            "notkubernetes.io/x": REDACTED,
+            "team": REDACTED,
         });
         assert_eq!(
-            clean,
+            redacted,
             Some(json!({"metadata": {"annotations": annotations}}))
         );
     }
 
     #[test]
-    fn values_of_the_environment_go_but_our_own() {
-        let clean = object(json!({"env": [
+    fn env_values_are_redacted_except_standby_settings() {
+        let redacted = object(json!({"env": [
             {"name": "STANDBY_NAME", "value": "db-1"},
             {"name": "STANDBY_API_TOKEN", "value": "hunter2"},
             {"name": "OTHER", "value": "hunter2"},
@@ -199,55 +201,59 @@ mod tests {
         ]}));
         let expected = json!({"env": [
             {"name": "STANDBY_NAME", "value": "db-1"},
-            {"name": "STANDBY_API_TOKEN", "value": GONE},
-            {"name": "OTHER", "value": GONE},
+            {"name": "STANDBY_API_TOKEN", "value": REDACTED},
+            {"name": "OTHER", "value": REDACTED},
             {"name": "REF", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}},
         ]});
-        assert_eq!(clean, Some(expected));
+        assert_eq!(redacted, Some(expected));
     }
 
     #[test]
-    fn flags_with_secrets_lose_them() {
-        let clean =
+    fn secret_flags_are_redacted() {
+        let redacted =
             object(json!({"args": ["--token=x1", "--password", "x2", "--tls-dir", "/etc"]}));
         let expected = json!({"args": [
-            format!("--token={GONE}"), "--password", GONE, "--tls-dir", "/etc",
+            format!("--token={REDACTED}"), "--password", REDACTED, "--tls-dir", "/etc",
         ]});
-        assert_eq!(clean, Some(expected));
+        assert_eq!(redacted, Some(expected));
     }
 
     #[test]
-    fn fields_named_like_secrets_go_and_names_of_secrets_stay() {
-        let clean =
+    fn secret_fields_are_redacted_but_secret_names_are_kept() {
+        let redacted =
             object(json!({"apiToken": "x", "secretName": "db-1-tls", "n": {"password": 1}}));
-        let expected = json!({"apiToken": GONE, "secretName": "db-1-tls", "n": {"password": 1}});
-        assert_eq!(clean, Some(expected));
+        let expected =
+            json!({"apiToken": REDACTED, "secretName": "db-1-tls", "n": {"password": 1}});
+        assert_eq!(redacted, Some(expected));
     }
 
     #[test]
-    fn texts_lose_keys_tokens_and_passwords() {
+    fn keys_tokens_and_passwords_are_redacted_in_text() {
         let log = "a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb \
                    Authorization: Bearer abcdefghijkl c https://me:pw@host/x \
                    eyJhbGciOiJSUzI1.eyJpc3MiOiJr.c2ln d password=hunter2, {\"token\":\"hunter2\"}";
-        let clean = text(log);
-        for gone in ["MHc", "abcdefghijkl", "pw@", "eyJ", "hunter2"] {
-            assert!(!clean.contains(gone), "{gone} is still in {clean}");
+        let redacted = text(log);
+        for secret in ["MHc", "abcdefghijkl", "pw@", "eyJ", "hunter2"] {
+            assert!(
+                !redacted.contains(secret),
+                "{secret} is still in {redacted}"
+            );
         }
-        for stays in ["a\n", "b Authorization", "host/x", " d password="] {
-            assert!(clean.contains(stays), "{stays} is gone from {clean}");
+        for kept in ["a\n", "b Authorization", "host/x", " d password="] {
+            assert!(redacted.contains(kept), "{kept} is missing from {redacted}");
         }
     }
 
     #[test]
-    fn a_private_key_that_is_cut_off_goes_too() {
+    fn a_truncated_private_key_is_redacted() {
         assert_eq!(
             text("x -----BEGIN PRIVATE KEY-----\nMHc"),
-            format!("x {GONE}")
+            format!("x {REDACTED}")
         );
     }
 
     #[test]
-    fn ordinary_log_lines_stay() {
+    fn ordinary_log_lines_are_unchanged() {
         let line = r#"{"level":"info","epoch":7,"why":"the container has ended (exit code 1)"}"#;
         assert_eq!(text(line), line);
     }

@@ -1,147 +1,146 @@
-//! When an order is done, as far as the status tells: what `--wait` waits for. Pure.
+//! The completion criteria of `--wait`, evaluated against the cluster's status.
 
 use standby_api::orders::short;
+use standby_api::reasons::{ConditionReason, Phase};
 use standby_api::{OrderOutcome, OrderStatus, StandbyCluster, StandbyClusterStatus, names};
 
+use crate::cluster::{matches_value, reason, true_condition};
 use crate::document::OutcomeDocument;
 
-/// Texts in the status are cut at about a thousand characters; so much of a value is compared.
-const COMPARED_BYTES: usize = 900;
-
-/// What is to come true.
+/// The state that completes a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Nothing more: it holds as soon as it is written, or held before.
+    /// Complete as soon as the patch is written, or already satisfied.
     Nothing,
-    /// The operator answers in `status.orders`.
-    Answer {
-        /// Which order, by its short name.
-        order: &'static str,
+    /// The operator reports an outcome in `status.orders`.
+    Outcome {
+        /// The request's short name.
+        request: &'static str,
         /// The annotation's value.
         value: String,
     },
-    /// These nodes have no role any more.
-    Relieved {
-        /// Who.
+    /// These nodes are neither primary nor synchronous.
+    Fenced {
+        /// The newly fenced nodes.
         nodes: Vec<String>,
-        /// The annotation's value: the operator may answer, too.
+        /// The annotation's value, in case the operator reports an outcome for it.
         value: String,
     },
-    /// These pods are there no more, and their nodes are healthy again.
-    Replaced {
+    /// These pods have been recreated and their nodes are healthy.
+    Restarted {
         /// The annotation's value.
         value: String,
     },
-    /// The operator says that it is paused, or not.
+    /// The operator reports the cluster as paused (`true`) or not (`false`).
     Paused(bool),
-    /// Every node is stopped, or writes are accepted again.
-    Asleep(bool),
+    /// Every node has stopped (`true`), or writes are accepted again (`false`).
+    Hibernated(bool),
 }
 
 impl Goal {
-    /// Whether it is an order that is carried out once, and not a state that lasts.
+    /// Whether the request is executed once, as opposed to a state that persists.
     #[must_use]
-    pub fn is_answered_once(&self) -> bool {
-        matches!(self, Self::Answer { .. } | Self::Replaced { .. })
+    pub fn is_one_time(&self) -> bool {
+        matches!(self, Self::Outcome { .. } | Self::Restarted { .. })
     }
 
-    pub(super) fn answer(annotation: &'static str, value: &str) -> Self {
-        Self::Answer {
-            order: short(annotation),
+    pub(super) fn outcome(annotation: &'static str, value: &str) -> Self {
+        Self::Outcome {
+            request: short(annotation),
             value: value.to_owned(),
         }
     }
 }
 
-/// How far it is.
+/// Progress toward a [`Goal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It goes on; what the status says.
+    /// Still in progress, with the latest status message.
     Pending(String),
-    /// It has come to an end.
-    Ended(OutcomeDocument),
+    /// Finished with this outcome.
+    Finished(OutcomeDocument),
 }
 
-/// How far a goal is. `before`: the answers that stood there when the order was given, which are not
-/// about this one, even if they are about the same value.
+/// Evaluates `goal` against the cluster's status. `before` holds the outcomes that existed when the
+/// request was submitted; they are ignored even if their value matches.
 #[must_use]
 pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -> Progress {
-    let nothing = StandbyClusterStatus::default();
-    let status = cluster.status.as_ref().unwrap_or(&nothing);
+    let empty = StandbyClusterStatus::default();
+    let status = cluster.status.as_ref().unwrap_or(&empty);
     match goal {
-        Goal::Nothing => done("nothing was left to do"),
-        Goal::Answer { order, value } => answered(order, value, before, status)
+        Goal::Nothing => done("nothing to do"),
+        Goal::Outcome { request, value } => reported_progress(request, value, before, status)
             .unwrap_or_else(|| Progress::Pending(phase(status))),
-        Goal::Replaced { value } => {
-            let order = short(names::ANNOTATION_RESTART);
-            match answered(order, value, before, status) {
-                // The operator may have seen none of the pods that were to go.
-                Some(Progress::Ended(ended)) if ended.outcome != OrderOutcome::Refused => {
-                    match not_back(value, status) {
-                        Some(who) => Progress::Pending(who),
+        Goal::Restarted { value } => {
+            let request = short(names::ANNOTATION_RESTART);
+            match reported_progress(request, value, before, status) {
+                // `Void` also counts: the old pods may have been gone before the operator saw the
+                // request.
+                Some(Progress::Finished(finished)) if finished.outcome != OrderOutcome::Refused => {
+                    match unhealthy_restarted_node(value, status) {
+                        Some(node) => Progress::Pending(node),
                         None => done("the new pods are healthy"),
                     }
                 }
-                Some(answer) => answer,
+                Some(recorded) => recorded,
                 None => Progress::Pending(phase(status)),
             }
         }
-        Goal::Relieved { nodes, value } => {
-            let order = short(names::ANNOTATION_FENCE);
-            match answered(order, value, before, status) {
-                Some(Progress::Ended(ended)) => Progress::Ended(ended),
-                _ if relieved(nodes, status) => done("none of them has a role"),
-                other => match gave_up(status) {
+        Goal::Fenced { nodes, value } => {
+            let request = short(names::ANNOTATION_FENCE);
+            match reported_progress(request, value, before, status) {
+                Some(Progress::Finished(finished)) => Progress::Finished(finished),
+                _ if have_no_role(nodes, status) => done("no fenced node has a role"),
+                other => match fenced_primary_message(status) {
                     Some(why) => done(why),
                     None => other.unwrap_or_else(|| Progress::Pending(phase(status))),
                 },
             }
         }
         Goal::Paused(on) => {
-            let says = status.conditions.iter().any(|condition| {
-                condition.type_ == names::CONDITION_RECONCILING && condition.reason == "Paused"
-            });
-            match (says, *on) {
-                (true, true) => done("the operator changes nothing any more"),
-                (false, false) => done("the operator goes on"),
+            let paused =
+                reason(status, names::CONDITION_RECONCILING) == Some(ConditionReason::Paused);
+            match (paused, *on) {
+                (true, true) => done("the cluster is paused"),
+                (false, false) => done("the cluster is no longer paused"),
                 _ => Progress::Pending(phase(status)),
             }
         }
-        Goal::Asleep(on) => {
-            let seen = status.observed_generation == cluster.metadata.generation;
-            let available = status.conditions.iter().any(|condition| {
-                condition.type_ == names::CONDITION_AVAILABLE && condition.status == "True"
-            });
+        Goal::Hibernated(on) => {
+            let observed = status.observed_generation == cluster.metadata.generation;
+            let available = true_condition(status, names::CONDITION_AVAILABLE).is_some();
             match *on {
-                true if seen && status.replicas == 0 => done("every node is stopped"),
-                false if seen && available => done("writes are accepted"),
+                true if observed && status.replicas == 0 => done("all nodes are stopped"),
+                false if observed && available => done("the cluster accepts writes"),
                 _ => Progress::Pending(phase(status)),
             }
         }
     }
 }
 
-fn answered(
-    order: &str,
+fn reported_progress(
+    request: &str,
     value: &str,
     before: &[OrderStatus],
     status: &StandbyClusterStatus,
 ) -> Option<Progress> {
-    let answer = status.orders.iter().find(|answer| {
-        answer.order == order && same(&answer.value, value) && !before.contains(answer)
+    let recorded = status.orders.iter().find(|recorded| {
+        recorded.order == request
+            && matches_value(&recorded.value, value)
+            && !before.contains(recorded)
     })?;
-    if answer.outcome == OrderOutcome::Accepted {
-        return Some(Progress::Pending(answer.reason.clone()));
+    if recorded.outcome == OrderOutcome::Accepted {
+        return Some(Progress::Pending(recorded.reason.clone()));
     }
-    Some(Progress::Ended(OutcomeDocument {
-        outcome: answer.outcome,
-        reason: answer.reason.clone(),
-        time: Some(answer.time.0),
+    Some(Progress::Finished(OutcomeDocument {
+        outcome: recorded.outcome,
+        reason: recorded.reason.clone(),
+        time: Some(recorded.time.0),
     }))
 }
 
-/// A node among those of a restart (`<pod>@<uid>,…`) that is not healthy yet, and why.
-fn not_back(value: &str, status: &StandbyClusterStatus) -> Option<String> {
+/// Describes the first node of a restart request (`<pod>@<uid>,…`) that is not healthy yet.
+fn unhealthy_restarted_node(value: &str, status: &StandbyClusterStatus) -> Option<String> {
     let restarted: Vec<&str> = value
         .split(',')
         .filter_map(|entry| Some(entry.split_once('@')?.0))
@@ -151,28 +150,17 @@ fn not_back(value: &str, status: &StandbyClusterStatus) -> Option<String> {
     Some(format!("{}: {}", node.name, node.reason))
 }
 
-/// Whether a value in the status, which may be cut, is this one.
-pub(crate) fn same(recorded: &str, value: &str) -> bool {
-    recorded == value
-        || (value.len() > COMPARED_BYTES
-            && recorded.len() >= COMPARED_BYTES
-            && recorded.as_bytes()[..COMPARED_BYTES] == value.as_bytes()[..COMPARED_BYTES])
-}
-
-fn relieved(nodes: &[String], status: &StandbyClusterStatus) -> bool {
+fn have_no_role(nodes: &[String], status: &StandbyClusterStatus) -> bool {
     let primary = status.primary.as_ref();
     !primary.is_some_and(|name| nodes.contains(name))
         && !status.synchronous.iter().any(|name| nodes.contains(name))
 }
 
-/// Why the primary has stepped down for nobody: it is fenced, and nobody can take over.
-fn gave_up(status: &StandbyClusterStatus) -> Option<&str> {
-    let stalled = status.conditions.iter().find(|condition| {
-        condition.type_ == names::CONDITION_STALLED
-            && condition.status == "True"
-            && condition.reason == "GaveUp"
-    });
-    stalled.map(|condition| condition.message.as_str())
+/// The operator's message if the fenced primary has stepped down without a successor.
+fn fenced_primary_message(status: &StandbyClusterStatus) -> Option<&str> {
+    let stalled = true_condition(status, names::CONDITION_STALLED)?;
+    let is_fenced = stalled.reason.parse() == Ok(Phase::PrimaryFenced);
+    is_fenced.then_some(stalled.message.as_str())
 }
 
 fn phase(status: &StandbyClusterStatus) -> String {
@@ -184,7 +172,7 @@ fn phase(status: &StandbyClusterStatus) -> String {
 }
 
 fn done(reason: &str) -> Progress {
-    Progress::Ended(OutcomeDocument {
+    Progress::Finished(OutcomeDocument {
         outcome: OrderOutcome::Done,
         reason: reason.to_owned(),
         time: None,

@@ -1,119 +1,116 @@
-//! What a verb changes on the `StandbyCluster`: orders as annotations, and the few fields of the
-//! specification that a verb stands for.
+//! Translates a verb into a patch of the `StandbyCluster`: request annotations or
+//! `spec.hibernated`.
 //!
-//! Pure: from the cluster as it was read and what the person said to a patch, or to a refusal that
-//! says why. Whether an order is safe is decided by the operator; what is refused here is what the
-//! status already says would not do what the person means.
+//! The operator decides whether a request is safe. This module only refuses requests that,
+//! according to the status, cannot do what the user intends.
 
-mod consent;
 mod goal;
+mod promote;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kube::ResourceExt;
 use serde_json::{Map, Value, json};
 use standby_api::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
-use crate::document::{fenced, is_paused, listed};
+use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused};
 use crate::error::{Error, Result};
 
-pub use consent::{REASON_LENGTH_MAX, command};
-pub(crate) use goal::same;
 pub use goal::{Goal, Progress, progress};
+pub use promote::{REASON_LENGTH_MAX, command};
 
-/// What a person ordered.
+/// A request from the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// Another primary, without loss.
+pub enum Request {
+    /// Move the primary role without data loss.
     Switchover {
-        /// Who; none: the best.
+        /// The new primary, or `None` for the best candidate.
         to: Option<String>,
     },
-    /// This primary.
+    /// Promote a node after a failure.
     Promote {
-        /// Who.
+        /// The pod name.
         node: String,
-        /// Consent to lose what the node lacks.
-        loss: Option<Loss>,
+        /// Approval to lose the writes that the node is missing.
+        loss: Option<DataLossApproval>,
     },
-    /// Continue a lost view without the word of some node.
+    /// Recover a lost view although a node is unreachable.
     Recover {
-        /// Who consents, and why.
-        consent: Consent,
-        /// The highest index that may be lost.
+        /// The user's approval of a risky request.
+        approval: Approval,
+        /// The highest log index that may be lost.
         loses_up_to: Option<i64>,
     },
-    /// These nodes get no role.
+    /// Exclude nodes from all roles.
     Fence {
-        /// Who.
+        /// Pod names.
         nodes: Vec<String>,
-        /// Writes may stop by it.
+        /// Proceed even if writes would stop.
         stop_writes: bool,
     },
-    /// These nodes may have a role again.
+    /// Remove the fence from nodes.
     Unfence {
-        /// Who; none: all.
+        /// Pod names, or `None` for all nodes.
         nodes: Option<Vec<String>>,
     },
-    /// These pods are replaced.
+    /// Recreate pods.
     Restart {
-        /// Who; none: all.
+        /// Pod names, or `None` for all nodes.
         nodes: Option<Vec<String>>,
-        /// The pods there are.
+        /// The cluster's current pods.
         pods: Vec<PodIdentity>,
     },
-    /// Change nothing, or change again.
+    /// Pause (`true`) or resume (`false`).
     Pause(bool),
-    /// Sleep, or wake up.
+    /// Hibernate (`true`) or wake (`false`).
     Hibernate(bool),
 }
 
-/// A pod that is there.
+/// Identifies one pod object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodIdentity {
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its identity: another pod of the same name has another.
+    /// The pod's UID, which changes when the pod is recreated.
     pub uid: String,
 }
 
-/// Who consents, and why.
+/// The user's approval of a risky request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Consent {
-    /// The cluster as the person named it once more.
+pub struct Approval {
+    /// The `NAMESPACE/NAME` that the user typed as confirmation.
     pub confirm: String,
-    /// Who the API server says it is.
+    /// The user name, as authenticated by the API server.
     pub by: String,
-    /// Why.
+    /// The user's justification.
     pub reason: String,
 }
 
-/// Consent to lose acknowledged writes.
+/// An approval to lose acknowledged writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loss {
-    /// Who and why.
-    pub consent: Consent,
-    /// The highest index that may be lost.
+pub struct DataLossApproval {
+    /// Who approved, and why.
+    pub approval: Approval,
+    /// The highest log index that may be lost.
     pub loses_up_to: i64,
 }
 
-/// What is to be written.
+/// The modification that a request makes, with its description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The verb.
     pub verb: &'static str,
-    /// Annotations to set, or to remove.
+    /// Annotations to set (`Some`) or remove (`None`).
     pub annotations: BTreeMap<&'static str, Option<String>>,
-    /// `spec.hibernated`, where that is changed.
+    /// The new value of `spec.hibernated`, if it changes.
     pub hibernated: Option<bool>,
-    /// What is ordered, in words.
+    /// A description of the request.
     pub message: String,
-    /// What the person should know about it.
+    /// Side effects and warnings.
     pub notes: Vec<String>,
-    /// When it is done.
+    /// What `--wait` waits for.
     pub goal: Goal,
 }
 
@@ -139,8 +136,7 @@ impl Change {
         self
     }
 
-    /// The merge patch, which holds for this version of the cluster only; none when nothing is to be
-    /// changed.
+    /// The merge patch, conditional on `resource_version`, or `None` if there is nothing to change.
     #[must_use]
     pub fn patch(&self, resource_version: Option<&str>) -> Option<Value> {
         if self.annotations.is_empty() && self.hibernated.is_none() {
@@ -161,28 +157,28 @@ impl Change {
     }
 }
 
-/// What an order changes on this cluster.
-pub fn change(cluster: &StandbyCluster, order: &Order) -> Result<Change> {
-    match order {
-        Order::Switchover { to } => switchover(cluster, to.as_deref()),
-        Order::Promote { node, loss: None } => consent::promote(cluster, node),
-        Order::Promote {
+/// Computes the change that `request` makes to `cluster`, or refuses it.
+pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
+    match request {
+        Request::Switchover { to } => switchover(cluster, to.as_deref()),
+        Request::Promote { node, loss: None } => promote::promote(cluster, node),
+        Request::Promote {
             node,
             loss: Some(loss),
-        } => consent::promote_with_loss(cluster, node, loss),
-        Order::Recover {
-            consent,
+        } => promote::promote_with_loss(cluster, node, loss),
+        Request::Recover {
+            approval,
             loses_up_to,
-        } => consent::recover(cluster, consent, *loses_up_to),
-        Order::Fence { nodes, stop_writes } => fence(cluster, nodes, *stop_writes),
-        Order::Unfence { nodes } => unfence(cluster, nodes.as_deref()),
-        Order::Restart { nodes, pods } => restart(cluster, nodes.as_deref(), pods),
-        Order::Pause(on) => Ok(pause(cluster, *on)),
-        Order::Hibernate(on) => Ok(hibernate(cluster, *on)),
+        } => promote::recover(cluster, approval, *loses_up_to),
+        Request::Fence { nodes, stop_writes } => fence(cluster, nodes, *stop_writes),
+        Request::Unfence { nodes } => unfence(cluster, nodes.as_deref()),
+        Request::Restart { nodes, pods } => restart(cluster, nodes.as_deref(), pods),
+        Request::Pause(on) => Ok(pause(cluster, *on)),
+        Request::Hibernate(on) => Ok(hibernate(cluster, *on)),
     }
 }
 
-/// The cluster whose nodes these are: pods are named `<cluster>-<serial>`.
+/// Derives the cluster's name from pod names, which have the form `<cluster>-<serial>`.
 pub fn cluster_of(nodes: &[String]) -> Result<String> {
     let mut clusters = BTreeSet::new();
     for node in nodes {
@@ -191,7 +187,9 @@ pub fn cluster_of(nodes: &[String]) -> Result<String> {
             !cluster.is_empty() && !serial.is_empty() && serial.chars().all(|c| c.is_ascii_digit())
         });
         let (cluster, _) = named.ok_or_else(|| {
-            Error::Usage(format!("{node:?} is no node: nodes are pods such as db-1"))
+            Error::Usage(format!(
+                "{node:?} is not a node name: expected a pod name such as db-1"
+            ))
         })?;
         clusters.insert(cluster.to_owned());
     }
@@ -199,37 +197,37 @@ pub fn cluster_of(nodes: &[String]) -> Result<String> {
     match <[String; 1]>::try_from(found) {
         Ok([cluster]) => Ok(cluster),
         Err(several) => Err(Error::Usage(format!(
-            "the nodes must belong to one cluster, these are of {}",
+            "the nodes must belong to one cluster, but belong to {}",
             several.join(", ")
         ))),
     }
 }
 
 fn switchover(cluster: &StandbyCluster, to: Option<&str>) -> Result<Change> {
-    let status = awake(cluster, "switched over")?;
+    let status = active_status(cluster, "switched over")?;
     let epoch = epoch(cluster, status)?;
     let target = to.unwrap_or(names::SWITCHOVER_ANY);
     let value = format!("{target}@{epoch}");
-    let goal = Goal::answer(names::ANNOTATION_SWITCHOVER, &value);
-    let from = status.primary.as_deref().unwrap_or("nobody");
+    let goal = Goal::outcome(names::ANNOTATION_SWITCHOVER, &value);
+    let from = status.primary.as_deref().unwrap_or("the primary");
     let Some(node) = to else {
         let message = format!(
-            "{from} hands over to the best node, in epoch {epoch}, without losing anything"
+            "switching over from {from} to the best candidate (requested in epoch {epoch})"
         );
         return Ok(Change::new("switchover", message, goal)
             .annotate(names::ANNOTATION_SWITCHOVER, Some(value)));
     };
-    let row = node_of(cluster, status, node)?;
+    let row = node_status(cluster, status, node)?;
     if status.primary.as_deref() == Some(node) {
-        let message = format!("{node} is primary already");
+        let message = format!("{node} is already the primary");
         return Ok(Change::new("switchover", message, Goal::Nothing));
     }
-    let message = format!("{from} hands over to {node}, in epoch {epoch}, without losing anything");
+    let message = format!("switching over from {from} to {node} (requested in epoch {epoch})");
     let mut change = Change::new("switchover", message, goal)
         .annotate(names::ANNOTATION_SWITCHOVER, Some(value));
     if !row.promotable {
         change = change.note(format!(
-            "{node} could not be promoted at once ({}): the operator says whether it can get it there",
+            "{node} is not promotable yet ({}); the operator will catch it up or refuse",
             row.promotable_reason
         ));
     }
@@ -238,99 +236,99 @@ fn switchover(cluster: &StandbyCluster, to: Option<&str>) -> Result<Change> {
 
 fn fence(cluster: &StandbyCluster, nodes: &[String], stop_writes: bool) -> Result<Change> {
     let status = status_of(cluster)?;
-    let mut all: BTreeSet<String> = fenced(cluster).into_iter().collect();
+    let mut all: BTreeSet<String> = fenced_nodes(cluster).into_iter().collect();
     let new: Vec<String> = nodes
         .iter()
         .filter(|node| !all.contains(*node))
         .cloned()
         .collect();
     if new.is_empty() {
-        let message = format!("{} fenced already", are(nodes));
+        let message = format!("{} already fenced", subject(nodes));
         return Ok(Change::new("fence", message, Goal::Nothing));
     }
     for node in &new {
-        node_of(cluster, status, node)?;
+        node_status(cluster, status, node)?;
     }
     all.extend(new.iter().cloned());
-    let stops = stops_writes(cluster, status, &all);
-    if let Some(why) = &stops
+    let outage = write_outage_reason(cluster, status, &all);
+    if let Some(why) = &outage
         && !stop_writes
     {
         return Err(Error::Refused {
             why: format!("writes would stop: {why}"),
-            instead: Some(
-                "make another node healthy first, or say --stop-writes if that is what you want"
-                    .into(),
-            ),
+            suggestion: Some("make another node healthy first, or pass --stop-writes".into()),
         });
     }
     let value = all.into_iter().collect::<Vec<_>>().join(",");
     let message = format!(
-        "{} fenced: no role, and out of the read Services",
-        are(&new)
+        "{} fenced: excluded from all roles and from the read Services",
+        subject(&new)
     );
-    let goal = Goal::Relieved {
+    let goal = Goal::Fenced {
         nodes: new.clone(),
         value: value.clone(),
     };
     let mut change =
         Change::new("fence", message, goal).annotate(names::ANNOTATION_FENCE, Some(value));
-    if let Some(why) = stops {
-        change = change.note(format!("writes stop: {why}"));
+    if let Some(why) = outage {
+        change = change.note(format!("writes will stop: {why}"));
     } else if let Some(primary) = status.primary.as_ref().filter(|name| new.contains(name)) {
-        change = change.note(format!("{primary} is primary: it hands over first"));
+        change = change.note(format!(
+            "{primary} is the primary, so a switchover happens first"
+        ));
     }
-    Ok(waits_while_paused(cluster, change))
+    Ok(note_if_paused(cluster, change))
 }
 
-/// Why nothing could be written with all these nodes fenced, as far as the status tells.
-fn stops_writes(
+/// Explains why writes would stop with all of `fenced` fenced, judging by the status.
+fn write_outage_reason(
     cluster: &StandbyCluster,
     status: &StandbyClusterStatus,
     fenced: &BTreeSet<String>,
 ) -> Option<String> {
     let primary = status.primary.as_ref()?;
-    let free = |node: &&NodeStatus| !fenced.contains(&node.name) && node.name != *primary;
-    let followers = status.nodes.iter().filter(free);
+    let is_eligible = |node: &&NodeStatus| !fenced.contains(&node.name) && node.name != *primary;
+    let followers = status.nodes.iter().filter(is_eligible);
     let mut followers = followers.filter(|node| node.healthy || node.promotable);
-    let mut leads = primary;
+    let mut next_primary = primary;
     if fenced.contains(primary) {
-        let heir = status
+        let successor = status
             .nodes
             .iter()
-            .filter(free)
+            .filter(is_eligible)
             .find(|node| node.promotable);
-        let Some(heir) = heir else {
-            let why = format!("{primary} is primary, and nobody could take over from it");
+        let Some(successor) = successor else {
+            let why = format!("{primary} is the primary, and no standby could take over");
             return Some(why);
         };
-        leads = &heir.name;
+        next_primary = &successor.name;
     }
-    let beside = followers.any(|node| node.name != *leads);
-    (!beside && cluster.spec.durability == Durability::Strict)
-        .then(|| format!("no healthy node would be left that can be synchronous beside {leads}"))
+    let has_standby = followers.any(|node| node.name != *next_primary);
+    (!has_standby && cluster.spec.durability == Durability::Strict).then(|| {
+        format!("no healthy node would be left to be the synchronous standby of {next_primary}")
+    })
 }
 
 fn unfence(cluster: &StandbyCluster, nodes: Option<&[String]>) -> Result<Change> {
-    let is = fenced(cluster);
-    let (freed, left): (Vec<String>, Vec<String>) = is
+    let fenced = fenced_nodes(cluster);
+    let (unfenced, remaining): (Vec<String>, Vec<String>) = fenced
         .into_iter()
         .partition(|node| nodes.is_none_or(|nodes| nodes.contains(node)));
-    if freed.is_empty() {
+    if unfenced.is_empty() {
         let message = match nodes {
-            Some(nodes) => format!("{} not fenced", are(nodes)),
+            Some(nodes) => format!("{} not fenced", subject(nodes)),
             None => "no node is fenced".to_owned(),
         };
         if let Some(nodes) = nodes {
             let status = status_of(cluster)?;
             for node in nodes {
-                node_of(cluster, status, node)?;
+                node_status(cluster, status, node)?;
             }
         }
         return Ok(Change::new("unfence", message, Goal::Nothing));
     }
-    let message = format!("{} not fenced any more", are(&freed));
-    let value = (!left.is_empty()).then(|| left.join(","));
+    let message = format!("{} no longer fenced", subject(&unfenced));
+    let value = (!remaining.is_empty()).then(|| remaining.join(","));
     Ok(Change::new("unfence", message, Goal::Nothing).annotate(names::ANNOTATION_FENCE, value))
 }
 
@@ -339,7 +337,7 @@ fn restart(
     nodes: Option<&[String]>,
     pods: &[PodIdentity],
 ) -> Result<Change> {
-    let status = awake(cluster, "restarted")?;
+    let status = active_status(cluster, "restarted")?;
     let chosen: Vec<&PodIdentity> = match nodes {
         None => pods.iter().collect(),
         Some(nodes) => nodes
@@ -359,24 +357,29 @@ fn restart(
         return Ok(Change::new("restart", message, Goal::Nothing));
     }
     let entry = |pod: &PodIdentity| format!("{}@{}", pod.name, pod.uid);
-    // What was ordered before and is not done yet stays ordered.
-    let waiting = listed(cluster, names::ANNOTATION_RESTART)
+    // Keep the entries of an earlier request whose pods still exist.
+    let pending = annotation_list(cluster, names::ANNOTATION_RESTART)
         .into_iter()
-        .filter(|order| pods.iter().any(|pod| entry(pod) == *order));
-    let all: BTreeSet<String> = chosen.iter().map(|pod| entry(pod)).chain(waiting).collect();
+        .filter(|earlier| pods.iter().any(|pod| entry(pod) == *earlier));
+    let all: BTreeSet<String> = chosen.iter().map(|pod| entry(pod)).chain(pending).collect();
     let value = all.into_iter().collect::<Vec<_>>().join(",");
     let names: Vec<String> = chosen.iter().map(|pod| pod.name.clone()).collect();
     let message = match names.as_slice() {
-        [one] => format!("the pod of {one} is replaced"),
-        _ => format!("{} replaced one at a time, the primary last", are(&names)),
+        [one] => format!("restarting {one}"),
+        _ => format!(
+            "{} being restarted one at a time, the primary last",
+            subject(&names)
+        ),
     };
-    let goal = Goal::Replaced {
+    let goal = Goal::Restarted {
         value: value.clone(),
     };
     let mut change =
         Change::new("restart", message, goal).annotate(names::ANNOTATION_RESTART, Some(value));
     if let Some(primary) = status.primary.as_ref().filter(|name| names.contains(name)) {
-        change = change.note(format!("{primary} is primary: it hands over first"));
+        change = change.note(format!(
+            "{primary} is the primary, so a switchover happens first"
+        ));
     }
     Ok(change)
 }
@@ -384,19 +387,19 @@ fn restart(
 fn pause(cluster: &StandbyCluster, on: bool) -> Change {
     let verb = if on { "pause" } else { "resume" };
     if is_paused(cluster) == on {
-        let message = if on { "paused already" } else { "not paused" };
+        let message = if on { "already paused" } else { "not paused" };
         return Change::new(verb, message.into(), Goal::Nothing);
     }
     let value = on.then(|| "true".to_owned());
     let message = if on {
-        "paused: the operator watches and reports, and changes nothing"
+        "paused: the operator reports status but changes nothing"
     } else {
-        "not paused any more: the operator goes on"
+        "resumed: the operator manages the cluster again"
     };
     let change = Change::new(verb, message.into(), Goal::Paused(on))
         .annotate(names::ANNOTATION_PAUSED, value);
     if on {
-        change.note("there is no failover while it lasts")
+        change.note("failover is disabled while the cluster is paused")
     } else {
         change
     }
@@ -406,52 +409,54 @@ fn hibernate(cluster: &StandbyCluster, on: bool) -> Change {
     let verb = if on { "hibernate" } else { "wake" };
     if cluster.spec.hibernated == on {
         let message = if on {
-            "hibernated already"
+            "already hibernated"
         } else {
             "not hibernated"
         };
         return Change::new(verb, message.into(), Goal::Nothing);
     }
     let message = if on {
-        "hibernated: every node is stopped, the volumes stay"
+        "hibernating: all nodes are stopped and their volumes kept"
     } else {
-        "awake: the nodes are started with the volumes they had"
+        "waking: the nodes are started on their existing volumes"
     };
-    let mut change = Change::new(verb, message.into(), Goal::Asleep(on));
+    let mut change = Change::new(verb, message.into(), Goal::Hibernated(on));
     change.hibernated = Some(on);
     if on {
-        change = change.note("nothing can be written or read until `kubectl standby wake`");
+        change = change.note("the cluster serves no reads or writes until `kubectl standby wake`");
     }
-    waits_while_paused(cluster, change)
+    note_if_paused(cluster, change)
 }
 
-fn waits_while_paused(cluster: &StandbyCluster, change: Change) -> Change {
+fn note_if_paused(cluster: &StandbyCluster, change: Change) -> Change {
     if !is_paused(cluster) {
         return change;
     }
-    change.note("the cluster is paused: nothing happens before `kubectl standby resume`")
+    change.note("the cluster is paused: nothing happens until `kubectl standby resume`")
 }
 
 fn status_of(cluster: &StandbyCluster) -> Result<&StandbyClusterStatus> {
     cluster.status.as_ref().ok_or_else(|| Error::Refused {
-        why: format!("the operator has not looked at {} yet", full_name(cluster)),
-        instead: Some("see whether an operator runs, and `kubectl standby status`".into()),
+        why: format!("the operator has not reconciled {} yet", full_name(cluster)),
+        suggestion: Some(
+            "check that the operator is running, and see `kubectl standby status`".into(),
+        ),
     })
 }
 
-/// The status of a cluster whose operator carries out orders.
-fn awake<'a>(cluster: &'a StandbyCluster, what: &str) -> Result<&'a StandbyClusterStatus> {
-    let refused = |why: String, instead: &str| Error::Refused {
+/// The cluster's status, or a refusal if it is paused or hibernated and so executes no requests.
+fn active_status<'a>(cluster: &'a StandbyCluster, what: &str) -> Result<&'a StandbyClusterStatus> {
+    let refused = |why: String, suggestion: &str| Error::Refused {
         why,
-        instead: Some(instead.into()),
+        suggestion: Some(suggestion.into()),
     };
     if is_paused(cluster) {
-        let why = format!("a paused cluster is not {what}");
-        return Err(refused(why, "`kubectl standby resume` first"));
+        let why = format!("a paused cluster cannot be {what}");
+        return Err(refused(why, "run `kubectl standby resume` first"));
     }
     if cluster.spec.hibernated {
-        let why = format!("a hibernated cluster is not {what}");
-        return Err(refused(why, "`kubectl standby wake` first"));
+        let why = format!("a hibernated cluster cannot be {what}");
+        return Err(refused(why, "run `kubectl standby wake` first"));
     }
     status_of(cluster)
 }
@@ -463,11 +468,11 @@ fn epoch(cluster: &StandbyCluster, status: &StandbyClusterStatus) -> Result<i64>
             full_name(cluster),
             status.phase.as_deref().unwrap_or("no phase is reported")
         ),
-        instead: Some("`kubectl standby why` says what it waits for".into()),
+        suggestion: Some("`kubectl standby why` shows what it is waiting for".into()),
     })
 }
 
-fn node_of<'a>(
+fn node_status<'a>(
     cluster: &StandbyCluster,
     status: &'a StandbyClusterStatus,
     node: &str,
@@ -480,19 +485,11 @@ fn node_of<'a>(
     })
 }
 
-fn full_name(cluster: &StandbyCluster) -> String {
-    format!(
-        "{}/{}",
-        cluster.namespace().unwrap_or_default(),
-        cluster.name_any()
-    )
-}
-
-/// `db-1 is`, or `db-1 and db-2 are`.
-fn are(nodes: &[String]) -> String {
+/// Formats nodes as a sentence's subject and verb: `db-1 is`, or `db-1 and db-2 subject`.
+fn subject(nodes: &[String]) -> String {
     match nodes {
         [one] => format!("{one} is"),
         [rest @ .., last] => format!("{} and {last} are", rest.join(", ")),
-        [] => "nobody is".to_owned(),
+        [] => "no node is".to_owned(),
     }
 }

@@ -1,28 +1,29 @@
-//! Promotions and recoveries that a person decides, and the consent that goes with those which may
-//! lose acknowledged writes. What may be lost is what the operator's options say; it is never guessed.
+//! Manual promotion and view recovery, including data-loss approvals. The extent of a possible loss
+//! always comes from the operator's `status.options`.
 
 use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::{OptionStatus, StandbyCluster, StandbyClusterStatus, names};
 
-use super::{Change, Consent, Goal, Loss, awake, epoch, full_name, node_of};
+use super::{Approval, Change, DataLossApproval, Goal, active_status, epoch, node_status};
+use crate::cluster::{full_name, true_condition};
 use crate::error::{Error, Result};
 
-/// The longest reason, in characters: with the rest of the consent it must fit into the status.
+/// Maximum length of `--reason` in characters, so that the whole approval fits in the status.
 pub const REASON_LENGTH_MAX: usize = 500;
-/// The option that promotes a node which may lack acknowledged writes.
+/// The option to promote a node that may be missing acknowledged writes.
 const ACTION_LOSS: &str = "acceptDataLoss";
-/// The option that promotes a node which has everything.
+/// The option to promote an in-sync node.
 const ACTION_PROMOTE: &str = "promote";
-/// The option that lets a node have a role again.
+/// The option to unfence a node.
 const ACTION_UNFENCE: &str = "unfence";
-/// The option that continues a lost view.
+/// The option to recover a lost view.
 const ACTION_RECOVERY: &str = "acceptRecovery";
 
 /// The value of `standby.dev/accept-data-loss`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct LossOrder<'a> {
+struct DataLossAnnotation<'a> {
     cluster: &'a str,
     epoch: i64,
     node: &'a str,
@@ -34,7 +35,7 @@ struct LossOrder<'a> {
 /// The value of `standby.dev/accept-recovery`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct RecoveryOrder<'a> {
+struct RecoveryAnnotation<'a> {
     cluster: &'a str,
     epoch: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,21 +46,21 @@ struct RecoveryOrder<'a> {
 
 /// Promotes a node that has every acknowledged write.
 pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
-    let status = awake(cluster, "changed")?;
-    let row = node_of(cluster, status, node)?;
+    let status = active_status(cluster, "changed")?;
+    let row = node_status(cluster, status, node)?;
     let offered = option(status, ACTION_PROMOTE, Some(node));
     if status.primary.as_deref() == Some(node) && offered.is_none() {
-        let message = format!("{node} is primary already");
+        let message = format!("{node} is already the primary");
         return Ok(Change::new("promote", message, Goal::Nothing));
     }
     if !row.promotable && offered.is_none() {
-        return Err(refuse(cluster, status, node, &row.promotable_reason));
+        return Err(refusal(cluster, status, node, &row.promotable_reason));
     }
-    if offered.is_none() && holds(status, names::CONDITION_AVAILABLE) {
+    if offered.is_none() && true_condition(status, names::CONDITION_AVAILABLE).is_some() {
         return Err(Error::Refused {
-            why: "the primary works: there is nothing to decide".into(),
-            instead: Some(format!(
-                "for a planned move: kubectl standby -n {} switchover {} --to {node}",
+            why: "the primary is accepting writes, so no promotion is needed".into(),
+            suggestion: Some(format!(
+                "for a switchover, run: kubectl standby -n {} switchover {} --to {node}",
                 cluster.namespace().unwrap_or_default(),
                 cluster.name_any(),
             )),
@@ -70,8 +71,8 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
         None => epoch(cluster, status)?,
     };
     let value = format!("{node}@{epoch}");
-    let message = format!("{node} becomes primary, in epoch {epoch}, without losing anything");
-    let goal = Goal::answer(names::ANNOTATION_PROMOTE, &value);
+    let message = format!("promoting {node} without data loss (requested in epoch {epoch})");
+    let goal = Goal::outcome(names::ANNOTATION_PROMOTE, &value);
     let change =
         Change::new("promote", message, goal).annotate(names::ANNOTATION_PROMOTE, Some(value));
     Ok(match offered {
@@ -80,8 +81,9 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
     })
 }
 
-/// Why a node cannot be promoted without consent, and how to consent.
-fn refuse(
+/// Explains why a node cannot be promoted and, if the operator offers it, how to force the
+/// promotion.
+fn refusal(
     cluster: &StandbyCluster,
     status: &StandbyClusterStatus,
     node: &str,
@@ -90,31 +92,30 @@ fn refuse(
     let Some(option) = option(status, ACTION_LOSS, Some(node)) else {
         return Error::Refused {
             why: format!("{node} cannot be promoted now: {reason}"),
-            instead: Some(if status.options.is_empty() {
-                "`kubectl standby why` tells what could take over; no person's decision is \
-                 awaited now"
+            suggestion: Some(if status.options.is_empty() {
+                "no manual intervention is needed; `kubectl standby why` shows which nodes could \
+                 take over"
                     .into()
             } else {
-                "`kubectl standby status` lists what can be done now".into()
+                "`kubectl standby status` lists the available options".into()
             }),
         };
     };
     let command = command(&full_name(cluster), option).unwrap_or_default();
     Error::Refused {
         why: format!(
-            "{node} may lack acknowledged writes ({reason}). What it would cost: {}",
+            "{node} cannot be promoted without a data-loss approval ({reason}). Cost: {}",
             option.cost
         ),
-        instead: Some(format!("if that must be: {command}")),
+        suggestion: Some(format!("to accept the loss, run: {command}")),
     }
 }
 
-/// The plugin's command for an option of the operator, of the cluster `NAMESPACE/NAME`; none: the
-/// plugin has none.
+/// The plugin command that performs `option` on the cluster `NAMESPACE/NAME`, if there is one.
 #[must_use]
 pub fn command(cluster: &str, option: &OptionStatus) -> Option<String> {
     let node = option.node.as_deref();
-    let words = match (option.action.as_str(), node) {
+    let arguments = match (option.action.as_str(), node) {
         (ACTION_PROMOTE, Some(node)) => format!("promote {cluster} {node}"),
         (ACTION_UNFENCE, Some(node)) => {
             let namespace = cluster
@@ -137,135 +138,131 @@ pub fn command(cluster: &str, option: &OptionStatus) -> Option<String> {
         }
         _ => return None,
     };
-    Some(format!("kubectl standby {words}"))
+    Some(format!("kubectl standby {arguments}"))
 }
 
-fn holds(status: &StandbyClusterStatus, kind: &str) -> bool {
-    status
-        .conditions
-        .iter()
-        .any(|condition| condition.type_ == kind && condition.status == "True")
-}
-
-/// Promotes a node that may lack acknowledged writes.
+/// Promotes a node that may be missing acknowledged writes.
 pub(super) fn promote_with_loss(
     cluster: &StandbyCluster,
     node: &str,
-    loss: &Loss,
+    loss: &DataLossApproval,
 ) -> Result<Change> {
-    check(cluster, &loss.consent)?;
-    let status = awake(cluster, "changed")?;
-    let row = node_of(cluster, status, node)?;
+    check_approval(cluster, &loss.approval)?;
+    let status = active_status(cluster, "changed")?;
+    let row = node_status(cluster, status, node)?;
     if row.promotable {
         return Err(Error::Refused {
-            why: format!("nothing needs to be lost: {node} can be promoted without"),
-            instead: Some("leave out --accept-data-loss".into()),
+            why: format!("{node} can be promoted without data loss"),
+            suggestion: Some("omit --accept-data-loss".into()),
         });
     }
     let Some(option) = option(status, ACTION_LOSS, Some(node)) else {
         return Err(Error::Refused {
             why: format!(
-                "the operator does not offer to promote {node} with a loss now ({})",
+                "the operator does not offer a forced promotion of {node} now ({})",
                 row.promotable_reason
             ),
-            instead: Some("`kubectl standby status` lists what can be done now".into()),
+            suggestion: Some("`kubectl standby status` lists the available options".into()),
         });
     };
-    enough(option, Some(loss.loses_up_to))?;
+    check_accepted_index(option, Some(loss.loses_up_to))?;
     let epoch = match option.epoch {
         Some(epoch) => epoch,
         None => epoch(cluster, status)?,
     };
-    let value = serde_json::to_string(&LossOrder {
+    let value = serde_json::to_string(&DataLossAnnotation {
         cluster: &full_name(cluster),
         epoch,
         node,
         loses_up_to: loss.loses_up_to,
-        by: &loss.consent.by,
-        why: &loss.consent.reason,
+        by: &loss.approval.by,
+        why: &loss.approval.reason,
     })?;
     let message = format!(
-        "{node} becomes primary; what it lacks, up to index {} at most, is lost",
+        "promoting {node}; the writes it is missing, up to index {}, will be lost",
         loss.loses_up_to
     );
-    let goal = Goal::answer(names::ANNOTATION_ACCEPT_DATA_LOSS, &value);
+    let goal = Goal::outcome(names::ANNOTATION_ACCEPT_DATA_LOSS, &value);
     let mut change = Change::new("promote", message, goal)
         .annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, Some(value))
         .note(option.cost.clone());
     if option.loses_up_to.is_none() {
-        change = change.note("nobody can tell how much may be lost");
+        change = change.note("the extent of the loss is unknown");
     }
     Ok(change.note(format!(
-        "recorded for ever as the consent of {}",
-        loss.consent.by
+        "recorded permanently as approved by {}",
+        loss.approval.by
     )))
 }
 
-/// Whether as much is accepted as may be lost.
-fn enough(option: &OptionStatus, accepted: Option<i64>) -> Result<()> {
-    let Some(must) = option.loses_up_to else {
+/// Checks that the accepted index covers everything that may be lost.
+fn check_accepted_index(option: &OptionStatus, accepted: Option<i64>) -> Result<()> {
+    let Some(required) = option.loses_up_to else {
         return Ok(());
     };
-    if accepted.is_some_and(|accepted| accepted >= must) {
+    if accepted.is_some_and(|accepted| accepted >= required) {
         return Ok(());
     }
-    let was = accepted.map_or_else(|| "left out".to_owned(), |index| index.to_string());
+    let was = accepted.map_or_else(|| "not given".to_owned(), |index| index.to_string());
     Err(Error::Refused {
         why: format!(
-            "--loses-up-to must be at least {must}, was {was}: {}",
+            "--loses-up-to must be at least {required}, was {was}: {}",
             option.cost
         ),
-        instead: Some(format!("if that must be, say --loses-up-to {must}")),
+        suggestion: Some(format!("to accept the loss, pass --loses-up-to {required}")),
     })
 }
 
-/// Continues a lost view.
+/// Recovers a lost view.
 pub(super) fn recover(
     cluster: &StandbyCluster,
-    given: &Consent,
+    approval: &Approval,
     loses_up_to: Option<i64>,
 ) -> Result<Change> {
-    check(cluster, given)?;
-    let status = awake(cluster, "recovered")?;
+    check_approval(cluster, approval)?;
+    let status = active_status(cluster, "recovered")?;
     let Some(option) = option(status, ACTION_RECOVERY, None) else {
         return Err(Error::Refused {
-            why: "no view was lost that waits for a person".into(),
-            instead: Some("`kubectl standby status` lists what can be done now".into()),
+            why: "no lost view is waiting for approval".into(),
+            suggestion: Some("`kubectl standby status` lists the available options".into()),
         });
     };
-    enough(option, loses_up_to)?;
+    check_accepted_index(option, loses_up_to)?;
     let epoch = match option.epoch {
         Some(epoch) => epoch,
         None => epoch(cluster, status)?,
     };
-    let value = serde_json::to_string(&RecoveryOrder {
+    let value = serde_json::to_string(&RecoveryAnnotation {
         cluster: &full_name(cluster),
         epoch,
         loses_up_to,
-        by: &given.by,
-        why: &given.reason,
+        by: &approval.by,
+        why: &approval.reason,
     })?;
-    let message = format!("the view is continued above epoch {epoch}");
-    let goal = Goal::answer(names::ANNOTATION_ACCEPT_RECOVERY, &value);
+    let message = format!("recovering the view above epoch {epoch}");
+    let goal = Goal::outcome(names::ANNOTATION_ACCEPT_RECOVERY, &value);
     Ok(Change::new("recover", message, goal)
         .annotate(names::ANNOTATION_ACCEPT_RECOVERY, Some(value))
         .note(option.cost.clone())
-        .note(format!("recorded for ever as the consent of {}", given.by)))
+        .note(format!(
+            "recorded permanently as approved by {}",
+            approval.by
+        )))
 }
 
-/// Whether the person means this cluster, and says why.
-fn check(cluster: &StandbyCluster, consent: &Consent) -> Result<()> {
-    let is = full_name(cluster);
-    if consent.confirm != is {
+/// Checks that the approval names this cluster and gives a reason.
+fn check_approval(cluster: &StandbyCluster, approval: &Approval) -> Result<()> {
+    let expected = full_name(cluster);
+    if approval.confirm != expected {
         return Err(Error::Refused {
             why: format!(
-                "--cluster must name the cluster this is about, {is}, was {}",
-                consent.confirm
+                "--cluster must match the target cluster {expected}, was {}",
+                approval.confirm
             ),
-            instead: Some("look again whether it is the right cluster".into()),
+            suggestion: Some("check that this is the intended cluster".into()),
         });
     }
-    let length = consent.reason.trim().chars().count();
+    let length = approval.reason.trim().chars().count();
     if length == 0 || length > REASON_LENGTH_MAX {
         return Err(Error::Usage(format!(
             "--reason must have 1 to {REASON_LENGTH_MAX} characters, has {length}"

@@ -1,15 +1,15 @@
-//! Each order against a cluster in some state: the patch, or the refusal.
+//! Checks the patch or refusal that each request produces, and when `--wait` completes.
 
 use serde_json::{Value, json};
 use standby_api::StandbyCluster;
 
 use super::*;
 
-/// A healthy cluster, with some fields changed.
+/// A minimal healthy cluster with `changes` merged in.
 fn cluster(changes: &Value) -> StandbyCluster {
     let node = |name: &str, role: &str, promotable: bool| {
-        json!({"name": name, "role": role, "healthy": true, "reason": "it works",
-            "promotable": promotable, "promotableReason": "of the test"})
+        json!({"name": name, "role": role, "healthy": true, "reason": "healthy",
+            "promotable": promotable, "promotableReason": "test reason"})
     };
     let mut cluster = json!({
         "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
@@ -46,8 +46,8 @@ fn annotated(annotations: &Value) -> StandbyCluster {
     cluster(&json!({"metadata": {"annotations": annotations}}))
 }
 
-/// Both nodes with everything are lost; one that lacks something is left.
-fn lost() -> StandbyCluster {
+/// Both in-sync nodes are lost, and only a lagging replica is left.
+fn only_lagging_replica_left() -> StandbyCluster {
     cluster(&json!({"status": {
         "options": [{"action": "acceptDataLoss", "node": "db-3", "losesUpTo": 120_433, "epoch": 7,
             "cost": "loses up to 33 writes: 120401 to 120433"}],
@@ -58,40 +58,40 @@ fn annotations(change: &Change) -> Value {
     change.patch(Some("41")).expect("a patch")["metadata"]["annotations"].clone()
 }
 
-fn fence_of(nodes: &[&str], stop_writes: bool) -> Order {
-    Order::Fence {
+fn fence_request(nodes: &[&str], stop_writes: bool) -> Request {
+    Request::Fence {
         nodes: nodes.iter().map(ToString::to_string).collect(),
         stop_writes,
     }
 }
 
-fn loss_of(loses_up_to: i64, confirm: &str) -> Order {
-    let consent = Consent {
+fn forced_promotion(loses_up_to: i64, confirm: &str) -> Request {
+    let approval = Approval {
         confirm: confirm.into(),
         by: "ada".into(),
         reason: "rack 4 burnt".into(),
     };
-    Order::Promote {
+    Request::Promote {
         node: "db-3".into(),
-        loss: Some(Loss {
-            consent,
+        loss: Some(DataLossApproval {
+            approval,
             loses_up_to,
         }),
     }
 }
 
-fn why(result: Result<Change>) -> String {
+fn refusal(result: Result<Change>) -> String {
     match result {
         Err(error) => error.to_string(),
-        Ok(change) => panic!("it was not refused: {change:?}"),
+        Ok(change) => panic!("expected a refusal, got {change:?}"),
     }
 }
 
 #[test]
-fn a_switchover_names_the_epoch_that_was_looked_at() {
+fn switchover_names_the_observed_epoch() {
     let change = change(
         &healthy(),
-        &Order::Switchover {
+        &Request::Switchover {
             to: Some("db-2".into()),
         },
     )
@@ -106,8 +106,8 @@ fn a_switchover_names_the_epoch_that_was_looked_at() {
 }
 
 #[test]
-fn a_switchover_to_nobody_in_particular_asks_for_the_best() {
-    let change = change(&healthy(), &Order::Switchover { to: None }).unwrap();
+fn switchover_without_a_target_requests_any() {
+    let change = change(&healthy(), &Request::Switchover { to: None }).unwrap();
     assert_eq!(
         annotations(&change),
         json!({"standby.dev/switchover": "any@7"})
@@ -115,10 +115,10 @@ fn a_switchover_to_nobody_in_particular_asks_for_the_best() {
 }
 
 #[test]
-fn a_switchover_to_a_node_that_is_not_ready_for_it_says_so_and_leaves_it_to_the_operator() {
+fn switchover_to_a_lagging_node_is_submitted_with_a_note() {
     let change = change(
         &healthy(),
-        &Order::Switchover {
+        &Request::Switchover {
             to: Some("db-3".into()),
         },
     )
@@ -134,7 +134,7 @@ fn a_switchover_to_a_node_that_is_not_ready_for_it_says_so_and_leaves_it_to_the_
 fn a_switchover_to_the_primary_changes_nothing() {
     let change = change(
         &healthy(),
-        &Order::Switchover {
+        &Request::Switchover {
             to: Some("db-1".into()),
         },
     )
@@ -143,31 +143,31 @@ fn a_switchover_to_the_primary_changes_nothing() {
 }
 
 #[test]
-fn a_node_that_is_not_there_is_told_with_those_that_are() {
-    let order = Order::Switchover {
+fn unknown_node_error_lists_the_existing_nodes() {
+    let request = Request::Switchover {
         to: Some("db-9".into()),
     };
-    let error = change(&healthy(), &order).unwrap_err();
+    let error = change(&healthy(), &request).unwrap_err();
     assert_eq!(error.exit_code(), 3);
     assert_eq!(error.hint().unwrap(), "its nodes are db-1, db-2, db-3");
 }
 
 #[test]
-fn a_paused_or_sleeping_cluster_takes_no_order() {
-    let order = Order::Switchover { to: None };
+fn paused_or_hibernated_cluster_refuses_a_switchover() {
+    let request = Request::Switchover { to: None };
     let paused = annotated(&json!({"standby.dev/paused": "true"}));
-    assert!(why(change(&paused, &order)).contains("paused"));
-    let asleep = cluster(&json!({"spec": {"hibernated": true}}));
-    assert!(why(change(&asleep, &order)).contains("hibernated"));
+    assert!(refusal(change(&paused, &request)).contains("paused"));
+    let hibernated = cluster(&json!({"spec": {"hibernated": true}}));
+    assert!(refusal(change(&hibernated, &request)).contains("hibernated"));
 }
 
 #[test]
-fn a_node_with_everything_is_promoted_without_consent() {
-    let order = Order::Promote {
+fn in_sync_node_is_promoted_without_approval() {
+    let request = Request::Promote {
         node: "db-2".into(),
         loss: None,
     };
-    let change = change(&healthy(), &order).unwrap();
+    let change = change(&healthy(), &request).unwrap();
     assert_eq!(
         annotations(&change),
         json!({"standby.dev/promote": "db-2@7"})
@@ -175,50 +175,60 @@ fn a_node_with_everything_is_promoted_without_consent() {
 }
 
 #[test]
-fn while_the_primary_works_there_is_nothing_to_decide() {
+fn promote_suggests_a_switchover_while_the_primary_is_available() {
     let works = cluster(&json!({"status": {"conditions": [
         {"type": "Available", "status": "True", "reason": "AcceptsWrites", "message": "",
             "lastTransitionTime": "2026-11-21T12:00:00Z"},
     ]}}));
-    let order = Order::Promote {
+    let request = Request::Promote {
         node: "db-2".into(),
         loss: None,
     };
-    let error = change(&works, &order).unwrap_err();
+    let error = change(&works, &request).unwrap_err();
     let hint = error.hint().unwrap();
     assert!(hint.ends_with("switchover db --to db-2"), "{hint}");
 }
 
 #[test]
-fn a_node_that_may_lack_writes_is_refused_with_what_it_would_cost_and_how_to_consent() {
-    let order = Order::Promote {
+fn promoting_a_lagging_node_is_refused_with_the_cost_and_the_command() {
+    let request = Request::Promote {
         node: "db-3".into(),
         loss: None,
     };
-    let error = change(&lost(), &order).unwrap_err();
+    let error = change(&only_lagging_replica_left(), &request).unwrap_err();
     assert!(error.to_string().contains("33 writes"), "{error}");
     assert_eq!(
         error.hint().unwrap(),
-        "if that must be: kubectl standby promote shop/db db-3 --accept-data-loss \
+        "to accept the loss, run: kubectl standby promote shop/db db-3 --accept-data-loss \
          --loses-up-to 120433 --cluster shop/db --reason TEXT"
     );
 }
 
 #[test]
-fn consent_that_names_less_than_may_be_lost_is_refused() {
-    let text = why(change(&lost(), &loss_of(120_432, "shop/db")));
+fn approval_with_too_low_an_index_is_refused() {
+    let text = refusal(change(
+        &only_lagging_replica_left(),
+        &forced_promotion(120_432, "shop/db"),
+    ));
     assert!(text.contains("at least 120433, was 120432"), "{text}");
 }
 
 #[test]
-fn consent_for_another_cluster_is_refused() {
-    let text = why(change(&lost(), &loss_of(120_433, "shop/other")));
+fn approval_for_another_cluster_is_refused() {
+    let text = refusal(change(
+        &only_lagging_replica_left(),
+        &forced_promotion(120_433, "shop/other"),
+    ));
     assert!(text.contains("shop/db, was shop/other"), "{text}");
 }
 
 #[test]
-fn consent_says_who_why_how_much_and_where() {
-    let change = change(&lost(), &loss_of(120_433, "shop/db")).unwrap();
+fn approval_records_user_reason_index_and_cluster() {
+    let change = change(
+        &only_lagging_replica_left(),
+        &forced_promotion(120_433, "shop/db"),
+    )
+    .unwrap();
     let value = &annotations(&change)["standby.dev/accept-data-loss"];
     let value: Value = serde_json::from_str(value.as_str().unwrap()).unwrap();
     assert_eq!(
@@ -230,32 +240,32 @@ fn consent_says_who_why_how_much_and_where() {
 }
 
 #[test]
-fn nothing_is_lost_where_nothing_needs_to_be() {
+fn forced_promotion_is_refused_unless_needed_and_offered() {
     let promotable = cluster(&json!({"status": {"nodes": [
         {"name": "db-3", "role": "replica", "healthy": true, "reason": "", "promotable": true,
             "promotableReason": ""},
     ]}}));
-    let text = why(change(&promotable, &loss_of(9, "shop/db")));
-    assert!(text.contains("nothing needs to be lost"), "{text}");
-    let text = why(change(&healthy(), &loss_of(9, "shop/db")));
+    let text = refusal(change(&promotable, &forced_promotion(9, "shop/db")));
+    assert!(text.contains("can be promoted without data loss"), "{text}");
+    let text = refusal(change(&healthy(), &forced_promotion(9, "shop/db")));
     assert!(text.contains("does not offer"), "{text}");
 }
 
 #[test]
 fn a_view_is_recovered_only_when_one_was_lost() {
-    let consent = Consent {
+    let approval = Approval {
         confirm: "shop/db".into(),
         by: "ada".into(),
         reason: "db-2 is gone".into(),
     };
-    let order = Order::Recover {
-        consent,
+    let request = Request::Recover {
+        approval,
         loses_up_to: None,
     };
-    assert!(why(change(&healthy(), &order)).contains("no view was lost"));
+    assert!(refusal(change(&healthy(), &request)).contains("no lost view"));
     let blocked = cluster(&json!({"status": {"epoch": null,
-        "options": [{"action": "acceptRecovery", "epoch": 12, "cost": "db-2 cannot be asked"}]}}));
-    let change = change(&blocked, &order).unwrap();
+        "options": [{"action": "acceptRecovery", "epoch": 12, "cost": "db-2 is unreachable"}]}}));
+    let change = change(&blocked, &request).unwrap();
     let value = &annotations(&change)["standby.dev/accept-recovery"];
     assert_eq!(
         value.as_str().unwrap(),
@@ -264,9 +274,9 @@ fn a_view_is_recovered_only_when_one_was_lost() {
 }
 
 #[test]
-fn a_view_is_recovered_by_a_node_that_lacks_writes_only_when_that_loss_is_named() {
-    let recover = |loses_up_to| Order::Recover {
-        consent: Consent {
+fn recovery_with_data_loss_needs_a_sufficient_index() {
+    let recover = |loses_up_to| Request::Recover {
+        approval: Approval {
             confirm: "shop/db".into(),
             by: "ada".into(),
             reason: "all burned".into(),
@@ -276,7 +286,7 @@ fn a_view_is_recovered_by_a_node_that_lacks_writes_only_when_that_loss_is_named(
     let blocked = cluster(&json!({"status": {"epoch": null, "options": [
         {"action": "acceptRecovery", "node": "db-3", "epoch": 12, "losesUpTo": 9, "cost": "LOSES"}]}}));
     for too_little in [None, Some(8)] {
-        let text = why(change(&blocked, &recover(too_little)));
+        let text = refusal(change(&blocked, &recover(too_little)));
         assert!(text.contains("--loses-up-to must be at least 9"), "{text}");
     }
     let change = change(&blocked, &recover(Some(9))).unwrap();
@@ -288,13 +298,13 @@ fn a_view_is_recovered_by_a_node_that_lacks_writes_only_when_that_loss_is_named(
 }
 
 #[test]
-fn fences_add_up() {
+fn fence_keeps_already_fenced_nodes() {
     let fenced = annotated(&json!({"standby.dev/fence": "db-3"}));
     let available = |mut cluster: StandbyCluster| {
         cluster.spec.durability = standby_api::Durability::Available;
         cluster
     };
-    let change = change(&available(fenced), &fence_of(&["db-2"], false)).unwrap();
+    let change = change(&available(fenced), &fence_request(&["db-2"], false)).unwrap();
     assert_eq!(
         annotations(&change),
         json!({"standby.dev/fence": "db-2,db-3"})
@@ -302,33 +312,33 @@ fn fences_add_up() {
 }
 
 #[test]
-fn a_fence_that_stops_writes_needs_to_be_meant() {
-    let order = fence_of(&["db-2", "db-3"], false);
-    let text = why(change(&healthy(), &order));
+fn fence_that_stops_writes_needs_the_flag() {
+    let request = fence_request(&["db-2", "db-3"], false);
+    let text = refusal(change(&healthy(), &request));
     assert!(text.contains("no healthy node would be left"), "{text}");
-    let text = why(change(&healthy(), &fence_of(&["db-1", "db-2"], false)));
-    assert!(text.contains("nobody could take over"), "{text}");
-    let meant = change(&healthy(), &fence_of(&["db-1", "db-2"], true)).unwrap();
+    let text = refusal(change(&healthy(), &fence_request(&["db-1", "db-2"], false)));
+    assert!(text.contains("no standby could take over"), "{text}");
+    let forced = change(&healthy(), &fence_request(&["db-1", "db-2"], true)).unwrap();
     assert_eq!(
-        annotations(&meant),
+        annotations(&forced),
         json!({"standby.dev/fence": "db-1,db-2"})
     );
 }
 
 #[test]
-fn a_fenced_primary_hands_over() {
-    let change = change(&healthy(), &fence_of(&["db-1"], false)).unwrap();
+fn fencing_the_primary_notes_the_switchover() {
+    let change = change(&healthy(), &fence_request(&["db-1"], false)).unwrap();
     assert!(
-        change.notes[0].contains("hands over first"),
+        change.notes[0].contains("a switchover happens first"),
         "{:?}",
         change.notes
     );
 }
 
 #[test]
-fn the_last_fence_takes_the_annotation_away() {
+fn unfencing_the_last_node_removes_the_annotation() {
     let fenced = annotated(&json!({"standby.dev/fence": "db-2, db-3"}));
-    let one = Order::Unfence {
+    let one = Request::Unfence {
         nodes: Some(vec!["db-2".into()]),
     };
     let change_one = change(&fenced, &one).unwrap();
@@ -336,9 +346,9 @@ fn the_last_fence_takes_the_annotation_away() {
         annotations(&change_one),
         json!({"standby.dev/fence": "db-3"})
     );
-    let all = change(&fenced, &Order::Unfence { nodes: None }).unwrap();
+    let all = change(&fenced, &Request::Unfence { nodes: None }).unwrap();
     assert_eq!(annotations(&all), json!({"standby.dev/fence": null}));
-    let nothing = change(&healthy(), &Order::Unfence { nodes: None }).unwrap();
+    let nothing = change(&healthy(), &Request::Unfence { nodes: None }).unwrap();
     assert_eq!(nothing.patch(None), None);
 }
 
@@ -352,13 +362,13 @@ fn pods() -> Vec<PodIdentity> {
 }
 
 #[test]
-fn a_restart_names_the_pods_that_are_there_now() {
+fn restart_names_the_current_pod_uids() {
     let nodes = Some(vec!["db-3".into()]);
-    let order = Order::Restart {
+    let request = Request::Restart {
         nodes,
         pods: pods(),
     };
-    let change = change(&healthy(), &order).unwrap();
+    let change = change(&healthy(), &request).unwrap();
     assert_eq!(
         annotations(&change),
         json!({"standby.dev/restart": "db-3@uid-db-3"})
@@ -366,12 +376,12 @@ fn a_restart_names_the_pods_that_are_there_now() {
 }
 
 #[test]
-fn a_restart_keeps_what_was_ordered_and_is_not_done() {
+fn restart_keeps_pending_entries() {
     let before = annotated(&json!({"standby.dev/restart": "db-2@uid-db-2,db-3@uid-before"}));
     let nodes = Some(vec!["db-1".into()]);
     let change = change(
         &before,
-        &Order::Restart {
+        &Request::Restart {
             nodes,
             pods: pods(),
         },
@@ -387,16 +397,16 @@ fn a_restart_keeps_what_was_ordered_and_is_not_done() {
 fn pausing_twice_changes_nothing() {
     let paused = annotated(&json!({"standby.dev/paused": "true"}));
     assert_eq!(
-        change(&paused, &Order::Pause(true)).unwrap().patch(None),
+        change(&paused, &Request::Pause(true)).unwrap().patch(None),
         None
     );
-    let resumed = change(&paused, &Order::Pause(false)).unwrap();
+    let resumed = change(&paused, &Request::Pause(false)).unwrap();
     assert_eq!(annotations(&resumed), json!({"standby.dev/paused": null}));
 }
 
 #[test]
-fn sleep_is_a_field_of_the_specification() {
-    let change = change(&healthy(), &Order::Hibernate(true)).unwrap();
+fn hibernate_patches_the_spec() {
+    let change = change(&healthy(), &Request::Hibernate(true)).unwrap();
     assert_eq!(
         change.patch(Some("41")).unwrap(),
         json!({"metadata": {"resourceVersion": "41"}, "spec": {"hibernated": true}})
@@ -404,7 +414,7 @@ fn sleep_is_a_field_of_the_specification() {
 }
 
 #[test]
-fn nodes_of_two_clusters_are_not_meant_together() {
+fn nodes_must_belong_to_one_cluster() {
     let nodes = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(
         cluster_of(&nodes(&["my-db-2", "my-db-10"])).unwrap(),
@@ -415,68 +425,80 @@ fn nodes_of_two_clusters_are_not_meant_together() {
     assert!(cluster_of(&nodes(&["db-x"])).is_err());
 }
 
-fn answer(outcome: &str, time: &str) -> Value {
-    json!({"order": "switchover", "value": "db-2@7", "outcome": outcome, "reason": "so it is",
+fn recorded_outcome(outcome: &str, time: &str) -> Value {
+    json!({"order": "switchover", "value": "db-2@7", "outcome": outcome, "reason": "test reason",
         "time": time})
 }
 
-fn ended(cluster: &StandbyCluster, before: &[standby_api::OrderStatus]) -> Option<String> {
-    let goal = Goal::answer(names::ANNOTATION_SWITCHOVER, "db-2@7");
+fn finished(cluster: &StandbyCluster, before: &[standby_api::OrderStatus]) -> Option<String> {
+    let goal = Goal::outcome(names::ANNOTATION_SWITCHOVER, "db-2@7");
     match progress(&goal, before, cluster) {
-        Progress::Ended(outcome) => Some(format!("{:?}", outcome.outcome)),
+        Progress::Finished(outcome) => Some(format!("{:?}", outcome.outcome)),
         Progress::Pending(_) => None,
     }
 }
 
 #[test]
-fn an_order_ends_with_the_operators_answer() {
-    let with = |answers: &Value| cluster(&json!({"status": {"orders": answers}}));
+fn request_finishes_with_the_reported_outcome() {
+    let with = |outcomes: &Value| cluster(&json!({"status": {"orders": outcomes}}));
     let time = "2026-11-21T12:00:00Z";
-    assert_eq!(ended(&healthy(), &[]), None);
-    assert_eq!(ended(&with(&json!([answer("Accepted", time)])), &[]), None);
-    let done = with(&json!([answer("Done", time)]));
-    assert_eq!(ended(&done, &[]).as_deref(), Some("Done"));
-    let refused = with(&json!([answer("Refused", time)]));
-    assert_eq!(ended(&refused, &[]).as_deref(), Some("Refused"));
+    assert_eq!(finished(&healthy(), &[]), None);
+    assert_eq!(
+        finished(&with(&json!([recorded_outcome("Accepted", time)])), &[]),
+        None
+    );
+    let done = with(&json!([recorded_outcome("Done", time)]));
+    assert_eq!(finished(&done, &[]).as_deref(), Some("Done"));
+    let refused = with(&json!([recorded_outcome("Refused", time)]));
+    assert_eq!(finished(&refused, &[]).as_deref(), Some("Refused"));
 }
 
 #[test]
-fn an_answer_from_before_is_no_answer() {
-    let old = cluster(&json!({"status": {"orders": [answer("Refused", "2026-11-21T12:00:00Z")]}}));
+fn outcome_that_predates_the_request_is_ignored() {
+    let old = cluster(
+        &json!({"status": {"orders": [recorded_outcome("Refused", "2026-11-21T12:00:00Z")]}}),
+    );
     let before = old.status.clone().unwrap().orders;
-    assert_eq!(ended(&old, &before), None);
-    let new = cluster(&json!({"status": {"orders": [answer("Refused", "2026-11-21T12:00:09Z")]}}));
-    assert_eq!(ended(&new, &before).as_deref(), Some("Refused"));
+    assert_eq!(finished(&old, &before), None);
+    let new = cluster(
+        &json!({"status": {"orders": [recorded_outcome("Refused", "2026-11-21T12:00:09Z")]}}),
+    );
+    assert_eq!(finished(&new, &before).as_deref(), Some("Refused"));
 }
 
 #[test]
-fn a_fence_ends_when_nobody_of_it_has_a_role() {
-    let goal = |node: &str| Goal::Relieved {
+fn fence_finishes_when_no_fenced_node_has_a_role() {
+    let goal = |node: &str| Goal::Fenced {
         nodes: vec![node.into()],
         value: node.into(),
     };
-    let is = |node: &str| matches!(progress(&goal(node), &[], &healthy()), Progress::Ended(_));
-    assert!(is("db-3"));
-    assert!(!is("db-2"));
-    assert!(!is("db-1"));
+    let is_finished = |node: &str| {
+        matches!(
+            progress(&goal(node), &[], &healthy()),
+            Progress::Finished(_)
+        )
+    };
+    assert!(is_finished("db-3"));
+    assert!(!is_finished("db-2"));
+    assert!(!is_finished("db-1"));
 }
 
 #[test]
-fn sleep_ends_when_the_operator_has_seen_it_and_no_pod_is_left() {
-    let is = |changes: &Value| {
-        let state = progress(&Goal::Asleep(true), &[], &cluster(changes));
-        matches!(state, Progress::Ended(_))
+fn hibernate_finishes_when_observed_and_no_pod_is_left() {
+    let is_finished = |changes: &Value| {
+        let state = progress(&Goal::Hibernated(true), &[], &cluster(changes));
+        matches!(state, Progress::Finished(_))
     };
-    assert!(!is(&json!({})));
-    assert!(!is(
+    assert!(!is_finished(&json!({})));
+    assert!(!is_finished(
         &json!({"metadata": {"generation": 2}, "status": {"replicas": 0}})
     ));
-    assert!(is(&json!({"status": {"replicas": 0}})));
+    assert!(is_finished(&json!({"status": {"replicas": 0}})));
 }
 
 #[test]
-fn a_restart_ends_when_the_pods_are_gone_and_their_nodes_healthy_again() {
-    let goal = Goal::Replaced {
+fn restart_finishes_when_the_new_pods_are_healthy() {
+    let goal = Goal::Restarted {
         value: "db-3@u".into(),
     };
     let mut void = cluster(&json!({"status": {"orders": [
@@ -489,22 +511,27 @@ fn a_restart_ends_when_the_pods_are_gone_and_their_nodes_healthy_again() {
     };
     assert!(matches!(healthy(false), Progress::Pending(_)));
     match healthy(true) {
-        Progress::Ended(ended) => assert_eq!(ended.outcome, standby_api::OrderOutcome::Done),
-        Progress::Pending(last) => panic!("it goes on: {last}"),
+        Progress::Finished(finished) => {
+            assert_eq!(finished.outcome, standby_api::OrderOutcome::Done)
+        }
+        Progress::Pending(last) => panic!("still pending: {last}"),
     }
 }
 
 #[test]
-fn a_fenced_primary_that_stepped_down_for_nobody_is_relieved() {
+fn fence_finishes_when_the_primary_steps_down_without_a_successor() {
     let stalled = cluster(&json!({"status": {"conditions": [
         {"type": "Stalled", "status": "True", "reason": "GaveUp", "message": "nobody",
             "lastTransitionTime": "2026-11-21T12:00:00Z"},
     ]}}));
-    let goal = Goal::Relieved {
+    let goal = Goal::Fenced {
         nodes: vec!["db-1".into()],
         value: "db-1".into(),
     };
-    assert!(matches!(progress(&goal, &[], &stalled), Progress::Ended(_)));
+    assert!(matches!(
+        progress(&goal, &[], &stalled),
+        Progress::Finished(_)
+    ));
     assert!(matches!(
         progress(&goal, &[], &healthy()),
         Progress::Pending(_)

@@ -1,9 +1,12 @@
 //! The examples in docs/kubectl.md are the golden files: each stands after a line
 //! `<!-- golden: NAME -->`, in a fenced block whose first line may be the command.
 
-use crate::golden::{folder, rewrites};
+use crate::output::{directory, rewrites};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kubectl.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/kubectl.md"
+);
 
 /// The page with every example replaced by its golden file.
 fn with_examples(page: &str) -> String {
@@ -18,8 +21,11 @@ fn with_examples(page: &str) -> String {
         else {
             continue;
         };
-        let fence = lines.next().expect("an example follows its name");
-        assert!(fence.starts_with("```"), "after {line} stands {fence:?}");
+        let fence = lines.next().expect("a code block follows the marker");
+        assert!(
+            fence.starts_with("```"),
+            "expected a code block after {line}, found {fence:?}"
+        );
         out += fence;
         out.push('\n');
         for line in lines.by_ref().take_while(|line| *line != "```") {
@@ -28,7 +34,7 @@ fn with_examples(page: &str) -> String {
                 out.push('\n');
             }
         }
-        out += &std::fs::read_to_string(folder().join(name)).unwrap_or_default();
+        out += &std::fs::read_to_string(directory().join(name)).unwrap_or_default();
         out += "```\n";
     }
     out
@@ -56,7 +62,7 @@ fn every_verb_stands_on_the_page() {
         let name = verb.get_name();
         assert!(
             page.contains(&format!("`{name}")) || page.contains(&format!("standby {name}")),
-            "docs/kubectl.md does not tell of {name}"
+            "the page does not mention {name}"
         );
     }
 }

@@ -1,9 +1,8 @@
-//! The plugin as a whole: what it prints, against files; what it asks and writes, against an API
-//! server in memory.
+//! Plugin tests: output against snapshots, and API calls against an in-memory API server.
 
 mod docs;
 mod fixtures;
-mod golden;
+mod output;
 mod report;
 mod server;
-mod shell;
+mod verbs;

@@ -9,17 +9,17 @@ use serde::Serialize;
 use serde_json::Value;
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::document::{
-    ChangeDocument, Head, LeftOut, ListDocument, OperatorDocument, OutcomeDocument, PlanDocument,
-    StatusDocument, WhyDocument,
+    ChangeDocument, Header, ListDocument, Omission, OperatorDocument, OutcomeDocument,
+    PlanDocument, StatusDocument, WhyDocument,
 };
-use standby_kubectl::orders::{self, Consent, Loss, Order};
-use standby_kubectl::render::{Show, manifest};
-use standby_kubectl::report::{Entry, never, pack};
+use standby_kubectl::render::{Render, manifest};
+use standby_kubectl::report::{Entry, pack, standard_omissions};
+use standby_kubectl::request::{self, Approval, DataLossApproval, Request};
 
 use crate::fixtures::{awaiting_person, failing_over, healthy, new, now, paused, typed};
 
 /// The folder of the files.
-pub fn folder() -> PathBuf {
+pub fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
@@ -30,7 +30,7 @@ pub fn rewrites() -> bool {
 
 /// Compares a text with its file.
 pub fn compare(file: &str, text: &str) {
-    let path = folder().join(file);
+    let path = directory().join(file);
     if rewrites() {
         std::fs::write(&path, text).expect("the golden file is written");
         return;
@@ -43,18 +43,18 @@ pub fn compare(file: &str, text: &str) {
 }
 
 /// Compares both forms of a document.
-fn both<D: Serialize + Show>(name: &str, document: &D) {
-    compare(&format!("{name}.txt"), &document.show(now()));
+fn both<D: Serialize + Render>(name: &str, document: &D) {
+    compare(&format!("{name}.txt"), &document.render(now()));
     let json = serde_json::to_string_pretty(document).expect("JSON") + "\n";
     compare(&format!("{name}.json"), &json);
 }
 
-fn leader(renewed: &str, leads: bool) -> Vec<OperatorDocument> {
+fn leader(renewed: &str, is_leader: bool) -> Vec<OperatorDocument> {
     vec![OperatorDocument {
         namespace: "standby-system".into(),
         holder: Some("standby-6d5f7c9b8-x2x4q".into()),
         renewed: Some(renewed.parse::<Timestamp>().expect("a time")),
-        leads,
+        is_leader,
     }]
 }
 
@@ -101,7 +101,7 @@ fn the_status_of_a_cluster_nobody_has_looked_at() {
 fn the_status_of_a_sleeping_cluster() {
     let mut cluster = healthy();
     cluster["spec"]["hibernated"] = true.into();
-    let text = StatusDocument::new(&typed(&cluster), None).show(now());
+    let text = StatusDocument::new(&typed(&cluster), None).render(now());
     compare("status_hibernated.txt", &text);
 }
 
@@ -114,7 +114,7 @@ fn the_status_of_all_clusters() {
     ];
     both("status_all", &ListDocument::new("Status", items));
     let nothing = ListDocument::<StatusDocument>::new("Status", Vec::new());
-    compare("status_none.txt", &nothing.show(now()));
+    compare("status_none.txt", &nothing.render(now()));
 }
 
 #[test]
@@ -159,15 +159,15 @@ fn why_a_cluster_that_could_not_fail_over_says_so() {
     both("why_unsafe", &WhyDocument::new(&typed(&cluster)));
 }
 
-fn changed(cluster: &Value, order: &Order, dry_run: bool) -> ChangeDocument {
+fn changed(cluster: &Value, request: &Request, dry_run: bool) -> ChangeDocument {
     let cluster = typed(cluster);
-    let change = orders::change(&cluster, order).expect("the order fits");
+    let change = request::change(&cluster, request).expect("the order fits");
     let patch = change.patch(Some("41"));
     let status = StatusDocument::new(&cluster, None);
     ChangeDocument {
-        head: Head {
+        header: Header {
             kind: "Change",
-            ..status.head
+            ..status.header
         },
         verb: change.verb,
         dry_run,
@@ -191,7 +191,7 @@ fn ended(mut document: ChangeDocument, outcome: &str, reason: &str) -> ChangeDoc
 
 #[test]
 fn what_changes_say() {
-    let to = |node: &str| Order::Switchover {
+    let to = |node: &str| Request::Switchover {
         to: Some(node.into()),
     };
     let switchover = changed(&healthy(), &to("db-1"), false);
@@ -207,22 +207,22 @@ fn what_changes_say() {
         "switchover_nothing",
         &changed(&healthy(), &to("db-2"), false),
     );
-    let fence = Order::Fence {
+    let fence = Request::Fence {
         nodes: vec!["db-2".into()],
         stop_writes: false,
     };
     both("fence", &changed(&healthy(), &fence, false));
-    let unfence = Order::Unfence { nodes: None };
+    let unfence = Request::Unfence { nodes: None };
     both("unfence", &changed(&paused(), &unfence, false));
-    both("pause", &changed(&healthy(), &Order::Pause(true), false));
-    both("resume", &changed(&paused(), &Order::Pause(false), false));
+    both("pause", &changed(&healthy(), &Request::Pause(true), false));
+    both("resume", &changed(&paused(), &Request::Pause(false), false));
     both(
         "hibernate",
-        &changed(&healthy(), &Order::Hibernate(true), false),
+        &changed(&healthy(), &Request::Hibernate(true), false),
     );
-    let restart = Order::Restart {
+    let restart = Request::Restart {
         nodes: Some(vec!["db-3".into()]),
-        pods: vec![orders::PodIdentity {
+        pods: vec![request::PodIdentity {
             name: "db-3".into(),
             uid: "5f0c7c57-2f0f-4f5e-9a3a-0f6f1f9f3a11".into(),
         }],
@@ -230,16 +230,16 @@ fn what_changes_say() {
     both("restart", &changed(&healthy(), &restart, false));
 }
 
-fn loss(loses_up_to: i64) -> Order {
-    let consent = Consent {
+fn loss(loses_up_to: i64) -> Request {
+    let approval = Approval {
         confirm: "shop/db".into(),
         by: "ada@example.org".into(),
         reason: "db-1 and db-2 lost with rack 4".into(),
     };
-    Order::Promote {
+    Request::Promote {
         node: "db-3".into(),
-        loss: Some(Loss {
-            consent,
+        loss: Some(DataLossApproval {
+            approval,
             loses_up_to,
         }),
     }
@@ -247,7 +247,7 @@ fn loss(loses_up_to: i64) -> Order {
 
 #[test]
 fn what_promotions_say() {
-    let without = |node: &str| Order::Promote {
+    let without = |node: &str| Request::Promote {
         node: node.into(),
         loss: None,
     };
@@ -264,8 +264,8 @@ fn what_promotions_say() {
         ("promote_refused", without("db-3")),
         ("promote_loss_too_low", loss(120_000)),
     ];
-    for (name, order) in refused {
-        let error = orders::change(&cluster, &order).expect_err("it is refused");
+    for (name, request) in refused {
+        let error = request::change(&cluster, &request).expect_err("it is refused");
         let hint = error.hint().expect("a hint");
         compare(
             &format!("{name}.txt"),
@@ -287,16 +287,16 @@ fn what_a_report_says_about_itself() {
         entry("status.txt", "what `status` shows"),
         entry("logs/nodes/db-1.node.log", "the last 5000 lines"),
     ];
-    let mut left_out = never();
-    left_out.push(LeftOut {
+    let mut left_out = standard_omissions();
+    left_out.push(Omission {
         what: "nodes".into(),
         why: "not allowed to list nodes".into(),
     });
-    let head = Head {
+    let header = Header {
         kind: "Report",
-        ..status(&healthy()).head
+        ..status(&healthy()).header
     };
-    let mut document = pack::document(head, now(), &entries, left_out);
+    let mut document = pack::document(header, now(), &entries, left_out);
     document.plugin_version = "0.1.0";
     compare("manifest.txt", &manifest(&document));
     document.archive = Some("standby-report-shop-db-20261121T120000Z.zip".into());

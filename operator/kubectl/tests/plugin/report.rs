@@ -1,4 +1,4 @@
-//! A report: what is in it, and above all what is not.
+//! Checks what a report contains, and that it contains no secrets.
 
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -9,30 +9,30 @@ use zip::ZipArchive;
 
 use crate::fixtures::healthy;
 use crate::server::Server;
-use crate::shell::run;
+use crate::verbs::run;
 
-/// Stands wherever something must not get out.
-const HIDDEN: &str = "hunter2";
+/// Planted wherever a value must not reach the report.
+const SECRET: &str = "hunter2";
 
-fn full() -> Server {
+fn populated_server() -> Server {
     let mut cluster = healthy();
     cluster["metadata"]["annotations"] = json!({
-        "team": HIDDEN,
-        "kubectl.kubernetes.io/last-applied-configuration": HIDDEN,
+        "team": SECRET,
+        "kubectl.kubernetes.io/last-applied-configuration": SECRET,
     });
-    cluster["spec"]["podMetadata"] = json!({"annotations": {"vault": HIDDEN}});
+    cluster["spec"]["podMetadata"] = json!({"annotations": {"vault": SECRET}});
     let server = Server::with(&[cluster]);
     let container = |name: &str| json!([{"name": name, "restartCount": 1, "ready": true, "image": "x", "imageID": "x"}]);
     let pod = |name: &str, namespace: &str, container_name: &str| {
         json!({"apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": name, "namespace": namespace, "uid": name,
-                "annotations": {"x": HIDDEN}, "managedFields": []},
+                "annotations": {"x": SECRET}, "managedFields": []},
             "spec": {"nodeName": "host-1", "containers": [{"name": container_name,
-                "args": ["--password", HIDDEN],
-                "env": [{"name": "STANDBY_NAME", "value": name}, {"name": "X", "value": HIDDEN}]}]},
+                "args": ["--password", SECRET],
+                "env": [{"name": "STANDBY_NAME", "value": name}, {"name": "X", "value": SECRET}]}]},
             "status": {"containerStatuses": container(container_name)}})
     };
-    server.change(|state| {
+    server.with_state(|state| {
         let mut put = |path: &str, object: Value| {
             state.objects.insert(path.into(), object);
         };
@@ -50,7 +50,7 @@ fn full() -> Server {
         );
         put(
             "/api/v1/namespaces/shop/secrets/db-ca",
-            json!({"kind": "Secret", "metadata": {"name": "db-ca"}, "data": {"tls.key": HIDDEN}}),
+            json!({"kind": "Secret", "metadata": {"name": "db-ca"}, "data": {"tls.key": SECRET}}),
         );
         let event = |about: &str, message: &str| {
             json!({"kind": "Event", "metadata": {}, "type": "Warning", "reason": "Failover",
@@ -67,21 +67,21 @@ fn full() -> Server {
         );
         put(
             "/api/v1/nodes/host-1",
-            json!({"metadata": {"name": "host-1", "annotations": {"x": HIDDEN},
+            json!({"metadata": {"name": "host-1", "annotations": {"x": SECRET},
                 "labels": {"topology.kubernetes.io/zone": "zone-a"}},
                 "spec": {"unschedulable": true}, "status": {"conditions": []}}),
         );
         put("/version", json!({"gitVersion": "v1.34.1"}));
         for (namespace, name) in [("shop", "db-1"), ("standby-system", "standby-x")] {
             let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/log");
-            let log = format!("a line\nAuthorization: Bearer {HIDDEN}{HIDDEN}\n");
+            let log = format!("a line\nAuthorization: Bearer {SECRET}{SECRET}\n");
             state.texts.insert(path, log);
         }
     });
     server
 }
 
-/// The files of an archive without their folder.
+/// The files of an archive, without the top-level directory.
 fn unpacked(path: &Path) -> Vec<(String, String)> {
     let file = std::fs::File::open(path).expect("the archive");
     let mut archive = ZipArchive::new(file).expect("a zip archive");
@@ -89,7 +89,7 @@ fn unpacked(path: &Path) -> Vec<(String, String)> {
         .map(|index| {
             let mut file = archive.by_index(index).expect("a file");
             let name = file.name().expect("a name").into_owned();
-            let name = name.split_once('/').expect("a folder").1.to_owned();
+            let name = name.split_once('/').expect("a directory").1.to_owned();
             let mut content = String::new();
             file.read_to_string(&mut content).expect("text");
             (name, content)
@@ -100,7 +100,7 @@ fn unpacked(path: &Path) -> Vec<(String, String)> {
 fn content<'a>(files: &'a [(String, String)], name: &str) -> &'a str {
     let file = files.iter().find(|(file, _)| file == name);
     &file
-        .unwrap_or_else(|| panic!("{name} is missing of {:?}", names(files)))
+        .unwrap_or_else(|| panic!("{name} is missing from {:?}", names(files)))
         .1
 }
 
@@ -108,11 +108,11 @@ fn names(files: &[(String, String)]) -> Vec<&str> {
     files.iter().map(|(name, _)| name.as_str()).collect()
 }
 
-async fn made(server: &Server) -> Vec<(String, String)> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("report.zip");
+async fn collect_report(server: &Server) -> Vec<(String, String)> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("report.zip");
     let line = format!("report db --file {}", path.display());
-    let (printed, code) = run(server, &line).await.expect("it succeeds");
+    let (printed, code) = run(server, &line).await.expect("the command succeeds");
     assert_eq!(code, 0, "{printed}");
     let mode = std::fs::metadata(&path)
         .expect("the file")
@@ -123,8 +123,8 @@ async fn made(server: &Server) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn a_report_holds_what_support_needs() {
-    let files = made(&full()).await;
+async fn report_contains_objects_events_and_logs() {
+    let files = collect_report(&populated_server()).await;
     for name in [
         "MANIFEST.txt",
         "manifest.json",
@@ -157,23 +157,23 @@ async fn a_report_holds_what_support_needs() {
 }
 
 #[tokio::test]
-async fn nothing_secret_is_in_a_report_or_even_asked_for() {
-    let server = full();
-    for (name, text) in made(&server).await {
-        assert!(!text.contains(HIDDEN), "{name} holds a secret: {text}");
+async fn report_neither_contains_nor_requests_secrets() {
+    let server = populated_server();
+    for (name, text) in collect_report(&server).await {
+        assert!(!text.contains(SECRET), "{name} contains a secret: {text}");
     }
-    let asked = server.change(|state| state.asked.clone());
-    for one in asked {
-        let secret = one.path.contains("/secrets") || one.path.contains("/configmaps");
-        assert!(!secret, "{} was asked for", one.path);
+    let calls = server.with_state(|state| state.calls.clone());
+    for call in calls {
+        let secret = call.path.contains("/secrets") || call.path.contains("/configmaps");
+        assert!(!secret, "{} was requested", call.path);
     }
 }
 
 #[tokio::test]
-async fn the_manifest_names_every_file_and_what_was_left_out() {
-    let server = full();
-    server.change(|state| state.forbidden = vec!["/api/v1/nodes"]);
-    let files = made(&server).await;
+async fn manifest_lists_every_file_and_omission() {
+    let server = populated_server();
+    server.with_state(|state| state.forbidden = vec!["/api/v1/nodes"]);
+    let files = collect_report(&server).await;
     let manifest: Value = serde_json::from_str(content(&files, "manifest.json")).expect("JSON");
     let listed: Vec<&str> = manifest["files"]
         .as_array()
@@ -181,8 +181,8 @@ async fn the_manifest_names_every_file_and_what_was_left_out() {
         .iter()
         .map(|file| file["file"].as_str().expect("a name"))
         .collect();
-    let there: Vec<&str> = names(&files).into_iter().skip(2).collect();
-    assert_eq!(listed, there);
+    let archived: Vec<&str> = names(&files).into_iter().skip(2).collect();
+    assert_eq!(listed, archived);
     let left = manifest["leftOut"].to_string();
     assert!(left.contains("Secrets"), "{left}");
     assert!(left.contains("not allowed to list nodes"), "{left}");
@@ -190,12 +190,17 @@ async fn the_manifest_names_every_file_and_what_was_left_out() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_there_is_not_written_over() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("report.zip");
+async fn existing_file_is_not_overwritten() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("report.zip");
     std::fs::write(&path, "mine").expect("written");
     let line = format!("report db --file {}", path.display());
-    let error = run(&full(), &line).await.expect_err("it is refused");
+    let error = run(&populated_server(), &line)
+        .await
+        .expect_err("the command fails");
     assert_eq!(error.exit_code(), 1);
-    assert_eq!(std::fs::read_to_string(&path).expect("it is there"), "mine");
+    assert_eq!(
+        std::fs::read_to_string(&path).expect("the file still exists"),
+        "mine"
+    );
 }

@@ -1,5 +1,5 @@
-//! An API server in memory: objects by their paths, lists of them, merge patches with their check of
-//! the version, rights that are missing, and a script of what the operator does after a patch.
+//! An in-memory API server. It supports get, list, watch and conditional merge patches, and can
+//! simulate missing permissions, conflicts and the operator's status updates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -10,14 +10,14 @@ use http_body_util::BodyExt;
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
-use standby_kubectl::shell::Shell;
+use standby_kubectl::client::ApiClient;
 use tower::service_fn;
 
 pub const CLUSTERS: &str = "/apis/standby.dev/v1alpha1/namespaces/shop/standbyclusters";
 
-/// What was asked.
+/// A request that the server received.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct Call {
     pub method: Method,
     pub path: String,
     pub query: String,
@@ -30,31 +30,32 @@ pub struct Asked {
 pub struct State {
     pub objects: BTreeMap<String, Value>,
     pub texts: BTreeMap<String, String>,
-    /// Beginnings of paths that nobody may use.
+    /// Path prefixes that return 403.
     pub forbidden: Vec<&'static str>,
-    /// Whether the definitions are missing.
-    pub bare: bool,
-    /// Whether nobody is known.
-    pub unknown_caller: bool,
-    /// How many patches somebody else is faster than.
-    pub races: usize,
-    /// Merge patches that the operator writes, one before each look at a cluster after a patch.
+    /// Whether the CRDs are missing.
+    pub crds_missing: bool,
+    /// Whether every request returns 401.
+    pub unauthenticated: bool,
+    /// Number of upcoming patches that hit a conflict.
+    pub conflicts: usize,
+    /// The operator's status updates as merge patches. After the first patch, one is applied before
+    /// each get.
     pub script: VecDeque<Value>,
-    /// Lines of the next watch.
+    /// Events returned by the next watch.
     pub events: Vec<Value>,
-    pub asked: Vec<Asked>,
+    pub calls: Vec<Call>,
     patched: bool,
 }
 
-/// The server and its client.
+/// A shared handle to the server.
 #[derive(Clone, Default)]
 pub struct Server(Arc<Mutex<State>>);
 
 impl Server {
-    /// A server with these clusters, by their names in their namespaces.
+    /// Creates a server that holds these clusters.
     pub fn with(clusters: &[Value]) -> Self {
         let server = Self::default();
-        server.change(|state| {
+        server.with_state(|state| {
             for cluster in clusters {
                 let path = format!(
                     "/apis/standby.dev/v1alpha1/namespaces/{}/standbyclusters/{}",
@@ -69,37 +70,37 @@ impl Server {
         server
     }
 
-    pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        change(&mut self.0.lock().expect("nobody panicked"))
+    pub fn with_state<T>(&self, access: impl FnOnce(&mut State) -> T) -> T {
+        access(&mut self.0.lock().expect("the lock is not poisoned"))
     }
 
-    pub fn shell(&self) -> Shell {
+    pub fn client(&self) -> ApiClient {
         let server = self.clone();
         let service = service_fn(move |request: Request<Body>| {
             let server = server.clone();
-            async move { Ok::<_, Infallible>(server.answer(request).await) }
+            async move { Ok::<_, Infallible>(server.respond(request).await) }
         });
-        Shell {
-            client: Client::new(service, "shop"),
+        ApiClient {
+            kube: Client::new(service, "shop"),
             namespace: "shop".into(),
         }
     }
 
-    /// What was written.
-    pub fn written(&self) -> Vec<Asked> {
-        self.change(|state| {
+    /// The patch requests received so far.
+    pub fn patches(&self) -> Vec<Call> {
+        self.with_state(|state| {
             let writes = state
-                .asked
+                .calls
                 .iter()
-                .filter(|asked| asked.method == Method::PATCH);
+                .filter(|call| call.method == Method::PATCH);
             writes.cloned().collect()
         })
     }
 
-    async fn answer(&self, request: Request<Body>) -> Response<Body> {
+    async fn respond(&self, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let bytes = body.collect().await.expect("a body").to_bytes();
-        let asked = Asked {
+        let call = Call {
             method: head.method,
             path: head.uri.path().to_owned(),
             query: head.uri.query().unwrap_or_default().to_owned(),
@@ -109,17 +110,17 @@ impl Server {
                 .get("content-type")
                 .map_or(String::new(), |value| value.to_str().expect("text").into()),
         };
-        self.change(|state| {
-            state.asked.push(asked.clone());
-            state.answer(&asked)
+        self.with_state(|state| {
+            state.calls.push(call.clone());
+            state.respond(&call)
         })
     }
 }
 
 impl State {
-    fn answer(&mut self, asked: &Asked) -> Response<Body> {
-        let path = asked.path.as_str();
-        if self.unknown_caller {
+    fn respond(&mut self, call: &Call) -> Response<Body> {
+        let path = call.path.as_str();
+        if self.unauthenticated {
             return failure(401, "Unauthorized", "Unauthorized");
         }
         if self.forbidden.iter().any(|start| path.starts_with(start)) {
@@ -129,20 +130,20 @@ impl State {
                 &format!("{path} is forbidden: User \"ada\" cannot"),
             );
         }
-        if self.bare && path.starts_with("/apis/standby.dev/") {
+        if self.crds_missing && path.starts_with("/apis/standby.dev/") {
             return text(404, "404 page not found\n");
         }
         if let Some(found) = self.texts.get(path) {
             return text(200, found);
         }
-        match asked.method {
+        match call.method {
             Method::POST if path.ends_with("/selfsubjectreviews") => json_of(
                 201,
                 &json!({"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1",
                     "metadata": {}, "status": {"userInfo": {"username": "ada@example.org"}}}),
             ),
-            Method::PATCH => self.patch(asked),
-            _ if asked.query.contains("watch=true") => self.watch(),
+            Method::PATCH => self.patch(call),
+            _ if call.query.contains("watch=true") => self.watch(),
             _ => self.get(path),
         }
     }
@@ -178,25 +179,25 @@ impl State {
         failure(404, "NotFound", &format!("{kind} not found"))
     }
 
-    fn patch(&mut self, asked: &Asked) -> Response<Body> {
-        let Some(object) = self.objects.get_mut(&asked.path) else {
+    fn patch(&mut self, call: &Call) -> Response<Body> {
+        let Some(object) = self.objects.get_mut(&call.path) else {
             return failure(404, "NotFound", "not found");
         };
         let version = object["metadata"]["resourceVersion"].as_str();
         let version: u64 = version.and_then(|text| text.parse().ok()).unwrap_or(0);
-        if self.races > 0 {
-            self.races -= 1;
+        if self.conflicts > 0 {
+            self.conflicts -= 1;
             object["metadata"]["resourceVersion"] = (version + 1).to_string().into();
             return failure(409, "Conflict", "the object has been modified");
         }
-        let given = &asked.body["metadata"]["resourceVersion"];
+        let given = &call.body["metadata"]["resourceVersion"];
         if given
             .as_str()
             .is_some_and(|given| given != version.to_string())
         {
             return failure(409, "Conflict", "the object has been modified");
         }
-        merge(object, &asked.body);
+        merge(object, &call.body);
         object["metadata"]["resourceVersion"] = (version + 1).to_string().into();
         self.patched = true;
         json_of(200, object)
@@ -213,15 +214,16 @@ impl State {
     }
 }
 
-/// Whether an object is in a list: of its folder, or of all namespaces.
+/// Whether the object at path `object` belongs to the namespaced or cluster-wide list at path
+/// `list`.
 fn listed(list: &str, object: &str) -> bool {
-    let Some((folder, _)) = object.rsplit_once('/') else {
+    let Some((directory, _)) = object.rsplit_once('/') else {
         return false;
     };
-    if folder == list {
+    if directory == list {
         return true;
     }
-    let Some((start, rest)) = folder.split_once("/namespaces/") else {
+    let Some((start, rest)) = directory.split_once("/namespaces/") else {
         return false;
     };
     let kind = rest.split_once('/').map_or("", |(_, kind)| kind);
