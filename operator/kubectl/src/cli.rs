@@ -11,14 +11,14 @@ use crate::limits;
 /// The exit codes, as shown by `--help`.
 pub const EXIT_CODES: &str = "\
 Exit codes:
-  0  done, or nothing was left to do
-  1  failed: the API server, the network, a file
-  2  wrong usage
-  3  no such cluster or node, or it is not clear which is meant
-  4  refused: it would not be safe, or the operator refused the order or let it lapse
-  5  --wait: the time was up before the operator had answered
-  6  not allowed: a right or a valid login is missing
-  7  Standby is not installed in this Kubernetes";
+  0  success, or nothing to do
+  1  API server, network or file error
+  2  invalid usage
+  3  cluster or node not found, or ambiguous
+  4  refused by the plugin or the operator, or the request became void
+  5  --wait timed out
+  6  missing permission or invalid credentials
+  7  Standby is not installed in this Kubernetes cluster";
 
 /// Inspect and operate Standby clusters.
 #[derive(Debug, Parser)]

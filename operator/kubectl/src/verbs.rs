@@ -85,8 +85,8 @@ async fn write_report<W: Write>(
         operator_namespace: args.operator_namespace.clone(),
     };
     let now = Timestamp::now();
-    let applied = report::report(client, &cluster, &options, now, args.file.as_deref()).await?;
-    output.document(&applied)?;
+    let document = report::report(client, &cluster, &options, now, args.file.as_deref()).await?;
+    output.document(&document)?;
     Ok(0)
 }
 
@@ -112,11 +112,11 @@ async fn parse_request(
             (Some(cluster), request, args.flags)
         }
         Verb::Unfence(args) => {
-            let (cluster, nodes) = selection(args.selection)?;
+            let (cluster, nodes) = resolve_nodes(args.selection)?;
             (cluster, Request::Unfence { nodes }, args.flags)
         }
         Verb::Restart(args) => {
-            let (cluster, nodes) = selection(args.selection)?;
+            let (cluster, nodes) = resolve_nodes(args.selection)?;
             let pods = Vec::new();
             (cluster, Request::Restart { nodes, pods }, args.flags)
         }
@@ -135,7 +135,7 @@ async fn parse_request(
 }
 
 /// Resolves a node selection into a cluster and its nodes (`None` for all).
-fn selection(nodes: NodeSelection) -> Result<(Option<String>, Option<Vec<String>>)> {
+fn resolve_nodes(nodes: NodeSelection) -> Result<(Option<String>, Option<Vec<String>>)> {
     if nodes.all {
         return Ok((nodes.cluster, None));
     }

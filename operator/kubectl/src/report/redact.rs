@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn ordinary_log_lines_are_unchanged() {
-        let line = r#"{"level":"info","epoch":7,"why":"the container has ended (exit code 1)"}"#;
+        let line = r#"{"level":"info","epoch":7,"why":"the container terminated (exit code 1)"}"#;
         assert_eq!(text(line), line);
     }
 }

@@ -280,7 +280,7 @@ fn fence(cluster: &StandbyCluster, nodes: &[String], stop_writes: bool) -> Resul
     Ok(note_if_paused(cluster, change))
 }
 
-/// Explains why writes would stop with all of `fenced` fenced, judging by the status.
+/// Explains why writes would stop with all of `fenced` fenced, according to the status.
 fn write_outage_reason(
     cluster: &StandbyCluster,
     status: &StandbyClusterStatus,

@@ -521,7 +521,7 @@ fn restart_finishes_when_the_new_pods_are_healthy() {
 #[test]
 fn fence_finishes_when_the_primary_steps_down_without_a_successor() {
     let stalled = cluster(&json!({"status": {"conditions": [
-        {"type": "Stalled", "status": "True", "reason": "GaveUp", "message": "nobody",
+        {"type": "Stalled", "status": "True", "reason": "GaveUp", "message": "no successor",
             "lastTransitionTime": "2026-11-21T12:00:00Z"},
     ]}}));
     let goal = Goal::Fenced {
