@@ -1,4 +1,4 @@
-//! What must hold, in the words of the rules (`docs/architecture.md`).
+//! The safety invariants. V1 to V11 refer to the rules in `docs/architecture.md`.
 
 use std::fmt;
 
@@ -6,41 +6,41 @@ use crate::log::Log;
 use crate::state::{Epoch, Id, Node, Place, State};
 use crate::steps::{Rules, time};
 
-/// A rule that was broken.
+/// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Breach {
-    /// V1: committed without a copy on a synchronous node.
-    #[error("V1: db-{} commits what is not on synchronous node db-{}", .0 + 1, .1 + 1)]
+    /// V1: an entry was committed without a copy on a synchronous node.
+    #[error("V1: db-{} commits an entry that synchronous node db-{} does not have", .0 + 1, .1 + 1)]
     NotOnSynchronous(Id, Id),
-    /// V1, V3: what was acknowledged before is not part of what is acknowledged now: it is lost.
-    #[error("V1, V3: db-{} acknowledges a history without what was acknowledged before: a write is lost", .0 + 1)]
+    /// V1, V3: the acknowledged history no longer contains an earlier acknowledged write.
+    #[error("V1, V3: db-{} acknowledges a history that omits an acknowledged write", .0 + 1)]
     HistoryLost(Id),
-    /// V4: a node that may be promoted lacks an acknowledged write.
-    #[error("V4: db-{} is complete in epoch {} and lacks an acknowledged write", .0 + 1, .1)]
+    /// V4: a node that may be promoted is missing an acknowledged write.
+    #[error("V4: db-{} is complete in epoch {} but is missing an acknowledged write", .0 + 1, .1)]
     CompleteLacks(Id, Epoch),
-    /// V6: two runs wrote the same places of the log.
-    #[error("V3, V6: db-{} opens epoch {}, which was opened before: places of the log are written twice", .0 + 1, .1)]
+    /// V3, V6: two runs of a process wrote to the same log positions.
+    #[error("V3, V6: db-{} opens epoch {} a second time, so log positions are written twice", .0 + 1, .1)]
     WrittenTwice(Id, Epoch),
-    /// V6: a follower cut what was committed.
-    #[error("V6: db-{} cuts what was committed", .0 + 1)]
+    /// V6: a follower truncated committed entries.
+    #[error("V6: db-{} truncates committed entries", .0 + 1)]
     CommittedCut(Id),
-    /// V5: a read that does not see an acknowledged write.
-    #[error("V5: db-{} may answer a read without a write that was acknowledged", .0 + 1)]
+    /// V5: a read misses an acknowledged write.
+    #[error("V5: db-{} may serve a read that misses an acknowledged write", .0 + 1)]
     StaleRead(Id),
     /// V3, V10: two views have the same epoch.
-    #[error("V3, V10: another view of epoch {0} is recorded, which nodes have stored already")]
+    #[error("V3, V10: a different view is recorded for epoch {0}, which nodes have already stored")]
     TwoViews(Epoch),
-    /// V8: a planned move drops a write that the old primary had taken.
-    #[error("V8: db-{} takes over by plan and lacks what the old primary had taken", .0 + 1)]
+    /// V8: a switchover drops a write that the old primary had accepted.
+    #[error("V8: switchover target db-{} is missing a write that the old primary accepted", .0 + 1)]
     LeftBehind(Id),
 }
 
-/// A breach and what led to it, in words.
+/// A violation and the steps that lead to it.
 #[derive(Debug)]
 pub struct Violation {
-    /// What was broken.
+    /// The violated invariant.
     pub breach: Breach,
-    /// The steps, the last one breaks the rule.
+    /// A description of each step. The last one causes the violation.
     pub steps: Vec<String>,
 }
 
@@ -53,19 +53,20 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Whether a node must hold what it acknowledged. One whose log was shortened must again once it leads or is confirmed (V11).
+/// Whether a node must hold everything it acknowledged. A node that lost its log tail is exempt
+/// until it becomes primary or a primary confirms its log (V11).
 fn is_relied_on(node: &Node) -> bool {
     node.place == Place::Here && !node.unconfirmed
 }
 
-/// Whether `other` has found the last entry in common with this primary.
+/// Whether the log of `other` is a prefix of the primary's.
 #[must_use]
 pub fn matched(state: &State, primary: Id, other: Id) -> bool {
     state.node(other).log.is_prefix_of(state.node(primary).log)
 }
 
-/// Checked when `id` commits, so that `committed` is acknowledged (V1, V6). It may do so late, when others
-/// have gone on from there; but never beside them.
+/// Checks a commit by `id` that makes `committed` acknowledged (V1, V6). The commit may be late, so
+/// that the acknowledged history already extends it, but the two must not diverge.
 pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Breach> {
     let known = state.committed;
     if !known.is_prefix_of(committed) && !committed.is_prefix_of(known) {
@@ -81,11 +82,12 @@ pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Breach> {
     Ok(())
 }
 
-/// Checked when `id` cuts its log to `to` (V6). A copy that nobody counts on may be cut: a new node that
-/// follows a primary of long ago has entries of which it does not know that they are committed.
+/// Checks the truncation of the log of `id` to `to` (V6). Only complete nodes are checked: a new
+/// node that follows a long-deposed primary may hold entries without knowing that they are
+/// committed.
 pub fn cut(state: &State, id: Id, to: Log) -> Result<(), Breach> {
     let named = state.view(state.recorded).complete();
-    // While the object is old, it is the view of the highest epoch that will be continued (V10).
+    // While the view object is stale, recovery continues from the highest stored epoch (V10).
     let later = state.view(state.highest().max(state.recorded)).complete();
     let counted = named.or(later).has(id);
     let had = state.node(id).log.common(state.committed);
@@ -95,7 +97,7 @@ pub fn cut(state: &State, id: Id, to: Log) -> Result<(), Breach> {
     Ok(())
 }
 
-/// Checked at every moment.
+/// Checks the invariants that hold in every state.
 pub fn state(state: &State, rules: &Rules) -> Result<(), Breach> {
     complete(state)?;
     if rules.bounds.reads {
@@ -109,8 +111,8 @@ pub fn state(state: &State, rules: &Rules) -> Result<(), Breach> {
     Ok(())
 }
 
-/// V3, V4: every node that the recorded view calls complete has everything that was acknowledged. Of a
-/// view that was put back to an earlier one it is not expected (V10).
+/// V3, V4: every node in the recorded complete set has every acknowledged write. This does not
+/// apply while the view object is restored to an earlier epoch (V10).
 fn complete(state: &State) -> Result<(), Breach> {
     if state.recorded == 0 || state.highest() > state.recorded {
         return Ok(());

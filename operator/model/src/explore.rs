@@ -1,5 +1,4 @@
-//! Breadth-first search through every moment that can be reached: a violation that is found is one with
-//! the fewest steps.
+//! Breadth-first search of all reachable states, which yields a shortest counterexample.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,23 +10,24 @@ use crate::steps::{Action, Rules};
 use crate::table::{Inserted, Table};
 use crate::words;
 
-/// How many moments a thread takes at a time.
+/// The number of states that a thread takes from the frontier at a time.
 const CHUNK: usize = 512;
-/// How many new moments one moment leads to at most, on average over a level: more than was ever seen.
+/// Upper bound on the average number of new successors per state in one level. It exceeds every
+/// observed value.
 const GROWTH: usize = 5;
-/// How far a search may go unless it is told otherwise.
+/// The default limit on the number of states.
 const STATES_MAX: usize = 180_000_000;
 
-/// How far a search may go.
+/// Resource limits and options of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Moments, at most.
+    /// The maximum number of states.
     pub states: usize,
-    /// Time, at most.
+    /// The maximum duration.
     pub time: Duration,
-    /// Threads.
+    /// The number of worker threads.
     pub threads: usize,
-    /// Tells each level on standard error.
+    /// Whether to print the progress of each level to standard error.
     pub talk: bool,
 }
 
@@ -42,24 +42,24 @@ impl Default for Limits {
     }
 }
 
-/// What a search found.
+/// The result of a search.
 #[derive(Debug)]
 pub struct Explored {
-    /// Moments, each counted once.
+    /// The number of distinct states.
     pub states: usize,
-    /// Steps from one to another, also to known ones.
+    /// The number of transitions, including those to known states.
     pub transitions: usize,
-    /// The most steps from the beginning.
+    /// The greatest distance from the initial state.
     pub depth: usize,
-    /// Everything within the bounds was seen.
+    /// Whether every state within the bounds was visited.
     pub complete: bool,
-    /// How long it took.
+    /// The duration of the search.
     pub time: Duration,
-    /// The first rule that was broken.
+    /// The first violation found, with its trace.
     pub violation: Option<Violation>,
 }
 
-/// A breach, and the moment it was found at.
+/// The fingerprint of a state, and the violation that a step from it causes.
 type Found = (u64, Breach);
 
 struct Level<'a> {
@@ -113,7 +113,7 @@ impl Level<'_> {
                     let mut found = self
                         .found
                         .lock()
-                        .expect("no thread panics while it holds it");
+                        .expect("no worker panics while holding the lock");
                     found.get_or_insert((from, breach));
                     self.stop.store(true, Ordering::Relaxed);
                     return;
@@ -123,10 +123,10 @@ impl Level<'_> {
     }
 }
 
-/// Sees everything that can be reached by `rules`, unless a rule is broken or a limit reached first.
+/// Visits every reachable state of `model`, stopping early at a violation or a limit.
 ///
 /// # Panics
-/// When a thread of the search does.
+/// If a worker thread panics.
 #[must_use]
 pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
     let began = Instant::now();
@@ -160,12 +160,12 @@ pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
                 .collect();
             threads
                 .into_iter()
-                .map(|thread| thread.join().expect("a thread of the search panicked"))
+                .map(|thread| thread.join().expect("a worker thread panicked"))
                 .collect()
         });
         done.transitions += level.transitions.load(Ordering::Relaxed);
         let stopped = level.stop.load(Ordering::Relaxed);
-        let found = level.found.into_inner().expect("no thread panicked");
+        let found = level.found.into_inner().expect("no worker panicked");
         let next = parts.concat();
         done.states = table.len();
         if let Some((at, breach)) = found {
@@ -175,7 +175,7 @@ pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
         }
         if limits.talk {
             eprintln!(
-                "  {} steps: {} states, {} of them new, {:.0} s",
+                "  depth {}: {} states, {} new, {:.0} s",
                 done.depth + 1,
                 done.states,
                 next.len(),
@@ -196,10 +196,10 @@ pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
     done
 }
 
-/// The way to a breach, in words, with the same names from the first step to the last.
+/// Reconstructs the trace to a violation, with consistent node names throughout.
 ///
-/// The search went through moments that were reduced. As long as the same steps are possible without
-/// that, they are told, so that logs and epochs are called what they are.
+/// The search visited reduced states. Where the same step is possible in the unreduced state, the
+/// trace describes that one, so that it shows the real logs and epochs.
 fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
     let mut way = vec![at];
     let mut key = at;
@@ -213,7 +213,7 @@ fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
     for key in way.iter().rev().skip(1) {
         let leads = |state: &State| rules.canonical(state).fingerprint() == *key;
         let step = possible(rules, &state).find(|(_, next)| leads(next));
-        let (action, next) = step.expect("it was reached by a step before");
+        let (action, next) = step.expect("the search reached this state by a step");
         let same = possible(rules, &whole).find(|(same, next)| *same == action && leads(next));
         if let Some((_, after)) = same {
             steps.push(words::step(&whole, action, &after));
@@ -232,7 +232,7 @@ fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
     };
     let last = breaks(&whole).map(|last| (last, whole));
     let last = last.or_else(|| breaks(&state).map(|last| (last, state)));
-    let ((action, outcome), before) = last.expect("the last step broke a rule before");
+    let ((action, outcome), before) = last.expect("the search found a violation from this state");
     steps.push(words::last(action, &before));
     Violation {
         breach: outcome.err().unwrap_or(breach),

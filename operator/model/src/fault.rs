@@ -1,95 +1,97 @@
-//! Deliberate faults of the model: each breaks one rule in one step, to prove that the exploration would
-//! notice (its teeth). Switched on by tests and by the command that counts them, never else.
+//! Mutants of the model. Each breaks one rule in one step, to show that the search detects it. Only
+//! tests and `cargo xtask model` enable them.
 
-/// A rule that is broken on purpose.
+/// A deliberate bug in the modeled protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fault {
-    /// V2: a node takes and acknowledges entries of a lower epoch than it has stored.
+    /// V2: a node appends and acknowledges entries of an epoch below its stored one.
     AppendFromLowerEpoch,
-    /// V2: a node goes back to a lower view.
+    /// V2: a node adopts a view with a lower epoch.
     AdoptLowerEpoch,
     /// V2: a node acts in an epoch before it has stored it, and forgets it in a crash.
     AdoptBeforeStored,
-    /// V3: a restarted primary goes on in its epoch.
+    /// V3: a restarted primary resumes in the same epoch.
     ResumeInSameEpoch,
-    /// V3: a node leads a view that can acknowledge although this run did not lead the epoch before.
+    /// V3: a node leads a view that can acknowledge, although this run did not lead the previous
+    /// epoch.
     LeadUnseenView,
-    /// V1: a view with nobody commits.
+    /// V1: the primary commits in a view that cannot acknowledge.
     CommitInBareView,
-    /// V1: the primary's own disk is enough.
+    /// V1: the primary commits as soon as its own disk has the entry.
     AcknowledgeOnOwnDisk,
-    /// V1: the primary counts what is not on its own disk.
+    /// V1: the primary commits before its own disk has the entry.
     CommitBeforeOwnDisk,
-    /// V1: a follower acknowledges what is not on its disk.
+    /// V1: a follower acknowledges an entry before it is durable.
     AcknowledgeBeforeDisk,
-    /// V1, V2: acknowledgements of an earlier epoch are counted in this one.
+    /// V1, V2: acknowledgments from an earlier epoch count in the current one.
     AcknowledgementOfEarlierEpoch,
-    /// V6: a follower keeps its own tail and appends behind it.
+    /// V6: a follower keeps its divergent tail and appends after it.
     TailKept,
-    /// V6: a follower cuts more than what differs.
+    /// V6: a follower truncates more than its divergent tail.
     TruncateCommitted,
-    /// V4: a node that was promised to be waited for is not, but is reported complete.
+    /// V4: the primary reports a pending standby as complete without waiting for it.
     PendingStandbyIgnored,
-    /// V4: a promise is taken back within the epoch.
+    /// V4: the primary stops waiting for a pending standby within the epoch.
     PromiseTakenBack,
-    /// V4: a follower with only a part of the log is reported complete.
+    /// V4: a follower with only part of the log is reported complete.
     CompleteWithPartialLog,
     /// V4: an operator records a node that the primary did not report complete.
     RecordUnreported,
-    /// V3: an operator decides on a view from its cache.
+    /// V3: an operator decides based on a cached view.
     TrustCachedView,
-    /// V3: the view is written without comparing what it replaces.
+    /// V3: the view is written without compare-and-swap.
     NoCompareAndSwap,
-    /// V3: a node outside `complete` is promoted, and nobody checks.
+    /// V3: a node outside the complete set is promoted.
     PromoteIncomplete,
-    /// V4: a new primary is recorded with a synchronous node at once.
+    /// V4: a new primary is recorded together with a synchronous node.
     NewPrimaryNotBare,
-    /// V4: a node enters `complete` in a view that cannot acknowledge.
+    /// V4: a node joins the complete set in a view that cannot acknowledge.
     CompleteGrowsInBareView,
-    /// V7: a primary drops its synchronous node without a view that says so.
+    /// V7: a primary drops its synchronous node without a recorded view.
     AloneUnrecorded,
-    /// V10: a missing view object is taken for a new cluster.
+    /// V10: a missing view object is treated as a new cluster.
     StartAfresh,
-    /// V10: a lost view is continued above what is recorded, not above what nodes have.
+    /// V10: recovery continues above the recorded epoch instead of the highest stored one.
     ContinueAboveRecorded,
-    /// V10: a lost view is continued above what the first node says that can be asked.
+    /// V10: recovery continues above the epoch of the first node that answers.
     ContinueWithoutAsking,
-    /// An empty volume takes the identity of the one that was lost.
+    /// An empty volume takes over the identity of the lost one.
     NameReused,
-    /// V5: a new primary serves although leases it granted may still hold.
+    /// V5: a new primary serves while leases that it granted may still be valid.
     ServeBeforeLeaseExpiry,
     /// V5: a restarted node forgets that it may have granted a lease.
     RestartForgetsGrants,
-    /// V5: an acknowledgement is not counted as a grant.
+    /// V5: an acknowledgment does not count as a lease grant.
     AcknowledgementGrantsNothing,
-    /// V5: the proof that one former primary ended is taken for all before it.
+    /// V5: proof that the previous primary stopped is applied to all earlier primaries.
     StopProofClearsAllGrants,
-    /// V5: the operator says that the old primary ended, and does not know it.
+    /// V5: the operator reports the old primary as stopped without proof.
     PromotedOnSuspicion,
-    /// V5: leases of the view's synchronous nodes are enough, those of promised nodes are not asked.
+    /// V5: reads need leases from the synchronous nodes only, not from pending standbys.
     LeaseBySynchronousOnly,
-    /// V2, V5: a lease is granted while a higher view is being stored, and not remembered.
+    /// V2, V5: a node grants a lease while storing a higher view, and does not remember it.
     GrantWhileStoring,
-    /// V2: a lease is granted for a lower epoch than is stored.
+    /// V2: a node grants a lease for an epoch below its stored one.
     GrantOfLowerEpoch,
-    /// V5: a primary answers reads without any lease.
+    /// V5: a primary serves reads without a lease.
     ReadWithoutLease,
-    /// V8: a primary that has stepped down still answers reads.
+    /// V8: a primary serves reads after stepping down.
     ReadAfterStepDown,
-    /// V8: a planned move does not wait until the synchronous node has everything.
+    /// V8: a switchover does not wait for the synchronous node to catch up.
     HandOverUndrained,
-    /// V11: a primary lets in a complete node that lacks what is committed.
+    /// V11: a primary accepts a complete node that is missing committed entries.
     ShortenedTakenOnTrust,
-    /// V11: the same for a node that it has reported complete, and that its view does not name yet.
+    /// V11: a primary accepts a pending standby that it has reported complete and that is now
+    /// missing committed entries.
     ReportedTakenOnTrust,
-    /// V11: a node whose log nobody has confirmed is promoted although another has more.
+    /// V11: a node with an unconfirmed log is promoted although another node has a longer one.
     ShorterLogPromoted,
-    /// V3, V11: a view that was recorded for one run of a process is led by the next.
+    /// V3, V11: a process leads a view that was recorded for its previous run.
     RunIgnored,
 }
 
 impl Fault {
-    /// Every deliberate fault.
+    /// Every mutant.
     pub const ALL: [Self; 41] = [
         Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,

@@ -1,15 +1,17 @@
-//! An exhaustive model of the view protocol (V1 to V11): nodes, operators, the API server and clients,
-//! with lost, late and repeated messages, restarts at any step, lost volumes, and a view object that is
-//! lost or put back to an earlier one.
+//! An explicit-state model checker for the view protocol (V1 to V11).
 //!
-//! - [`state`]: one moment of everything, in about 80 bytes; [`log`], [`views`]: its parts;
-//! - [`steps`]: every step from a moment; [`fault`]: rules broken on purpose;
-//! - [`check`]: what must hold at each; [`words`]: how it was broken, in words;
-//! - [`explore`]: all moments, breadth first; `reduce`, [`symmetry`], [`table`]: what makes that small;
-//! - [`runs`]: the bounds that are explored.
+//! It models nodes, operators, the API server and clients. Messages may be lost, delayed or
+//! duplicated, processes may restart at any step, volumes may be lost, and the view object may be
+//! lost or restored from a backup.
 //!
-//! Views and the rules for changing them are the product's own code. The rest is an abstraction, which
-//! `tests/refinement` holds against the product's replica and planner. It is never part of the product.
+//! - [`state`], [`log`], [`views`]: the state of the whole system, in about 80 bytes.
+//! - [`steps`], [`mutant`]: the transitions, and deliberate bugs in them.
+//! - [`invariants`], [`trace`]: the safety checks, and readable counterexamples.
+//! - [`explore`]: the breadth-first search. `reduce`, [`symmetry`] and [`table`] keep it small.
+//! - [`runs`]: the bounds to explore.
+//!
+//! Views and their transition rules are production code. The rest is an abstraction, which
+//! `tests/refinement` checks against the real replica and planner.
 
 #![forbid(unsafe_code)]
 

@@ -1,35 +1,36 @@
-//! A log without its payloads, in 16 bits: how many entries of each epoch it holds.
+//! A log without payloads, packed into 16 bits as the number of entries per epoch.
 //!
-//! An epoch has one primary, a primary writes each index once, and a log never goes back to an earlier
-//! epoch (V6): so the counts say which entries these are. The first entry of an epoch opens it, the
-//! others are writes. That each place is written once is checked where epochs are opened, not assumed.
+//! The counts identify the entries, because an epoch has one primary, a primary writes each index
+//! once, and epochs in a log never decrease (V6). An epoch's first entry opens it, and the rest are
+//! client writes. That each position is written once is not assumed: it is checked whenever an
+//! epoch is opened.
 
 use crate::state::Epoch;
 
-/// Bits of one epoch's count.
+/// Width of one epoch's count.
 const BITS: u8 = 2;
-/// The most entries of one epoch: the one that opens it, and two writes.
+/// Maximum number of entries per epoch: the opening entry and two writes.
 pub const ENTRIES_MAX: u8 = 3;
 
-/// Entries, in order, by the epochs they were written in.
+/// A log, as the number of entries in each epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Log(pub u16);
 
-/// The first epoch of which anything is set.
+/// The lowest epoch with a bit set.
 fn first_epoch(bits: u16) -> Epoch {
     let [low, ..] = (bits.trailing_zeros() / u32::from(BITS)).to_le_bytes();
     low
 }
 
 impl Log {
-    /// How many entries of `epoch` it holds.
+    /// The number of entries from `epoch`.
     #[must_use]
     pub fn count(self, epoch: Epoch) -> u8 {
         let [low, _] = (self.0 >> (BITS * epoch)).to_le_bytes();
         low & ENTRIES_MAX
     }
 
-    /// The same log with `count` entries of `epoch`.
+    /// Returns this log with `count` entries from `epoch`.
     #[must_use]
     pub fn with(self, epoch: Epoch, count: u8) -> Self {
         let shift = BITS * epoch;
@@ -37,25 +38,25 @@ impl Log {
         Self(kept | (u16::from(count & ENTRIES_MAX) << shift))
     }
 
-    /// The last epoch that wrote here; zero in an empty log.
+    /// The epoch of the last entry, or zero if the log is empty.
     #[must_use]
     pub fn last_epoch(self) -> Epoch {
         (1..8).rev().find(|e| self.count(*e) > 0).unwrap_or(0)
     }
 
-    /// How many entries there are.
+    /// The total number of entries.
     #[must_use]
     pub fn len(self) -> u8 {
         (1..8).map(|epoch| self.count(epoch)).sum()
     }
 
-    /// Whether nothing was ever written.
+    /// Whether the log has no entries.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// The entries that both logs begin with.
+    /// The longest common prefix of two logs.
     #[must_use]
     pub fn common(self, other: Self) -> Self {
         let differing = self.0 ^ other.0;
@@ -68,13 +69,13 @@ impl Log {
         Self(self.0 & low).with(epoch, least)
     }
 
-    /// Whether `other` begins with all of this.
+    /// Whether this log is a prefix of `other`.
     #[must_use]
     pub fn is_prefix_of(self, other: Self) -> bool {
         self.common(other) == self
     }
 
-    /// The entries up to `count` of `epoch`, without anything later.
+    /// The prefix that ends after `count` entries of `epoch`.
     #[must_use]
     pub fn upto(self, epoch: Epoch, count: u8) -> Self {
         let low = (1_u16 << (BITS * epoch)) - 1;
@@ -82,7 +83,7 @@ impl Log {
         Self(self.0 & low).with(epoch, least)
     }
 
-    /// This log, which `whole` begins with, and the entry that follows in `whole`; none at its end.
+    /// Extends this prefix of `whole` by the next entry. Returns `None` if the logs are equal.
     #[must_use]
     pub fn next_of(self, whole: Self) -> Option<Self> {
         let differing = self.0 ^ whole.0;

@@ -1,4 +1,4 @@
-//! `cargo xtask model`: explores, counts the deliberate faults that are caught, and writes what it found.
+//! `cargo xtask model`: runs the model checker and its mutants, and reports the results.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,28 +10,28 @@ use standby_model::explore::{Explored, Limits, explore};
 use standby_model::runs;
 use standby_model::steps::{Bounds, Rules};
 
-/// Explores the model of the view protocol.
+/// Check the model of the view protocol exhaustively.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask model")]
 struct Arguments {
-    /// The full bounds instead of the quick ones: under an hour, several GB of memory.
+    /// Use the full bounds instead of the quick ones. Takes up to an hour and several GB of memory.
     #[arg(long)]
     full: bool,
-    /// Only the run of this name.
+    /// Explore only the run with this name.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
-    /// Use the reductions in every run, not only in those that are too large without: to compare.
+    /// Apply the state reductions to every run, not just the largest, for comparison.
     #[arg(long)]
     reduced: bool,
-    /// Leave out the deliberate faults.
+    /// Skip the mutants.
     #[arg(long)]
     no_mutants: bool,
-    /// Writes states, depth, time and mutants to this file.
+    /// Write state counts, depth, time and mutant results to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
-/// What all runs found together.
+/// The totals over all runs.
 #[derive(Default)]
 struct Sum {
     states: usize,
@@ -107,7 +107,7 @@ impl Sum {
         let bounds = &rules.bounds;
         let seconds = explored.time.as_secs_f64();
         eprintln!(
-            "  {} states, {} steps between them, depth {}, {seconds:.0} s, complete: {}",
+            "  {} states, {} transitions, depth {}, {seconds:.0} s, complete: {}",
             explored.states, explored.transitions, explored.depth, explored.complete
         );
         self.states += explored.states;

@@ -1,8 +1,7 @@
-//! The bounds that are explored: the quick ones with every test, the full ones by command.
+//! The bounds to explore: [`QUICK`] by default, [`FULL`] and [`FULL_REDUCED`] with `--full`.
 //!
-//! Restarts, lost, late and repeated messages, promises, operators and what they know are never bounded.
-//! Bounded are epochs, writes, and how often a volume is lost, the view object is put back and a primary
-//! goes alone.
+//! Bounds limit the number of epochs, writes and rare faults. Restarts, message loss, delay and
+//! duplication, pending standbys, and the number and staleness of operators are never bounded.
 
 use crate::fault::Fault;
 use crate::state::Left;
@@ -28,7 +27,7 @@ const SMALL: Bounds = Bounds {
     blind: false,
 };
 
-/// A failover from the first view on: four epochs, a write.
+/// A failover, starting without a view: four epochs and one write.
 pub const FAILOVER: Bounds = Bounds {
     name: "failover",
     epochs: 4,
@@ -39,7 +38,7 @@ pub const FAILOVER: Bounds = Bounds {
     ..SMALL
 };
 
-/// Everything that can go wrong, within three epochs.
+/// A lost volume and a lost or restored view object, within three epochs.
 pub const FAULTS: Bounds = Bounds {
     name: "faults",
     left: Left {
@@ -51,7 +50,7 @@ pub const FAULTS: Bounds = Bounds {
     ..SMALL
 };
 
-/// Two failovers of a pair that stands in epoch 2.
+/// Two failovers, starting from a primary and standby in epoch 2.
 pub const AGAIN: Bounds = Bounds {
     name: "again",
     epochs: 4,
@@ -64,7 +63,7 @@ pub const AGAIN: Bounds = Bounds {
     ..SMALL
 };
 
-/// A primary's volume is put back while it is down, around a failover of a pair.
+/// The primary's volume is rolled back while it is down, around a failover.
 pub const PUT_BACK: Bounds = Bounds {
     name: "put back",
     epochs: 4,
@@ -78,7 +77,7 @@ pub const PUT_BACK: Bounds = Bounds {
     ..SMALL
 };
 
-/// Leases and reads around a failover of a pair (V5).
+/// Leases and reads around a failover (V5).
 pub const READS: Bounds = Bounds {
     name: "reads",
     epochs: 4,
@@ -91,7 +90,7 @@ pub const READS: Bounds = Bounds {
     ..SMALL
 };
 
-/// Leases around two failovers: an old primary may hold one that was granted two epochs ago.
+/// Leases around two failovers: an old primary may hold a lease from two epochs ago.
 pub const OLD_LEASES: Bounds = Bounds {
     name: "old leases",
     epochs: 6,
@@ -99,7 +98,7 @@ pub const OLD_LEASES: Bounds = Bounds {
     ..READS
 };
 
-/// Leases while the synchronous node is replaced and its successor promoted.
+/// Leases while the synchronous node is replaced and its replacement is promoted.
 pub const MORE_LEASES: Bounds = Bounds {
     name: "more leases",
     epochs: 5,
@@ -107,7 +106,7 @@ pub const MORE_LEASES: Bounds = Bounds {
     ..READS
 };
 
-/// A planned switchover, with leases and reads (V8).
+/// A switchover, with leases and reads (V8).
 pub const SWITCHOVER: Bounds = Bounds {
     name: "switchover",
     left: Left {
@@ -117,7 +116,7 @@ pub const SWITCHOVER: Bounds = Bounds {
     ..READS
 };
 
-/// Any log loses any end, around a failover of a pair (V11).
+/// Any one log loses a durable tail of any length, around a failover (V11).
 pub const SHORTENED: Bounds = Bounds {
     name: "shortened",
     left: Left {
@@ -128,12 +127,12 @@ pub const SHORTENED: Bounds = Bounds {
     ..AGAIN
 };
 
-/// Within two minutes.
+/// The default runs. Together they take under two minutes.
 pub const QUICK: [Bounds; 7] = [
     FAILOVER, FAULTS, AGAIN, PUT_BACK, READS, SWITCHOVER, SHORTENED,
 ];
 
-/// A failover from the first view on, with two writes.
+/// [`FAILOVER`] with two writes.
 pub const FULL_FAILOVER: Bounds = Bounds {
     name: "full failover",
     left: Left {
@@ -143,7 +142,7 @@ pub const FULL_FAILOVER: Bounds = Bounds {
     ..FAILOVER
 };
 
-/// Three epochs from the first view on, with everything that can go wrong and two writes.
+/// [`FAULTS`] with two writes and a primary that goes alone.
 pub const FULL_FAULTS: Bounds = Bounds {
     name: "full faults",
     left: Left {
@@ -156,7 +155,7 @@ pub const FULL_FAULTS: Bounds = Bounds {
     ..SMALL
 };
 
-/// A pair in epoch 2, two epochs more, two writes: a volume is lost, and a primary goes alone.
+/// Epochs 2 to 4 with two writes, a lost volume and a primary that goes alone.
 pub const FULL_LOSS: Bounds = Bounds {
     name: "full loss",
     left: Left {
@@ -168,7 +167,7 @@ pub const FULL_LOSS: Bounds = Bounds {
     ..AGAIN
 };
 
-/// The same, and the view object is lost or put back.
+/// Epochs 2 to 4 with two writes and a lost or restored view object.
 pub const FULL_RESTORE: Bounds = Bounds {
     name: "full restore",
     left: Left {
@@ -179,7 +178,7 @@ pub const FULL_RESTORE: Bounds = Bounds {
     ..AGAIN
 };
 
-/// A volume is lost and the view object is lost or put back, with two writes.
+/// Epochs 2 to 4 with two writes, a lost volume and a lost or restored view object.
 pub const FULL_BOTH: Bounds = Bounds {
     name: "full both",
     left: Left {
@@ -191,30 +190,28 @@ pub const FULL_BOTH: Bounds = Bounds {
     ..AGAIN
 };
 
-/// Leases and reads around two changes of the primary.
+/// Leases and reads around two changes of primary.
 pub const FULL_READS: Bounds = Bounds {
     name: "full reads",
     epochs: 5,
     ..READS
 };
 
-/// Everything that can go wrong, from the first view on: four epochs, two writes, a volume is lost, the
-/// view object is lost or put back, and a primary goes alone.
+/// [`FULL_FAULTS`] with four epochs.
 pub const FULL_ALL: Bounds = Bounds {
     name: "full all",
     epochs: 4,
     ..FULL_FAULTS
 };
 
-/// The same as [`FULL_BOTH`] with one epoch more: a volume is lost and the view object put back around two
-/// failovers.
+/// [`FULL_BOTH`] with five epochs, enough for two failovers.
 pub const FULL_FIVE: Bounds = Bounds {
     name: "full five",
     epochs: 5,
     ..FULL_BOTH
 };
 
-/// By command, in order of their size: every moment and every step told apart.
+/// The `--full` runs that need no state reductions, smallest first.
 pub const FULL: [Bounds; 5] = [
     FULL_FAILOVER,
     FULL_READS,
@@ -223,10 +220,10 @@ pub const FULL: [Bounds; 5] = [
     FULL_FAULTS,
 ];
 
-/// By command, and too large without the reductions ([`crate::steps::Rules::reduced`]).
+/// The `--full` runs that are too large without the reductions ([`crate::steps::Model::reduced`]).
 pub const FULL_REDUCED: [Bounds; 3] = [FULL_BOTH, FULL_ALL, FULL_FIVE];
 
-/// The bounds within which each deliberate fault must be caught.
+/// Each mutant, with the bounds within which it must be caught.
 #[must_use]
 pub fn teeth() -> Vec<(Fault, Bounds)> {
     Fault::ALL

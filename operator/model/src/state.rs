@@ -1,8 +1,7 @@
-//! What a moment of the whole system is made of, small enough to keep millions of them: nodes, the
-//! recorded view and those before it, what operators were told, what was acknowledged.
+//! The state of the whole system, compact enough to keep millions in memory.
 //!
-//! What is in flight is not kept: [`crate::steps`] says why a message that arrives late, twice or
-//! never is one of the steps all the same.
+//! Messages in flight are not part of the state. [`crate::steps`] explains why delayed, duplicated
+//! and lost messages are still covered.
 
 use std::hash::Hash;
 
@@ -11,128 +10,130 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::log::Log;
 use crate::views::Code;
 
-/// Nodes by identity (name **and** volume): three, and the replacement that may come.
+/// The number of node identities (name **and** volume): three, plus one replacement.
 pub const NODES: usize = 4;
-/// The highest epoch that fits, and the place of epoch zero.
+/// The number of epochs that fit, including epoch zero.
 pub const EPOCHS: usize = 8;
-/// What the timeline holds at most: a lease and a note for each pair of nodes, and for each start.
+/// Capacity of the timeline: a lease and a note for each pair of nodes, and a note for each start.
 pub const TIMELINE: usize = 32;
 
-/// A node.
+/// A node's index.
 pub type Id = u8;
-/// An epoch; zero: none yet.
+/// An epoch. Zero means none.
 pub type Epoch = u8;
 
-/// A set of nodes, a bit each.
+/// A set of nodes, as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Set(pub u8);
 
 impl Set {
-    /// Nobody.
+    /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// Just this one.
+    /// The set that contains only `id`.
     #[must_use]
     pub fn of(id: Id) -> Self {
         Self(1 << id)
     }
 
-    /// Whether it is in here.
+    /// Whether the set contains `id`.
     #[must_use]
     pub fn has(self, id: Id) -> bool {
         self.0 & (1 << id) != 0
     }
 
-    /// With it.
+    /// Returns the set with `id` added.
     #[must_use]
     pub fn with(self, id: Id) -> Self {
         Self(self.0 | (1 << id))
     }
 
-    /// Without it.
+    /// Returns the set with `id` removed.
     #[must_use]
     pub fn without(self, id: Id) -> Self {
         Self(self.0 & !(1 << id))
     }
 
-    /// Both together.
+    /// The union of two sets.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Whether all of it is in `other`.
+    /// Whether this set is a subset of `other`.
     #[must_use]
     pub fn within(self, other: Self) -> bool {
         self.0 & !other.0 == 0
     }
 
-    /// Whether nobody is in here.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Everybody in here, in order.
+    /// The members, in ascending order.
     pub fn iter(self) -> impl Iterator<Item = Id> {
         (0..8).filter(move |id| self.has(*id))
     }
 }
 
-/// Whether there is such a node.
+/// Whether a node exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Place {
-    /// Not yet: a replacement that was not needed so far.
+    /// A replacement that has not been needed yet.
     #[default]
     Unborn,
-    /// It runs, or will again: being down is doing nothing for a while.
+    /// The node exists. A node that is down is modeled as taking no steps.
     Here,
-    /// Its volume is gone for good.
+    /// The node's volume is permanently lost.
     Lost,
 }
 
-/// A node: what is on its volume, and what its process knows.
+/// The durable and in-memory state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node {
-    /// Whether there is one.
+    /// Whether the node exists.
     pub place: Place,
-    /// The view it has stored.
+    /// The epoch of its stored view.
     pub epoch: Epoch,
-    /// This run stored that view, and it names this node: it is primary (V3).
+    /// Whether it is primary: this run stored the view, and the view names this node (V3).
     pub leads: bool,
-    /// Its log. Of a primary's, what it has not committed may not be on its disk yet.
+    /// Its log. A primary's uncommitted entries may not be durable yet.
     pub log: Log,
-    /// Primary: how many entries of its epoch it has committed.
+    /// Primary only: the number of entries committed in its epoch.
     pub committed: u8,
-    /// Primary: whom it was told to wait for besides the view's synchronous nodes (V4).
+    /// Primary only: the pending standbys, which it waits for in addition to the view's synchronous
+    /// nodes (V4).
     pub awaits: Set,
-    /// Primary: how many entries of its epoch each node has acknowledged, two bits each.
+    /// Primary only: the number of entries of its epoch that each node has acknowledged, two bits
+    /// per node.
     pub acked: u8,
-    /// Primary that has not committed in its epoch yet: how many entries just before it may not be on its
-    /// disk. It took them as the primary before, while it stored the present view.
+    /// Primary only, until its first commit: the number of entries just before its epoch that may
+    /// not be durable. It accepted them as the previous primary, while storing the current view.
     pub loose: u8,
-    /// Primary: it serves no more in this epoch (V8).
+    /// Primary only: it has stopped serving in this epoch (V8).
     pub stepped_down: bool,
-    /// Its log was shortened, and no primary has compared it with its own since (V11).
+    /// Its log lost a durable tail, and no primary has checked the log since (V11).
     pub unconfirmed: bool,
-    /// Views up to this epoch name a run from before its log was shortened (V3).
+    /// Views up to this epoch name a run from before the tail loss (V3).
     pub earlier_run_upto: Epoch,
 }
 
 impl Node {
-    /// How many entries of this primary's epoch `id` has acknowledged to it.
+    /// The number of entries of this primary's epoch that `id` has acknowledged.
     #[must_use]
     pub fn acked_by(&self, id: Id) -> u8 {
         (self.acked >> (2 * id)) & 3
     }
 
-    /// Notes what `id` acknowledges.
+    /// Records an acknowledgment from `id`.
     pub fn note_ack(&mut self, id: Id, count: u8) {
         self.acked = (self.acked & !(3 << (2 * id))) | ((count & 3) << (2 * id));
     }
 
-    /// Is no primary any more.
+    /// Drops the primary role and its in-memory state.
     pub fn resign(&mut self) {
         self.leads = false;
         self.committed = 0;
@@ -142,68 +143,68 @@ impl Node {
         self.stepped_down = false;
     }
 
-    /// What this primary has committed, and all before it.
+    /// The committed prefix of this primary's log.
     #[must_use]
     pub fn committed_log(&self) -> Log {
         self.log.upto(self.epoch, self.committed)
     }
 }
 
-/// What may still happen, by the bounds.
+/// How many more times each bounded event may happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Left {
-    /// Writes.
+    /// Client writes.
     pub writes: u8,
-    /// Volumes that are lost.
+    /// Lost volumes.
     pub losses: u8,
-    /// Times that the view object is lost or restored from a backup.
+    /// Losses or restores of the view object.
     pub restores: u8,
-    /// Times that a primary goes alone.
+    /// Transitions to a view in which the primary acknowledges alone.
     pub alone: u8,
-    /// Times that a primary's volume is put back to what it was before it stored its view.
+    /// Rollbacks of a primary's volume to before it stored its view.
     pub put_back: u8,
-    /// Times that a primary steps down.
+    /// Step-downs of a primary.
     pub step_downs: u8,
-    /// Times that a log loses an end that was acknowledged.
+    /// Losses of an acknowledged log tail.
     pub shortenings: u8,
 }
 
-/// One moment of everything.
+/// One state of the whole system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct State {
     /// The nodes.
     pub nodes: [Node; NODES],
-    /// The view of each epoch, as long as somebody may act on it.
+    /// The view of each epoch, kept as long as a node or operator can still act on it.
     pub views: [Code; EPOCHS],
-    /// The epoch that the view object holds; zero without one.
+    /// The epoch in the view object, or zero if there is no object.
     pub recorded: Epoch,
-    /// Whom the primary of the recorded view has reported as complete, to any operator at any time.
+    /// The nodes that the recorded view's primary has ever reported complete, to any operator.
     pub reported: Set,
-    /// The same of earlier epochs: only for operators that break the rules.
+    /// The nodes reported complete in earlier epochs. Only mutants use this.
     pub reported_before: Set,
-    /// Everything acknowledged so far, in order.
+    /// The log of all acknowledged entries.
     pub committed: Log,
-    /// Epochs that were opened by somebody, a bit each.
+    /// The epochs that have been opened, as a bit mask.
     pub opened: u8,
-    /// What may still happen.
+    /// The remaining budget.
     pub left: Left,
-    /// Leases and what holds them up: see [`crate::steps::time`].
+    /// Outstanding leases and the waits they cause. See [`crate::steps::time`].
     pub timeline: [u8; TIMELINE],
 }
 
 impl State {
-    /// A node.
+    /// A node's index.
     #[must_use]
     pub fn node(&self, id: Id) -> &Node {
         &self.nodes[usize::from(id)]
     }
 
-    /// A node, to change it.
+    /// The node with this index, mutably.
     pub fn node_mut(&mut self, id: Id) -> &mut Node {
         &mut self.nodes[usize::from(id)]
     }
 
-    /// Every node that is here.
+    /// The nodes that exist.
     pub fn here(&self) -> impl Iterator<Item = Id> + use<> {
         let places = self.nodes.map(|node| node.place);
         (0_u8..)
@@ -224,7 +225,7 @@ impl State {
         self.view(self.node(id).epoch)
     }
 
-    /// The highest epoch that a node has stored.
+    /// The highest epoch that any node has stored.
     #[must_use]
     pub fn highest(&self) -> Epoch {
         self.here()
@@ -233,9 +234,10 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// Forgets what nobody can act on any more, so that moments that differ in nothing else are one.
+    /// Drops information that can no longer affect any step, so that equivalent states compare
+    /// equal.
     pub fn tidy(&mut self) {
-        // A replacement begins at nothing, and may be told any view.
+        // A replacement starts without a view, and any view may be pushed to it.
         let birth = self.left.losses + self.left.shortenings > 0
             || self.nodes.iter().any(|node| node.unconfirmed);
         let stored = self.here().map(|id| self.node(id).epoch).min();
@@ -253,8 +255,8 @@ impl State {
                 let view = self.view(node.epoch);
                 let waited = Set(node.awaits.0 & !view.synchronous().0);
                 self.nodes[id].awaits = waited;
-                // In a view with nobody that was overtaken a primary can do nothing any more, unless the
-                // object is put back to it.
+                // The primary of a superseded view that cannot acknowledge can do nothing more,
+                // unless the view object is restored to that view.
                 let overtaken = node.epoch < self.recorded && self.left.restores == 0;
                 if overtaken && !view.can_acknowledge() {
                     self.nodes[id].awaits = Set::NONE;
@@ -264,8 +266,7 @@ impl State {
         }
     }
 
-    /// 64 bits that stand for this moment. Two moments share them by accident with a probability of
-    /// 2^-64.
+    /// A 64-bit hash of the state. Two different states collide with probability 2^-64.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         let mut bytes = [0_u8; 6 * NODES + 2 * EPOCHS + 8 + TIMELINE];
@@ -307,7 +308,7 @@ impl State {
         for item in self.timeline {
             put(item);
         }
-        // Zero means "free" in the table.
+        // Zero marks a free slot in the table.
         xxh3_64(&bytes).max(1)
     }
 }

@@ -1,13 +1,13 @@
-//! Nodes differ by what they are and hold, not by their names. Of all moments that differ in names alone
-//! one is kept: nodes are put in an order of what can be said of each without naming others.
+//! Symmetry reduction: keeps one representative of all states that differ only in node names.
 //!
-//! Of nodes of which the same can be said, every order is tried, and the least moment kept.
+//! Nodes are sorted by a signature that does not depend on names. Among nodes with equal
+//! signatures, every permutation is tried and the smallest state is kept.
 
 use crate::state::{EPOCHS, Id, NODES, Node, Set, State};
 use crate::steps::time;
 use crate::views::Code;
 
-/// What can be said of a node without naming others.
+/// The properties of a node that do not refer to other nodes.
 fn portrait(state: &State, id: Id) -> u64 {
     let node = state.node(id);
     let mut roles: u64 = 0;
@@ -27,7 +27,7 @@ fn portrait(state: &State, id: Id) -> u64 {
     (own << 24) | roles
 }
 
-/// How the primaries see it, by their portraits.
+/// A hash of what each primary knows about the node, keyed by the primaries' signatures.
 fn seen(state: &State, id: Id, portraits: &[u64; NODES]) -> u64 {
     let mut sum: u64 = 0;
     for (other, portrait) in state.nodes.iter().zip(portraits) {
@@ -69,7 +69,7 @@ fn rename_node(node: Node, to: [Id; NODES]) -> Node {
     renamed
 }
 
-/// The moment that is kept for `state`.
+/// The representative of all states that are symmetric to `state`.
 #[must_use]
 pub fn canonical(state: &State) -> State {
     let mut portraits = [0; NODES];
@@ -86,7 +86,8 @@ pub fn canonical(state: &State) -> State {
     let mut least = named(state, order);
     let mut others = [order; 24];
     let mut used = 1;
-    // Every order of nodes that are alike: each is put in each place among those before it.
+    // Enumerate the permutations of equal nodes by inserting each at every position among its equal
+    // predecessors.
     for place in 1..NODES {
         let before = used;
         for known in 0..before {
@@ -106,7 +107,7 @@ pub fn canonical(state: &State) -> State {
     least
 }
 
-/// The moment with nodes in this order.
+/// Returns the state with its nodes arranged in `order`.
 fn named(state: &State, order: [Id; NODES]) -> State {
     if order == [0, 1, 2, 3] {
         return *state;
@@ -118,7 +119,7 @@ fn named(state: &State, order: [Id; NODES]) -> State {
     renamed(state, to)
 }
 
-/// The same moment with other names.
+/// Returns the state with each node `id` renamed to `to[id]`.
 #[must_use]
 pub fn renamed(state: &State, to: [Id; NODES]) -> State {
     let mut next = *state;

@@ -1,19 +1,19 @@
-//! The set of moments that were seen, as 64-bit fingerprints, each with the one it was reached from.
-//! Open addressing over atomics: threads insert without locks.
+//! The set of visited states, as 64-bit fingerprints with a parent link each. It uses open
+//! addressing over atomics, so threads insert without locks.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// Slots at the beginning.
+/// The initial number of slots.
 const SLOTS_MIN: usize = 1 << 16;
-/// The fullest a table gets, in percent of its slots, before it grows.
+/// The load factor, in percent, above which the table grows.
 const FULL_PERCENT: usize = 70;
 
-/// What inserting found.
+/// The result of an insertion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inserted {
-    /// It was not known.
+    /// The key was not present.
     New,
-    /// It was.
+    /// The key was already present.
     Known,
 }
 
@@ -48,34 +48,34 @@ impl Default for Table {
 }
 
 impl Table {
-    /// How many are in it.
+    /// The number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Whether none is.
+    /// Whether the table has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many slots there are; a slot takes 16 bytes.
+    /// The number of slots. Each takes 16 bytes.
     #[must_use]
     pub fn slots(&self) -> usize {
         self.slots.len()
     }
 
     fn start(&self, key: u64) -> usize {
-        // The high bits choose the slot; the table is a power of two.
+        // The high bits select the slot. The table's size is a power of two.
         let bits = self.slots.len().trailing_zeros();
-        usize::try_from(key >> (64 - bits)).expect("fewer bits than a pointer has")
+        usize::try_from(key >> (64 - bits)).expect("a slot index fits in usize")
     }
 
-    /// Puts `key` in, reached from `parent`.
+    /// Inserts `key`, which was reached from `parent`.
     ///
     /// # Panics
-    /// When the table is full: [`Table::reserve`] was told too little.
+    /// If the table is full because [`Table::reserve`] was given too small a number.
     pub fn insert(&self, key: u64, parent: u64) -> Inserted {
         let mask = self.slots.len() - 1;
         let mut at = self.start(key);
@@ -94,10 +94,10 @@ impl Table {
                 Err(_) => at = (at + 1) & mask,
             }
         }
-        panic!("the table of seen states is full");
+        panic!("the table of visited states is full");
     }
 
-    /// What `key` was reached from; none if it is not in here.
+    /// The parent of `key`, or `None` if the key is absent.
     #[must_use]
     pub fn parent(&self, key: u64) -> Option<u64> {
         let mask = self.slots.len() - 1;
@@ -112,7 +112,7 @@ impl Table {
         }
     }
 
-    /// Makes room for so many more.
+    /// Reserves capacity for `more` additional keys.
     pub fn reserve(&mut self, more: usize) {
         let wanted = (self.len() + more) * 100 / FULL_PERCENT;
         let count = wanted.next_power_of_two();

@@ -1,6 +1,7 @@
-//! Views in 11 bits, and which may follow which. The rules are not written a third time: every change
-//! the model knows was made by [`standby_core::View`] itself and let through by its
-//! [`View::check_successor`] and by [`check_change`], which says what the API server refuses.
+//! Views packed into 11 bits, and the table of allowed view changes.
+//!
+//! The model does not reimplement the rules. [`standby_core::View`] produces every change, and both
+//! [`View::check_successor`] and [`check_change`] (the API server's validation) must accept it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,20 +11,21 @@ use standby_core::{ClusterId, Epoch, NodeId, View};
 
 use crate::state::{Id, NODES, Set};
 
-/// A view: primary, synchronous nodes, alone, complete nodes. Its epoch is where it stands.
+/// A view without its epoch: the primary, the synchronous nodes, the alone flag and the complete
+/// set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Code(pub u16);
 
-/// A change of view that an operator may want.
+/// A view change that an operator may attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Wish {
-    /// This one becomes primary, with nobody yet.
+    /// Promote this node, with no synchronous node yet.
     Promote(Id),
-    /// The same primary, with exactly these.
+    /// Keep the primary and set its synchronous nodes.
     Synchronous(Set),
-    /// The same primary, alone (V7).
+    /// Keep the primary and let it acknowledge alone (V7).
     Alone,
-    /// This one goes on in a view that was lost (V10).
+    /// Recover a lost view with this node as primary (V10).
     Recover(Id),
 }
 
@@ -31,7 +33,7 @@ impl Code {
     /// No view.
     pub const NONE: Self = Self(0);
 
-    /// A view of these parts, whatever the rules say of it.
+    /// Packs a view without validating it.
     #[must_use]
     pub fn new(primary: Id, synchronous: Set, alone: bool, complete: Set) -> Self {
         let parts = u16::from(primary)
@@ -46,7 +48,7 @@ impl Code {
         low & mask
     }
 
-    /// Whether there is a view.
+    /// Whether this is a view rather than [`Self::NONE`].
     #[must_use]
     pub fn is_some(self) -> bool {
         self != Self::NONE
@@ -76,20 +78,20 @@ impl Code {
         Set(self.byte(7, 15))
     }
 
-    /// Whether anything can be acknowledged in it (V1).
+    /// Whether writes can be acknowledged in this view (V1).
     #[must_use]
     pub fn can_acknowledge(self) -> bool {
         self.alone() || !self.synchronous().is_empty()
     }
 }
 
-/// The identity that stands for a node of the model.
+/// The real identity of a model node.
 #[must_use]
 pub fn node_id(id: Id) -> NodeId {
     NodeId::new(format!("db-{}", id + 1), format!("{:016x}", id + 1))
 }
 
-/// The cluster of the model.
+/// The ID of the modeled cluster.
 #[must_use]
 pub fn cluster_id() -> ClusterId {
     ClusterId("model".into())
@@ -99,7 +101,7 @@ fn names(set: Set) -> BTreeSet<NodeId> {
     set.iter().map(node_id).collect()
 }
 
-/// The real view that a code stands for.
+/// Unpacks a view.
 #[must_use]
 pub fn to_view(code: Code, epoch: u64) -> View {
     View {
@@ -114,7 +116,7 @@ pub fn to_view(code: Code, epoch: u64) -> View {
     }
 }
 
-/// The code of a real view; `ids` says which node of the model each is.
+/// Packs a real view. `ids` maps real identities to model nodes.
 pub fn to_code(view: &View, ids: impl Fn(&NodeId) -> Option<Id>) -> Option<Code> {
     let set = |nodes: &BTreeSet<NodeId>| {
         let mut set = Set::NONE;
@@ -131,7 +133,7 @@ pub fn to_code(view: &View, ids: impl Fn(&NodeId) -> Option<Id>) -> Option<Code>
     ))
 }
 
-/// Every change that the real rules let through.
+/// Every view change that the production rules allow.
 #[derive(Debug)]
 pub struct Views {
     next: HashMap<(Code, Wish), Code>,
@@ -169,7 +171,7 @@ fn made_by_the_core(view: &View, wish: Wish) -> View {
     }
 }
 
-/// Whether the core's rules and the API server's let `next` follow `view`.
+/// Whether both the core and the API server allow `next` to follow `view`.
 fn allowed(view: &View, next: &View, wish: Wish) -> bool {
     let (old, mut new) = (StandbyViewSpec::from(view), StandbyViewSpec::from(next));
     if let Wish::Recover(_) = wish {
@@ -180,7 +182,7 @@ fn allowed(view: &View, next: &View, wish: Wish) -> bool {
             why: "the view object was lost".into(),
             may_lose: "nothing".into(),
         });
-        // The promoted node must have been complete in the view that is continued: the planner's rule.
+        // The planner promotes only a node that was complete in the view being recovered.
         return view.complete.contains(&next.primary) && check_change(None, &new).is_ok();
     }
     let api = check_change(Some(&old), &new).is_ok();
@@ -190,10 +192,10 @@ fn allowed(view: &View, next: &View, wish: Wish) -> bool {
 }
 
 impl Views {
-    /// Tries every change of every view there can be.
+    /// Builds the table by trying every change on every valid view.
     ///
     /// # Panics
-    /// When the core's rules and those of the API server disagree.
+    /// If the core and the API server disagree on a change.
     #[must_use]
     pub fn new() -> Self {
         let mut next = HashMap::new();
@@ -217,12 +219,12 @@ impl Views {
             let view = View::first(cluster_id(), node_id(id));
             let api = check_change(None, &StandbyViewSpec::from(&view));
             assert!(view.check_first().is_ok() && api.is_ok(), "{view}");
-            *slot = to_code(&view, own_id).expect("it names a node of the model");
+            *slot = to_code(&view, own_id).expect("the view names a model node");
         }
         Self { next, first }
     }
 
-    /// The view that `wish` makes of `code`, if the rules let it through.
+    /// The view that results from applying `change`, if the rules allow it.
     #[must_use]
     pub fn next(&self, code: Code, wish: Wish) -> Option<Code> {
         self.next.get(&(code, wish)).copied()
@@ -234,13 +236,13 @@ impl Views {
         self.first[usize::from(id)]
     }
 
-    /// How many changes are allowed.
+    /// The number of allowed changes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.next.len()
     }
 
-    /// Whether none is.
+    /// Whether no change is allowed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.next.is_empty()

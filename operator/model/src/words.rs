@@ -1,4 +1,4 @@
-//! Steps in words, for whoever reads how a rule was broken.
+//! Describes the steps of a counterexample in English.
 
 use crate::log::Log;
 use crate::state::{Epoch, Id, Set, State};
@@ -22,7 +22,7 @@ fn view(epoch: Epoch, view: Code) -> String {
     let with = if view.alone() {
         "alone".to_owned()
     } else {
-        format!("with {}", names(view.synchronous()))
+        format!("with synchronous {}", names(view.synchronous()))
     };
     format!(
         "epoch {epoch}: {} is primary {with}, complete {}",
@@ -42,7 +42,7 @@ fn log(log: Log) -> String {
     format!("[{}]", entries.join(" "))
 }
 
-/// A step from `before` to `after`.
+/// Describes a step from `before` to `after`.
 #[must_use]
 pub fn step(before: &State, action: Action, after: &State) -> String {
     let recorded = || view(after.recorded, after.view(after.recorded));
@@ -51,21 +51,21 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
         Action::First(_) => format!("an operator records the first view, {}", recorded()),
         Action::Record(Wish::Promote(id)) => {
             format!(
-                "an operator promotes {}: it records {}",
+                "an operator promotes {} and records {}",
                 name(id),
                 recorded()
             )
         }
         Action::Record(_) => format!("an operator records {}", recorded()),
         Action::Recover(_) => format!(
-            "an operator has asked every node, and continues the lost view: {}",
+            "an operator queries every node and recovers the view: {}",
             recorded()
         ),
-        Action::Commit(id) => format!("{}; acknowledged is {}", plain(action, before), {
+        Action::Commit(id) => format!("{}; the acknowledged log is {}", plain(action, before), {
             log(after.node(id).committed_log())
         }),
         Action::Adopt(id, _) if after.node(id).leads => {
-            format!("{}; it opens it: {}", plain(action, before), log_of(id))
+            format!("{} and opens the epoch: {}", plain(action, before), log_of(id))
         }
         Action::Write(id)
         | Action::Cut(id, _)
@@ -77,14 +77,14 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
         }
         Action::Broken(id, _) if after.recorded > before.recorded => {
             let _ = id;
-            format!("an operator breaks a rule: it records {}", recorded())
+            format!("a mutant operator records {}", recorded())
         }
         Action::Broken(id, _) => format!("{}: its log is {}", plain(action, before), log_of(id)),
         _ => plain(action, before),
     }
 }
 
-/// The step that broke a rule.
+/// Describes the step that caused the violation.
 #[must_use]
 pub fn last(action: Action, before: &State) -> String {
     match action {
@@ -101,40 +101,40 @@ pub fn last(action: Action, before: &State) -> String {
 fn plain(action: Action, before: &State) -> String {
     let epoch = |id: Id| before.node(id).epoch;
     match action {
-        Action::First(id) => format!("an operator names {} first", name(id)),
+        Action::First(id) => format!("an operator makes {} the first primary", name(id)),
         Action::Record(_) => "an operator records a view".into(),
         Action::Recover(id) => format!("an operator recovers the view with {}", name(id)),
         Action::Adopt(id, to) => format!("{} stores the view of epoch {to}", name(id)),
-        Action::Write(id) => format!("{} takes a write in epoch {}", name(id), epoch(id)),
-        Action::Cut(id, from) => format!("{} cuts what parts from {}", name(id), name(from)),
+        Action::Write(id) => format!("{} accepts a write in epoch {}", name(id), epoch(id)),
+        Action::Cut(id, from) => format!("{} truncates the tail that diverges from {}", name(id), name(from)),
         Action::Append(id, from) => format!(
-            "{} has an entry of {} on disk and acknowledges it in epoch {}",
+            "{} persists an entry from {} and acknowledges it in epoch {}",
             name(id),
             name(from),
             epoch(from)
         ),
         Action::Commit(id) => {
-            format!("{} commits and answers in epoch {}", name(id), epoch(id))
+            format!("{} commits and responds in epoch {}", name(id), epoch(id))
         }
         Action::Promise(id, other) => {
-            format!("{} is told to wait for {} too", name(id), name(other))
+            format!("{} starts waiting for pending standby {}", name(id), name(other))
         }
-        Action::Restart(id, _) => format!("the process of {} ends and starts again", name(id)),
+        Action::Restart(id, _) => format!("{} restarts", name(id)),
         Action::LoseVolume(id) => format!(
-            "the volume of {} is lost; an empty one takes its place",
+            "the volume of {} is lost and replaced by an empty one",
             name(id)
         ),
         Action::PutBack(id) => format!(
-            "the volume of {} is put back to what it was before it stored its view",
+            "the volume of {} is rolled back to before it stored its view",
             name(id)
         ),
         Action::StepDown(id) => format!("{} steps down", name(id)),
-        Action::Shorten(id) => format!("{} restarts without the end of its log", name(id)),
+        Action::Shorten(id) => format!("{} restarts without the tail of its log", name(id)),
         Action::Confirm(id, by) => format!("{} confirms the log of {}", name(by), name(id)),
-        Action::Discard(id, by) => format!("{} has {} begin anew", name(by), name(id)),
+        Action::Discard(id, by) => format!("{} makes {} discard its data", name(by), name(id)),
         Action::Restore(0) => "the view object is lost".into(),
         Action::Restore(to) => {
-            format!("the view object is put back to epoch {to} from a backup")
+            format!("the view object is restored to epoch {to} from a backup")
         }
         Action::Grant(id, to) => {
             format!(
@@ -144,13 +144,13 @@ fn plain(action: Action, before: &State) -> String {
                 epoch(to)
             )
         }
-        Action::Pass => "time passes: the oldest leases are over".into(),
+        Action::Pass => "the oldest leases expire".into(),
         Action::Proof(id) => format!(
-            "{} is told that the primary of epoch {} is proven to have ended",
+            "{} receives proof that the primary of epoch {} has stopped",
             name(id),
             epoch(id).saturating_sub(1)
         ),
-        Action::Broken(id, other) if id == other => format!("{} breaks a rule", name(id)),
-        Action::Broken(id, other) => format!("{} breaks a rule towards {}", name(id), name(other)),
+        Action::Broken(id, other) if id == other => format!("{} takes a mutant step", name(id)),
+        Action::Broken(id, other) => format!("{} takes a mutant step toward {}", name(id), name(other)),
     }
 }

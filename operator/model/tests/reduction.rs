@@ -1,10 +1,9 @@
-//! What the search makes one and leaves out, held against the search that does neither, where that is
-//! small enough.
+//! Checks the state reductions against the unreduced search, within bounds small enough for it.
 //!
-//! At every moment that can be reached without the reductions, a step leads to the same as the step from
-//! the moment that is kept in its place, and breaks the same rules. So nothing is hidden by what is made
-//! one; steps that are left out have their reasons where that is done, and the second test: with each
-//! rule broken on purpose, the same rules are violated.
+//! From every reachable state and from its representative, steps must lead to the same states and
+//! violate the same rules, so merging states hides nothing. Skipped steps are justified in
+//! `reduce`, and are checked by requiring that each mutant violates the same rules with and without
+//! the reductions.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -14,14 +13,14 @@ use standby_model::runs;
 use standby_model::state::{Left, State};
 use standby_model::steps::{Action, Bounds, Rules};
 
-/// What follows from a moment.
+/// The successors of a state, and the rules that its steps violate.
 #[derive(Default)]
 struct After {
     moments: HashSet<u64>,
     broken: BTreeSet<String>,
 }
 
-/// A breach without the names of nodes.
+/// The rule numbers of a violation, without node names.
 fn rule(breach: Breach) -> String {
     let text = breach.to_string();
     let rule = text.split(':').next();
@@ -42,7 +41,8 @@ fn after(rules: &Rules, state: &State) -> After {
     after
 }
 
-/// What follows from a moment after a follower has cut a tail that is cut already in the moment kept.
+/// The successors of a state after followers truncate tails that its representative has already
+/// dropped.
 fn after_cuts(rules: &Rules, state: &State) -> HashSet<u64> {
     let own = rules.canonical(state).fingerprint();
     let mut edge = vec![*state];
@@ -59,7 +59,7 @@ fn after_cuts(rules: &Rules, state: &State) -> HashSet<u64> {
     moments
 }
 
-/// Every moment within `bounds`, nothing made one but names.
+/// Visits every reachable state, applying only symmetry reduction.
 fn every_moment(rules: &Rules, mut visit: impl FnMut(&State)) {
     let start = rules.canonical(&rules.start());
     let mut seen = HashSet::from([start.fingerprint()]);
@@ -90,7 +90,7 @@ fn compare(bounds: Bounds) {
     });
 }
 
-/// The bounds of `bounds` with so many epochs and writes.
+/// Returns `bounds` with this many epochs and writes.
 fn smaller(bounds: Bounds, epochs: u8, writes: u8) -> Bounds {
     let left = Left {
         writes,
@@ -110,9 +110,8 @@ fn what_is_kept_leads_to_the_same() {
     compare(smaller(runs::FULL_LOSS, 3, 1));
 }
 
-/// The same within larger bounds.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "long: run by cargo xtask test --full"]
 fn what_is_kept_leads_to_the_same_within_the_quick_bounds() {
     compare(smaller(runs::FAILOVER, 3, 2));
     compare(smaller(runs::FULL_BOTH, 3, 1));
@@ -121,14 +120,15 @@ fn what_is_kept_leads_to_the_same_within_the_quick_bounds() {
     compare(runs::FAULTS);
 }
 
-/// The same with everything that can go wrong in four epochs, but no write besides those that open them.
+/// Covers all faults in four epochs, with no entries except those that open epochs. Takes about
+/// half an hour.
 #[test]
-#[ignore = "takes half an hour"]
+#[ignore = "long: run by cargo xtask test --full"]
 fn what_is_kept_leads_to_the_same_within_all_bounds() {
     compare(smaller(runs::FULL_ALL, 4, 0));
 }
 
-/// Every rule that is violated anywhere, going on after the first.
+/// All rules that are violated in any reachable state. The search continues past the first.
 fn violated(rules: &Rules) -> BTreeSet<String> {
     let mut violated = BTreeSet::new();
     let start = rules.canonical(&rules.start());
@@ -156,9 +156,8 @@ fn every_fault_violates_the_same_rules() {
     faults_violate_the_same(&[smaller(runs::FULL_BOTH, 3, 0)]);
 }
 
-/// The same within larger bounds.
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "long: run by cargo xtask test --full"]
 fn every_fault_violates_the_same_rules_within_larger_bounds() {
     faults_violate_the_same(&[
         smaller(runs::FAILOVER, 3, 1),
@@ -167,8 +166,9 @@ fn every_fault_violates_the_same_rules_within_larger_bounds() {
     ]);
 }
 
-/// A step that is left out may have spared a check: while the view object is old, it is not checked who is
-/// complete (V4), so that the mishap goes on until a cut shows it (V6). Without that step V4 shows it.
+/// Compares the violated rules, allowing one difference. While the view object is stale, the
+/// complete set is not checked (V4), so the bug surfaces only at a later truncation (V6). If the
+/// reductions skip that restore, it surfaces as V4 instead.
 fn alike(reduced: &BTreeSet<String>, whole: &BTreeSet<String>) -> bool {
     let mut missing = whole.difference(reduced);
     let earlier = reduced.contains("V4") && missing.all(|rule| rule == "V6");

@@ -1,4 +1,4 @@
-//! Entries that every log has, and will have, tell nothing.
+//! Reductions on logs: drops entries that cannot affect any later step.
 
 use crate::log::Log;
 use crate::state::{Node, Place, Set, State};
@@ -7,7 +7,7 @@ fn here(state: &State) -> impl Iterator<Item = &Node> {
     state.nodes.iter().filter(|n| n.place == Place::Here)
 }
 
-/// What every log begins with, and will: also after a restart, and with a replacement that may come.
+/// The prefix that all logs share now and will share after any restart or volume replacement.
 fn common(state: &State) -> Log {
     let unborn = state.nodes.iter().any(|n| n.place == Place::Unborn);
     if unborn && state.left.losses > 0 {
@@ -22,8 +22,9 @@ fn common(state: &State) -> Log {
     common.unwrap_or_default()
 }
 
-/// Entries that every log has are cut by nobody and sent to nobody. So they are left out, as far as they
-/// are of epochs that get no more: also of what is committed, which is some log's beginning.
+/// Removes the entries that all logs share, because no node truncates or replicates them. This
+/// applies only to epochs that get no more entries. It also applies to the committed history, which
+/// is a prefix of some log.
 pub(super) fn squeeze(state: &mut State, live: u8) {
     let common = common(state);
     if !common.is_prefix_of(state.committed) && !state.committed.is_prefix_of(common) {
@@ -40,8 +41,8 @@ pub(super) fn squeeze(state: &mut State, live: u8) {
     renumber(state, live);
 }
 
-/// Entries of an epoch that nobody leads or will lead may as well be of an earlier such epoch, if no log
-/// holds anything of that or of one between.
+/// Moves the entries of a dead epoch to an earlier dead epoch, if no log has entries from that
+/// epoch or any in between.
 fn renumber(state: &mut State, live: u8) {
     let used = |state: &State, epoch: u8| {
         let held = |log: Log| log.count(epoch) > 0;
@@ -65,9 +66,9 @@ fn renumber(state: &mut State, live: u8) {
     }
 }
 
-/// When no operator has a step left, a node that does not lead and cannot come to never passes on what
-/// it has. So entries that are not committed, and that no other node has which leads or can come to, are
-/// as good as cut already.
+/// Once operators have no step left, a node that is not and cannot become primary never replicates
+/// its log. Its uncommitted entries that no current or future primary has are therefore treated as
+/// already truncated.
 pub(super) fn trim_tails(state: &mut State, live: u8) {
     let mut leaders = Set::NONE;
     for (id, node) in (0_u8..).zip(&state.nodes) {

@@ -1,18 +1,19 @@
-//! Makes moments one that differ only in what can never matter again, and leaves out steps after which
-//! nothing is possible that is not possible without them. The search does this; [`Rules::steps`] does not.
+//! State-space reductions. They merge states that differ only in information that can never matter
+//! again, and skip steps that enable nothing new. The search applies them; [`Model::steps`] does
+//! not.
 //!
-//! Why each is sound is said at each. All rest on four facts:
+//! Each reduction states why it is sound. All of them rely on four facts:
 //!
-//! - what a node has stored only rises, so an epoch in which nobody leads and nobody can come to lead any
-//!   more stays so ([`Outlook::live`]);
-//! - whoever has gone on takes nothing of an earlier epoch (V2), and a follower cuts its tail before it
-//!   takes anything (V6);
-//! - operators act on the recorded view; on another only after the object was put back, and then on the
-//!   view of the highest epoch that is stored, which cannot fall below [`Outlook::base`];
-//! - whoever does nothing for ever is among what is explored. So a step that only takes abilities away,
-//!   and spares no check, can be left out: what follows it is found without it.
+//! - A node's stored epoch only increases, so an epoch that has no primary and cannot get one stays
+//!   dead ([`Outlook::live`]).
+//! - A node that has moved to a later epoch accepts nothing from an earlier one (V2), and a
+//!   follower truncates its tail before it appends (V6).
+//! - Operators act on the recorded view. After a restore of the view object they act on the view of
+//!   the highest stored epoch, which cannot fall below [`Outlook::base`].
+//! - The search includes executions in which a node stays idle forever. A step that only disables
+//!   other steps, and skips no check, can therefore be omitted.
 //!
-//! Where a deliberate fault or a volume that is put back breaks these facts, nothing is reduced.
+//! Nothing is reduced where a mutant or a volume rollback breaks these facts.
 
 mod history;
 mod primaries;
@@ -22,19 +23,19 @@ use crate::state::{Epoch, Id, Left, NODES, Node, Place, Set, State};
 use crate::steps::{Action, Rules};
 use crate::views::Code;
 
-/// What can still come of a moment.
+/// A summary of what can still happen from a state.
 #[derive(Clone, Copy, Debug)]
 struct Outlook {
-    /// The highest epoch that is stored.
+    /// The highest stored epoch.
     highest: Epoch,
-    /// The highest epoch that is stored, however many volumes are lost from now on, is not below this.
+    /// A lower bound on the highest stored epoch, even if the remaining volume losses happen.
     base: Epoch,
-    /// Epochs that somebody leads or can come to lead, a bit each. Of any other epoch no log gets a new
-    /// entry from its primary.
+    /// The epochs that have or can get a primary, as a bit mask. In any other epoch, no log
+    /// receives a new entry from a primary.
     live: u8,
-    /// The view object is current and stays so: operators never ask nodes what they have stored.
+    /// The view object is and stays current, so operators never query the nodes' stored epochs.
     current: bool,
-    /// Operators have no step left, now and ever.
+    /// Operators will never take another step.
     closing: bool,
 }
 
@@ -67,13 +68,14 @@ impl Outlook {
         self.live & (1 << epoch) != 0
     }
 
-    /// Whether it makes no difference to operators who has stored this epoch.
+    /// Whether operators never learn which nodes have stored this epoch.
     fn unasked(self, epoch: Epoch) -> bool {
         self.current || self.closing || epoch < self.base
     }
 
-    /// Whether an operator may still act on what the primary of this epoch reports: on the recorded view,
-    /// and on one that the object may be put back to, if nobody then tells that it is old.
+    /// Whether an operator may still act on reports from this epoch's primary. That is so for the
+    /// recorded view, and for a view that the object may be restored to without any node revealing
+    /// that it is stale.
     fn heard(self, state: &State, epoch: Epoch) -> bool {
         let recorded = epoch == state.recorded;
         let again = state.left.restores > 0 && epoch < state.recorded;
@@ -91,10 +93,12 @@ impl Outlook {
     }
 }
 
-/// Epochs that somebody leads or can come to lead. One that was not led is led only by the primary it
-/// names, when that stores it; and unless nothing can be acknowledged in it, only if the same run leads the
-/// epoch before (V3). A view above the recorded one and all that are stored (of an object that was put
-/// back, and a volume that was lost) is told by nobody until another is recorded in its place.
+/// The epochs that have or can get a primary.
+///
+/// An epoch gets its primary only when the named node stores the view. If the view can acknowledge,
+/// the same run must also have led the previous epoch (V3). A view above both the recorded and all
+/// stored epochs, which a restore and a volume loss can leave behind, is never pushed until another
+/// is recorded in its place.
 fn live(state: &State, rules: &Rules, last: Epoch) -> u8 {
     let mut live = 0;
     for id in state.here() {
@@ -120,7 +124,7 @@ fn live(state: &State, rules: &Rules, last: Epoch) -> u8 {
     live
 }
 
-/// Whether what the reductions rest on holds.
+/// Whether the assumptions behind the reductions hold.
 pub(crate) fn applies(state: &State, rules: &Rules) -> bool {
     let without = matches!(
         rules.fault,
@@ -142,33 +146,34 @@ pub(crate) fn applies(state: &State, rules: &Rules) -> bool {
     plain && state.left.put_back == 0 && !without && !bounds.blind && !bounds.reads
 }
 
-/// Whether nothing follows from a step that does not follow without it.
+/// Whether everything reachable after this step is also reachable without it.
 pub(crate) fn needless(state: &State, action: Action, rules: &Rules) -> bool {
     if !applies(state, rules) {
         return false;
     }
     match action {
-        // Whoever stores a view in which nobody leads any more can only do less: it follows nobody there,
-        // and no one before. If it led, it is like after a restart that loses nothing.
+        // Storing the view of a dead epoch only disables steps: the node can follow no primary in
+        // that epoch or an earlier one. If it was primary, this equals a restart that loses
+        // nothing.
         Action::Adopt(_, epoch) => {
             let outlook = Outlook::of(state, rules);
             !outlook.lives(epoch) && outlook.unasked(epoch)
         }
-        // A node that has gone on, or is lost, takes nothing from this primary any more: to wait for it
-        // means to commit less, and gains only a report, if anybody may act on that. Nor is anything gained
-        // by waiting for one that nobody counts on any more.
+        // A node that is lost or in a later epoch accepts nothing more from this primary. Waiting
+        // for it only blocks commits, and yields at most a report, which matters only if an
+        // operator may act on it. Waiting for a node that no view depends on gains nothing either.
         Action::Promise(id, other) => {
             let epoch = state.node(id).epoch;
             let outlook = Outlook::of(state, rules);
             let gone = primaries::gone(state, other, epoch) && !outlook.heard(state, epoch);
             gone || (outlook.closing && unnamed(state, other, outlook))
         }
-        // When operators have no step left, in no view will the replacement be primary, synchronous or
-        // complete, and a node that is lost is checked for nothing. If a rule is broken after it, one is
-        // also if the node just does nothing.
+        // With no operator step left, the replacement never becomes primary, synchronous or
+        // complete, and no invariant checks a lost node. Any violation after the loss is also
+        // reachable if the node stays idle.
         Action::LoseVolume(_) => Outlook::of(state, rules).closing,
-        // However old the object is, if nodes will tell that it is old, they are asked what they have.
-        // The older it is, the fewer views can still be told.
+        // If nodes will reveal that the object is stale, operators query them, however old it is.
+        // An older object only leaves fewer views that can still be pushed.
         Action::Restore(epoch) => {
             let outlook = Outlook::of(state, rules);
             let base = outlook.base.min(state.recorded);
@@ -179,7 +184,7 @@ pub(crate) fn needless(state: &State, action: Action, rules: &Rules) -> bool {
     }
 }
 
-/// The moment that stands for all from which the same can follow.
+/// The representative of all states that have the same future as `state`.
 pub(crate) fn reduced(state: &State, rules: &Rules) -> State {
     let mut next = *state;
     if !applies(state, rules) {
@@ -187,7 +192,7 @@ pub(crate) fn reduced(state: &State, rules: &Rules) -> State {
     }
     let outlook = Outlook::of(state, rules);
     if outlook.closing && outlook.live == 0 {
-        // Nobody leads, nobody can come to: nothing is committed, cut or written any more.
+        // No epoch is live, so nothing will ever be written, committed or truncated.
         return State::default();
     }
     if outlook.closing {
@@ -204,8 +209,8 @@ pub(crate) fn reduced(state: &State, rules: &Rules) -> State {
     next
 }
 
-/// Operators have no step left. So reports mean nothing, nor how often a primary may go alone and the object
-/// be put back. Volumes: see [`needless`].
+/// With no operator step left, reports no longer matter, nor do the budgets for going alone and for
+/// restores. For volume losses, see [`is_redundant`].
 fn close(state: &mut State) {
     state.left = Left {
         writes: state.left.writes,
@@ -215,8 +220,8 @@ fn close(state: &mut State) {
     state.reported_before = Set::NONE;
 }
 
-/// Of a view that operators never act on again, whom it calls complete means nothing; if nobody can lead
-/// it, nothing of it does. And whether an epoch was opened means nothing once its primary is past it.
+/// Drops the complete set of a view that operators will never act on again, and the whole view if
+/// its epoch is also dead. Forgets that an epoch was opened once its primary has moved past it.
 fn views(state: &mut State, outlook: Outlook) {
     let checked = outlook.highest <= state.recorded;
     let here = state.here().fold(Set::NONE, Set::with);
@@ -246,14 +251,16 @@ fn views(state: &mut State, outlook: Outlook) {
         state.views[at] = if lives {
             Code::new(view.primary(), view.synchronous(), view.alone(), complete)
         } else if counted {
-            // Not with nobody: its primary might seem to come to lead it.
+            // Mark it alone. In a view that cannot acknowledge, the primary would seem able to
+            // lead.
             Code::new(view.primary(), Set::NONE, true, complete)
         } else {
             Code::NONE
         };
     }
     if state.recorded < outlook.base && !checked {
-        // The object is old, and nodes will tell: it says only which views may be told by an operator.
+        // The object is stale and nodes will reveal that, so it only determines which views an
+        // operator may push.
         state.reported = Set::NONE;
         while state.recorded > 0 && !outlook.lives(state.recorded) {
             state.recorded -= 1;
@@ -261,9 +268,9 @@ fn views(state: &mut State, outlook: Outlook) {
     }
 }
 
-/// What a node has stored says whom it follows, and which views it can store. So in an epoch without a
-/// primary it may as well have stored the lowest one of which the same is true. (Not one that it could
-/// still lead.)
+/// A node's stored epoch determines which primary it follows and which views it can store. In a
+/// dead epoch it can be lowered to the lowest epoch for which both stay the same, but not to one
+/// that the node could still lead.
 fn nodes(state: &mut State, outlook: Outlook) {
     for (id, node) in (0_u8..).zip(&mut state.nodes) {
         if node.place != Place::Here || node.leads || outlook.lives(node.epoch) {
@@ -282,7 +289,7 @@ fn nodes(state: &mut State, outlook: Outlook) {
     }
 }
 
-/// Whom a view names that somebody leads or can come to lead, or whom the recorded one calls complete.
+/// The nodes named in the view of a live epoch, or complete in the recorded view.
 fn named(state: &State) -> Set {
     let views = state.views.iter().filter(|view| view.is_some());
     views.fold(Set::NONE, |named, view| {
@@ -291,16 +298,16 @@ fn named(state: &State) -> Set {
     })
 }
 
-/// Whether nobody counts on a node any more, operators having no step left.
+/// Whether no view depends on a node, given that operators have no step left.
 fn unnamed(state: &State, id: Id, outlook: Outlook) -> bool {
     let mut kept = *state;
     views(&mut kept, outlook);
     outlook.highest <= state.recorded && !named(&kept).has(id) && !state.node(id).leads
 }
 
-/// When no operator has a step left, a node matters that leads or can come to lead, that a primary's view
-/// waits for, that a primary was told to wait for and that can still have what it waits for, or that is
-/// complete. Any other can only follow, and nobody asks what it has.
+/// Drops the nodes that no longer matter once operators have no step left. A node matters if it is
+/// or can become primary, is synchronous in a primary's view, is a pending standby that can still
+/// catch up, or is complete. Any other node can only follow, and its log is never checked.
 fn bystanders(state: &mut State, outlook: Outlook) {
     if outlook.highest > state.recorded {
         return;

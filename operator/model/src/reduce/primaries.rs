@@ -1,17 +1,17 @@
-//! What primaries were acknowledged, as far as it can still matter.
+//! Reductions on the acknowledgments that primaries have received.
 
 use super::Outlook;
 use crate::state::{Epoch, Id, NODES, Place, Set, State};
 
-/// Whether a node takes nothing of this epoch any more: it is lost, or has gone on (V2).
+/// Whether a node accepts nothing more from this epoch, because it is lost or in a later one (V2).
 pub(super) fn gone(state: &State, id: Id, epoch: Epoch) -> bool {
     let node = state.node(id);
     node.place == Place::Lost || (node.place == Place::Here && node.epoch > epoch)
 }
 
-/// A primary never commits more than each node has acknowledged that it waits for and that has gone on.
-/// So acknowledgements above that count as much as that, and those of what it has committed are needed
-/// only for reports.
+/// A primary can never commit beyond what each departed node that it waits for has acknowledged, so
+/// higher acknowledgments are capped there. Acknowledgments of committed entries are kept only for
+/// reports.
 pub(super) fn reduce(state: &mut State, outlook: Outlook) {
     for at in 0..NODES {
         let node = state.nodes[at];

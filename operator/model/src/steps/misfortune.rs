@@ -1,4 +1,4 @@
-//! What goes wrong: processes end, volumes are lost, the view object is lost or put back.
+//! Fault steps: process restarts, lost or rolled-back volumes, and a lost or restored view object.
 
 use super::{Action, Out, time};
 use crate::fault::Fault;
@@ -20,10 +20,12 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
 }
 
-/// A primary loses its role for good in this epoch (V3), and of its log what is not on disk: of what it
-/// has not committed, any end. A follower has on disk what it acknowledged, and loses nothing; that
-/// leases it granted may still hold is why it waits after its start (V5), which is never less than what
-/// it would have waited without.
+/// Restarts a node.
+///
+/// A primary loses its role for the rest of the epoch (V3), and any suffix of its uncommitted
+/// entries. A follower loses nothing, because it acknowledges only durable entries. A restarted
+/// node waits out the leases it may have granted (V5), which is never shorter than the wait without
+/// a restart.
 fn restart(state: &State, id: Id, out: &mut Out) {
     let node = *state.node(id);
     let count = node.log.count(node.epoch);
@@ -70,9 +72,9 @@ fn restart(state: &State, id: Id, out: &mut Out) {
     }
 }
 
-/// While its process is down, a primary's volume is put back to what it was just before it stored its
-/// view. Only while nothing was acknowledged in that view: what a volume that was put back may lack (V11) is
-/// in `shortening`; this is about writing the same places twice (V3).
+/// Rolls a stopped primary's volume back to just before it stored its view, provided nothing was
+/// acknowledged in that view. This covers writing the same positions twice (V3); `tail_loss` covers
+/// losing acknowledged entries (V11).
 fn put_back(state: &State, id: Id, out: &mut Out) {
     let node = *state.node(id);
     if !node.leads || !state.view_of(id).can_acknowledge() || node.committed > 0 {
@@ -90,8 +92,9 @@ fn put_back(state: &State, id: Id, out: &mut Out) {
     out.step(Action::PutBack(id), next);
 }
 
-/// The volume is gone; whoever comes in its place has another identity. The last copy of what was
-/// acknowledged is not lost: that can happen to a primary that acknowledged alone, and is its price (V7).
+/// Loses a volume. Its replacement has a new identity. The last copy of an acknowledged write is
+/// never lost here: that can happen to a primary that acknowledges alone, and is the accepted cost
+/// of that mode (V7).
 fn lose(state: &State, id: Id, out: &mut Out) {
     let holds = |other: Id| state.committed.is_prefix_of(state.node(other).log);
     if !state.here().any(|other| other != id && holds(other)) {
@@ -102,7 +105,7 @@ fn lose(state: &State, id: Id, out: &mut Out) {
     out.step(Action::LoseVolume(id), next);
 }
 
-/// An empty volume has taken the place of that of `id`.
+/// Returns the state in which an empty volume has replaced that of `id`.
 pub(super) fn replaced(state: &State, id: Id, out: &Out) -> State {
     let mut next = *state;
     time::resign(&mut next, id);
@@ -120,9 +123,8 @@ pub(super) fn replaced(state: &State, id: Id, out: &Out) -> State {
     next
 }
 
-/// The object becomes what it was in an earlier epoch, or is missing. What was recorded since and no
-/// node has stored is gone: an order that was on its way since before the API server was restored does
-/// not arrive any more.
+/// Restores the view object to an earlier epoch, or deletes it. Later views that no node has stored
+/// are gone: the model assumes that a push sent before the restore does not arrive after it.
 fn restore(state: &State, out: &mut Out) {
     for epoch in 0..state.recorded {
         let kept = epoch == 0 || state.view(epoch).is_some();

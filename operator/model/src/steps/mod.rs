@@ -1,17 +1,16 @@
-//! Every step the system can take from a moment, one at a time.
+//! The transition relation: every step that the system can take from a state.
 //!
-//! Nothing is in flight between steps, and yet every message may come late, twice or never:
+//! No messages are in flight between steps, yet delayed, duplicated and lost messages are covered:
 //!
-//! - a view that was recorded may reach any node at any later time, or not at all;
-//! - an acknowledgement is noted when it is given; the primary may act on it at any later time, also
-//!   when the follower has long gone on to another epoch;
-//! - entries that arrive late arrive at a node that was matched before, so that taking them at once is
-//!   the same, and a node that has gone on refuses them (V2);
-//! - what a primary reported may be acted on by any operator at any later time, until the recorded view
-//!   changes; an operator that decided on something else fails its compare-and-swap. So it makes no
-//!   difference how many operators there are, nor how old what they know is;
-//! - a node that is down is one that takes no step. A crash loses what is in memory and what is not on
-//!   disk yet.
+//! - A recorded view may reach any node at any later time, or never.
+//! - An acknowledgment is recorded when it is sent. The primary may act on it at any later time,
+//!   even after the follower has moved to another epoch.
+//! - Delayed entries reach a node that was already matched, which is equivalent to immediate
+//!   delivery. A node in a later epoch rejects them (V2).
+//! - Any operator may act on a primary's report until the recorded view changes. After that its
+//!   compare-and-swap fails, so neither the number of operators nor the age of their knowledge
+//!   matters.
+//! - A node that is down takes no steps. A crash loses memory and whatever is not yet durable.
 
 pub mod misfortune;
 pub mod node;
@@ -29,22 +28,22 @@ use crate::state::{Epoch, Id, Left, Node, Place, Set, State};
 use crate::views::{Code, Views, Wish};
 use crate::{reduce, symmetry};
 
-/// How large a world is explored.
+/// The size of the system to explore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// In words.
+    /// The run's name, as `--only` and the JSON report use it.
     pub name: &'static str,
-    /// How many nodes there are at the beginning: three, or four.
+    /// The initial number of nodes: three or four.
     pub nodes: u8,
-    /// The highest epoch that is recorded.
+    /// The highest epoch that may be recorded.
     pub epochs: Epoch,
-    /// What may happen how often.
+    /// How often each bounded event may happen.
     pub left: Left,
-    /// Whether it begins with a pair in epoch 2 instead of without any view.
+    /// Whether to start with a primary and standby in epoch 2, instead of without a view.
     pub paired: bool,
-    /// Whether leases and reads are part of it (V5).
+    /// Whether to model leases and reads (V5).
     pub reads: bool,
-    /// Whether operators may act on a restored view object without a node telling that it is old.
+    /// Whether operators may act on a restored view object before a node reveals that it is stale.
     pub blind: bool,
 }
 
@@ -58,18 +57,18 @@ impl fmt::Display for Bounds {
         let left = self.left;
         write!(
             f,
-            "{} nodes, {begin} up to epoch {}, writes {}, volumes lost {}, view object lost or put back {}, \
-             alone {}",
+            "{} nodes, {begin} up to epoch {}, writes {}, volumes lost {}, view object lost or \
+             restored {}, alone {}",
             self.nodes, self.epochs, left.writes, left.losses, left.restores, left.alone
         )?;
         if left.put_back > 0 {
-            write!(f, ", volumes put back {}", left.put_back)?;
+            write!(f, ", volumes rolled back {}", left.put_back)?;
         }
         if left.step_downs > 0 {
             write!(f, ", step-downs {}", left.step_downs)?;
         }
         if left.shortenings > 0 {
-            write!(f, ", logs shortened {}", left.shortenings)?;
+            write!(f, ", log tails lost {}", left.shortenings)?;
         }
         if self.reads {
             f.write_str(", leases and reads")?;
@@ -78,17 +77,16 @@ impl fmt::Display for Bounds {
     }
 }
 
-/// What the steps follow.
+/// A configured model: its bounds, its mutant if any, and whether reductions apply.
 #[derive(Debug)]
 pub struct Rules {
-    /// How large the world is.
+    /// The size of the system.
     pub bounds: Bounds,
-    /// The rule that is broken on purpose.
+    /// The enabled mutant.
     pub fault: Option<Fault>,
-    /// The rules of views.
+    /// The allowed view changes.
     pub views: Views,
-    /// Whether moments are made one that differ only in what can never matter again, and steps left out
-    /// that lead to nothing new: see [`crate::reduce`].
+    /// Whether the search merges equivalent states and skips redundant steps (see `reduce`).
     pub reduced: bool,
 }
 
@@ -99,71 +97,72 @@ pub enum Action {
     First(Id),
     /// An operator records a view.
     Record(Wish),
-    /// An operator continues a lost view.
+    /// An operator recovers a lost view.
     Recover(Id),
-    /// A node stores the view of an epoch that it was told.
+    /// A node stores the view of this epoch.
     Adopt(Id, Epoch),
-    /// The primary takes a write.
+    /// The primary accepts a write.
     Write(Id),
-    /// A follower finds where its log parts from the primary's, and cuts the rest.
+    /// A follower truncates its log where it diverges from the primary's.
     Cut(Id, Id),
-    /// A follower takes the next entry, has it on disk and acknowledges.
+    /// A follower persists and acknowledges the primary's next entry.
     Append(Id, Id),
-    /// The primary commits its next entry and answers whoever waits for it.
+    /// The primary commits its next entry and responds to the client.
     Commit(Id),
-    /// The primary is told to wait for a node too.
+    /// The primary starts waiting for a pending standby.
     Promise(Id, Id),
-    /// A process ends and starts again; so many of its last entries were not on its disk.
+    /// A process restarts and loses this many entries that were not durable.
     Restart(Id, u8),
-    /// A volume is lost; an empty one takes its place.
+    /// A volume is lost and replaced by an empty one.
     LoseVolume(Id),
-    /// A primary's volume is put back to what it was before it stored its view.
+    /// A primary's volume is rolled back to before it stored its view.
     PutBack(Id),
-    /// The view object is lost, or put back to what it was.
+    /// The view object is restored to this epoch, or lost if it is zero.
     Restore(Epoch),
     /// A follower grants the primary a lease.
     Grant(Id, Id),
-    /// Time passes: the oldest leases are over, and with them what waited for that.
+    /// The oldest leases expire, which ends the waits for them.
     Pass,
-    /// A node is told that the primary before it is proven to have ended.
+    /// A node receives proof that the previous primary has stopped.
     Proof(Id),
-    /// A primary stops serving, for a planned move.
+    /// A primary stops serving, for a switchover.
     StepDown(Id),
-    /// A process ends, and its log loses an end although that was on its disk.
+    /// A process restarts and loses a log tail that was durable.
     Shorten(Id),
     /// A primary finds nothing missing in a follower's log.
     Confirm(Id, Id),
-    /// A primary finds that a follower lacks what is committed: it begins anew, as another node.
+    /// A primary finds that a follower is missing committed entries. The follower discards its data
+    /// and gets a new identity.
     Discard(Id, Id),
-    /// What only a broken rule allows.
+    /// A step that only a mutant can take.
     Broken(Id, Id),
 }
 
-/// What comes of a step.
+/// A step with its resulting state or violation.
 pub type Outcome = (Action, Result<State, Breach>);
 
-/// Collects the steps from one moment.
+/// Collects the steps from one state.
 #[derive(Debug)]
 pub struct Out<'a> {
-    /// What they follow.
+    /// The model being explored.
     pub rules: &'a Rules,
-    /// What was found so far.
+    /// The steps collected so far.
     pub found: Vec<Outcome>,
 }
 
 impl Out<'_> {
-    /// Whether that rule is broken on purpose.
+    /// Whether this mutant is enabled.
     #[must_use]
     pub fn has(&self, fault: Fault) -> bool {
         self.rules.fault == Some(fault)
     }
 
-    /// A step that breaks a rule by itself.
+    /// Adds a step that violates an invariant.
     pub fn breach(&mut self, action: Action, breach: Breach) {
         self.found.push((action, Err(breach)));
     }
 
-    /// A step to `next`, which is checked, and brought to its shortest form.
+    /// Adds a step to `next`, after normalizing that state and checking its invariants.
     pub fn step(&mut self, action: Action, mut next: State) {
         self.settle(&mut next);
         let outcome = check::state(&next, self.rules).map(|()| next);
@@ -180,7 +179,7 @@ impl Out<'_> {
 }
 
 impl Rules {
-    /// Rules without a fault.
+    /// A model without a mutant or reductions.
     #[must_use]
     pub fn new(bounds: Bounds) -> Self {
         Self {
@@ -191,21 +190,21 @@ impl Rules {
         }
     }
 
-    /// The same with the reductions.
+    /// Enables the reductions.
     #[must_use]
     pub fn reduced(mut self) -> Self {
         self.reduced = true;
         self
     }
 
-    /// The same with one rule broken.
+    /// Enables a mutant.
     #[must_use]
     pub fn broken(mut self, fault: Fault) -> Self {
         self.fault = Some(fault);
         self
     }
 
-    /// Where it begins.
+    /// The initial state.
     #[must_use]
     pub fn start(&self) -> State {
         let mut state = State {
@@ -221,11 +220,12 @@ impl Rules {
         state
     }
 
-    /// Epoch 2: `db-1` leads, `db-2` is synchronous, both have opened both epochs; nothing is committed.
+    /// Sets up epoch 2 with `db-1` as primary and `db-2` as standby. Both have the opening entries
+    /// of both epochs, and nothing is committed.
     fn pair(&self, state: &mut State) {
         let pair = Wish::Synchronous(Set::of(1));
         let view = self.views.next(self.views.first(0), pair);
-        let view = view.expect("the rules let a complete node become synchronous");
+        let view = view.expect("a complete node may become synchronous");
         let log = Log::default().with(1, 1).with(2, 1);
         for id in [0, 1] {
             *state.node_mut(id) = Node {
@@ -260,20 +260,19 @@ impl Rules {
         out.found
     }
 
-    /// Whether nothing follows from a step that does not follow without it.
+    /// Whether everything reachable after this step is also reachable without it.
     #[must_use]
     pub fn needless(&self, state: &State, action: Action) -> bool {
         self.reduced && reduce::needless(state, action, self)
     }
 
-    /// The moment that stands for `state` and all from which the same can follow, whatever nodes are
-    /// called.
+    /// The representative of `state` after the reductions and symmetry reduction.
     #[must_use]
     pub fn canonical(&self, state: &State) -> State {
         symmetry::canonical(&self.reduce(state))
     }
 
-    /// The same with the names as they are.
+    /// The representative of `state` after the reductions, keeping node names.
     #[must_use]
     pub fn reduce(&self, state: &State) -> State {
         if self.reduced {
@@ -284,7 +283,7 @@ impl Rules {
     }
 }
 
-/// The code of a view no rule would let through.
+/// Packs a view that the rules would reject.
 pub(crate) fn unchecked(primary: Id, synchronous: Set, complete: Set) -> Code {
     Code::new(primary, synchronous, false, complete)
 }

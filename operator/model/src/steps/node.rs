@@ -1,4 +1,4 @@
-//! What nodes do: store views, write, find the last common entry, append, acknowledge, commit.
+//! Node steps: store views, write, truncate, append, acknowledge and commit.
 
 use super::{Action, Out, shortening, time};
 use crate::check::{self, Breach};
@@ -21,8 +21,8 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
 }
 
-/// A recorded view may come from an operator at any time; one that is not recorded any more (the object
-/// was put back to an earlier one) only from a node that has stored it (V9).
+/// Whether the view of `epoch` can reach a node. An operator may push a recorded view at any time.
+/// A view that a restore has undone can come only from a node that stored it (V9).
 fn told(state: &State, epoch: Epoch) -> bool {
     let by_nodes = || state.here().any(|id| state.node(id).epoch == epoch);
     state.view(epoch).is_some() && (epoch <= state.recorded || by_nodes())
@@ -38,8 +38,9 @@ fn adopt(state: &State, id: Id, out: &mut Out) {
     }
 }
 
-/// The disk works in order: what was written before the view was told is on it when the view is. What a
-/// primary takes while it stores the next view may follow later.
+/// Stores a view. Disk writes are ordered, so entries written before the view arrived are durable
+/// once the view is. Entries that a primary accepts while storing the view may become durable
+/// later.
 fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
     let action = Action::Adopt(id, epoch);
     let stored = state.node(id).epoch;
@@ -56,10 +57,11 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
     node.resign();
     node.epoch = epoch;
     let view = state.view(epoch);
-    // Whoever did not lead the epoch before begins only where nothing can be acknowledged (V3).
+    // A node that did not lead the previous epoch may lead only a view that cannot acknowledge
+    // (V3).
     let may = comes_from_before || !view.can_acknowledge() || out.has(Fault::LeadUnseenView);
     if view.primary() == id && may && epoch > node.earlier_run_upto {
-        // Each epoch opens with an entry of its own (V6); it goes to disk like any other.
+        // Each epoch opens with its own entry (V6), which is persisted like any other.
         let opened = state.opened & (1 << epoch) != 0;
         if opened || node.log.last_epoch() >= epoch {
             out.breach(action, Breach::WrittenTwice(id, epoch));
@@ -89,7 +91,7 @@ fn write(state: &State, id: Id, out: &mut Out) {
     out.step(Action::Write(id), next);
 }
 
-/// Whom a primary waits for: the view's synchronous nodes and those it was told (V4).
+/// The nodes that a primary waits for: the view's synchronous nodes and the pending standbys (V4).
 fn waits_for(state: &State, id: Id, out: &Out) -> Set {
     let node = state.node(id);
     let synchronous = state.view(node.epoch).synchronous();
@@ -100,7 +102,7 @@ fn waits_for(state: &State, id: Id, out: &Out) -> Set {
     }
 }
 
-/// The next entry is committed when it is durable here and on every node that is waited for (V1).
+/// Commits the next entry once it is durable on the primary and on every node it waits for (V1).
 fn commit(state: &State, id: Id, out: &mut Out) {
     let node = *state.node(id);
     let view = state.view(node.epoch);
@@ -127,8 +129,8 @@ fn commit(state: &State, id: Id, out: &mut Out) {
     out.step(action, next);
 }
 
-/// How much of its log a primary sends to a follower: all of it to those that are waited for, what is
-/// committed to the others (V1).
+/// The part of its log that a primary sends to a follower: all of it to a node it waits for, and
+/// only the committed prefix to the others (V1).
 fn sent_to(state: &State, primary: Node, other: Id) -> Log {
     let view = state.view(primary.epoch);
     let waited = view.synchronous().or(primary.awaits).has(other);
@@ -159,7 +161,8 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     if out.has(Fault::TruncateCommitted) && !common.is_empty() {
         cut(state, id, other, common.first(common.len() - 1), out);
     }
-    // What it has already, and may not be known to the primary's present run, it acknowledges too.
+    // The acknowledgment also covers entries that the follower already had, which the primary's
+    // current run may not know about.
     let Some(log) = common.next_of(sent_to(state, primary, other)) else {
         return;
     };
@@ -176,7 +179,7 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     out.step(Action::Append(other, id), next);
 }
 
-/// A follower cuts what parts from the primary's log (V6).
+/// A follower truncates the tail that diverges from the primary's log (V6).
 fn cut(state: &State, id: Id, other: Id, to: Log, out: &mut Out) {
     let action = Action::Cut(other, id);
     if let Err(breach) = check::cut(state, other, to) {
@@ -188,7 +191,7 @@ fn cut(state: &State, id: Id, other: Id, to: Log, out: &mut Out) {
     out.step(action, next);
 }
 
-/// What [`Fault::TailKept`] does: the primary's last entry is taken behind a tail that differs.
+/// [`Mutant::TailKept`]: the follower appends the primary's entry after its divergent tail.
 fn kept(state: &State, id: Id, other: Id, out: &mut Out) {
     let (primary, follower) = (state.node(id), state.node(other));
     let count = follower.log.count(primary.epoch) + 1;
@@ -201,7 +204,7 @@ fn kept(state: &State, id: Id, other: Id, out: &mut Out) {
     out.step(Action::Broken(other, id), next);
 }
 
-/// A promise to wait ends only with the epoch (V4).
+/// Adds a pending standby. The primary waits for it until the epoch ends (V4).
 fn promise(state: &State, id: Id, other: Id, out: &mut Out) {
     let node = state.node(id);
     let view = state.view(node.epoch);

@@ -1,5 +1,5 @@
-//! What operators do, however many there are and however old what they know is: record the next view,
-//! if the recorded one is still the one they decided on.
+//! Operator steps: record the next view by compare-and-swap. They cover any number of operators
+//! with arbitrarily stale knowledge.
 
 use super::{Action, Out, shortening, unchecked};
 use crate::check::{self, Breach};
@@ -14,7 +14,7 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     let highest = state.highest();
     if highest > state.recorded {
         recover(state, highest, out);
-        // Somebody knows that the object is old, and tells (V10).
+        // Some node reveals that the object is stale (V10).
         if !out.rules.bounds.blind {
             return;
         }
@@ -41,7 +41,7 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     broken(state, view, out);
 }
 
-/// A first view is made only for volumes that never had one (V10).
+/// Records a first view, but only if no volume has ever stored one (V10).
 fn first(state: &State, out: &mut Out) {
     if state.highest() > 0 && !out.has(Fault::StartAfresh) {
         return;
@@ -59,8 +59,8 @@ fn wish(state: &State, wish: Wish, out: &mut Out) {
     }
 }
 
-/// The view object is missing or older than what nodes have: continued above the highest epoch, once
-/// every node was asked (V10).
+/// Recovers from a missing or stale view object by querying every node and continuing above the
+/// highest epoch (V10).
 fn recover(state: &State, highest: Epoch, out: &mut Out) {
     let mut from = highest;
     let mut above = highest;
@@ -109,7 +109,7 @@ pub(super) fn record(state: &State, epoch: Epoch, view: Code, action: Action, ou
         next.reported_before = known;
     }
     if state.highest() < epoch {
-        // Whoever may have opened it is lost with his volume, and nobody followed him there.
+        // Any node that opened this epoch has lost its volume, and no follower joined it.
         next.opened &= !(1 << epoch);
     }
     next.views[usize::from(epoch)] = view;
@@ -118,8 +118,9 @@ pub(super) fn record(state: &State, epoch: Epoch, view: Code, action: Action, ou
     out.step(action, next);
 }
 
-/// What primaries of the recorded view tell: whom they have seen to have everything (V4). It is told at
-/// once, and never forgotten while the view stands: whoever acts on less could have acted before.
+/// Updates the set of nodes that the recorded view's primary reports as complete (V4). A report is
+/// visible immediately and lasts as long as the view, because an operator that acts on an older
+/// report could have acted earlier.
 pub(super) fn report(state: &mut State, out: &Out) {
     let epoch = state.recorded;
     let view = state.view(epoch);
@@ -130,7 +131,8 @@ pub(super) fn report(state: &mut State, out: &Out) {
     if !primary.leads || primary.epoch != epoch {
         return;
     }
-    // Those of the view itself had everything when it was recorded, and have been waited for since.
+    // The view's synchronous nodes were in sync when it was recorded, and the primary has waited
+    // for them since.
     state.reported = state.reported.or(view.synchronous());
     let bare = !view.can_acknowledge();
     let everything = primary.committed.max(1);
@@ -149,7 +151,7 @@ pub(super) fn report(state: &mut State, out: &Out) {
     }
 }
 
-/// What operators do that break a rule.
+/// The steps of mutant operators.
 fn broken(state: &State, view: Code, out: &mut Out) {
     let (epoch, primary) = (state.recorded + 1, view.primary());
     for id in state.here() {
@@ -181,7 +183,8 @@ fn broken(state: &State, view: Code, out: &mut Out) {
     }
 }
 
-/// A decision on the view before the recorded one, written all the same.
+/// [`Mutant::NoCompareAndSwap`]: overwrites the recorded view with a decision based on the previous
+/// one.
 fn over_written(state: &State, id: Id, out: &mut Out) {
     let before = state.view(state.recorded.saturating_sub(1));
     if let Some(next) = out.rules.views.next(before, Wish::Promote(id))

@@ -1,5 +1,5 @@
-//! A log loses what it had acknowledged (V11), and what primaries and operators do about it. Never the stored epoch, and
-//! never two logs: `docs/concepts.md` says what is lost then.
+//! A log loses acknowledged entries (V11), and primaries and operators respond. The stored epoch is
+//! never lost, and only one log is affected; `docs/concepts.md` describes what is lost otherwise.
 
 use super::{Action, Out, misfortune};
 use crate::check;
@@ -27,10 +27,11 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
 }
 
-/// The primary `id` meets a follower whose log is not confirmed. Whether that must first be brought into the epoch.
+/// The handshake between primary `id` and a follower with an unconfirmed log. Returns whether
+/// replication must first bring the follower into the epoch.
 pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
     let (primary, follower) = (state.node(id), state.node(other));
-    // Before its first commit it may know of earlier ones, or not.
+    // Before its first commit, the primary may or may not know of earlier commits.
     let knows = primary.committed > 0 && !primary.committed_log().is_prefix_of(follower.log);
     if knows || !state.committed.is_prefix_of(follower.log) {
         let next = misfortune::replaced(state, other, out);
@@ -54,8 +55,8 @@ pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
     false
 }
 
-/// A log that is not confirmed leads only if no complete node has a longer one. The product waits a minute to hear them;
-/// here it waits for ever.
+/// A node with an unconfirmed log may be promoted only if no complete node has a longer one. The
+/// real operator waits a minute for their reports; the model waits forever.
 pub(super) fn may_lead(state: &State, view: Code, id: Id, out: &Out) -> bool {
     let end = |id: Id| {
         let log = state.node(id).log;

@@ -1,5 +1,5 @@
-//! A planned move (V8): the primary steps down, the synchronous node gets everything, and is promoted. The promotion is no
-//! step of its own: operators may promote a complete node at any time.
+//! Switchover (V8): the primary steps down, and the synchronous node catches up and is promoted.
+//! Promotion needs no step of its own, because operators may promote a complete node at any time.
 
 use super::{Action, Out};
 use crate::check::Breach;
@@ -20,7 +20,8 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
 }
 
-/// Once the primary says that it has drained, not even a write that was never acknowledged is dropped.
+/// Checks that once the primary reports itself drained, its standbys have every write, including
+/// unacknowledged ones.
 fn check_heirs(state: &State, id: Id, out: &mut Out) {
     let primary = state.node(id);
     if primary.epoch != state.recorded {

@@ -1,11 +1,11 @@
-//! Leases and reads (V5), with time reduced to what counts: the order of things.
+//! Leases and reads (V5), with time abstracted to the order of events.
 //!
-//! The timeline holds, in the order in which they last happened, leases ("`holder` was granted one by
-//! `granter`") and notes ("this node granted or acknowledged in that epoch", "it started"). A lease
-//! holds for a time L from when its heartbeat was sent; who noted something serves nothing as primary
-//! until L and the drift of clocks have passed since then. So when a note's time is over, so are all
-//! leases before it: things leave the timeline at its beginning. Within that order anything may take
-//! any time.
+//! The timeline lists leases ("`granter` granted one to `holder`") and notes ("this node granted or
+//! acknowledged in that epoch", or "this node started"), oldest first. A lease is valid for a time
+//! L from when its heartbeat was sent. A node with a note does not serve as primary until L plus
+//! the clock drift has passed. When a note expires, all earlier leases have therefore expired too,
+//! so items leave the timeline from the front. Within that order, anything may take any amount of
+//! time.
 
 use super::{Action, Out};
 use crate::fault::Fault;
@@ -46,31 +46,31 @@ fn keep(state: &mut State, wanted: impl Fn(u8) -> bool) {
     state.timeline = kept;
 }
 
-/// It happens now.
+/// Moves or adds `item` to the end of the timeline.
 fn put(state: &mut State, item: u8) {
     keep(state, |other| other != item);
     let free = state.timeline.iter_mut().find(|slot| **slot == 0);
     *free.expect("the bounds keep the timeline short") = item;
 }
 
-/// Notes that `id` granted a lease or acknowledged something in `epoch`; in epoch zero: started.
+/// Notes that `id` granted a lease or sent an acknowledgment in `epoch`. Epoch zero notes a start.
 pub(super) fn note(state: &mut State, out: &Out, id: Id, epoch: Epoch) {
     if out.rules.bounds.reads {
         put(state, note_of(id, epoch));
     }
 }
 
-/// The primary's leases go with its role.
+/// Drops the leases of a node that is no longer primary.
 pub(super) fn resign(state: &mut State, id: Id) {
     keep(state, |item| !is_lease(item) || holder(item) != id);
 }
 
-/// What a process knew of its grants goes with it.
+/// Drops a node's notes, which are in memory only.
 pub(super) fn forget(state: &mut State, id: Id) {
     keep(state, |item| !noted_by(item, id));
 }
 
-/// Whether a node may not serve yet.
+/// Whether a node must still wait before serving.
 pub(super) fn holds_back(state: &State, id: Id) -> bool {
     items(state).any(|item| noted_by(item, id))
 }
@@ -91,9 +91,8 @@ pub(crate) fn may_read(state: &State, id: Id, fault: Option<Fault>) -> bool {
     serves && view.can_acknowledge() && node.committed > 0 && granters.within(granted)
 }
 
-/// Brings the timeline to its shortest form. Notes at its beginning hold up nothing: no lease from
-/// before them is left. The order among leases, and among notes, between which nothing else happened
-/// means nothing.
+/// Normalizes the timeline. Leading notes are dropped, because no earlier lease remains to wait
+/// for. Adjacent leases are sorted, as are adjacent notes, because their order has no effect.
 pub(crate) fn settle(state: &mut State) {
     let first = items(state).position(is_lease);
     let line = match first {
@@ -112,7 +111,7 @@ pub(crate) fn settle(state: &mut State) {
     }
 }
 
-/// The same timeline with other names for the nodes.
+/// Returns the timeline with its nodes renamed.
 pub(crate) fn rename(line: [u8; TIMELINE], name: impl Fn(Id) -> Id) -> [u8; TIMELINE] {
     line.map(|item| {
         if item == 0 {
@@ -147,20 +146,20 @@ fn pass(state: &State, out: &mut Out) {
     out.step(Action::Pass, next);
 }
 
-/// A matched follower answers a heartbeat: a lease, and a note that it granted one.
+/// A matched follower answers a heartbeat, which grants a lease and adds a note.
 fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
     let (primary, follower) = (state.node(id), state.node(other));
     let epoch = primary.epoch;
     let lower = follower.epoch > epoch && out.has(Fault::GrantOfLowerEpoch);
     let same = follower.epoch == epoch && follower.log.is_prefix_of(primary.log);
-    // Only a view that can acknowledge answers reads.
+    // Only a view that can acknowledge serves reads.
     if !(same || lower) || !state.view(epoch).can_acknowledge() {
         return;
     }
     let mut next = *state;
     put(&mut next, lease(id, other));
     if out.has(Fault::GrantWhileStoring) {
-        // Another view is being stored: the grant slips through once more, and nobody notes it.
+        // The node is storing another view, and grants once more without a note.
         out.step(Action::Broken(other, id), next);
     }
     if !lower {
@@ -169,8 +168,8 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
     out.step(Action::Grant(other, id), next);
 }
 
-/// Whoever led the epoch before is proven not to serve any more: leases of that epoch are void, those of
-/// earlier ones were held by others.
+/// The previous epoch's primary is proven to have stopped, which voids the leases of that epoch.
+/// Leases of earlier epochs had other holders and stay valid.
 fn proof(state: &State, id: Id, out: &mut Out) {
     let epoch = state.node(id).epoch;
     let before = epoch - 1;

@@ -1,6 +1,6 @@
-//! Ties the model to the code: the product's replicas and the product's planner are driven through random
-//! schedules, and after each thing that happens the model must allow what became of it. Broken replicas
-//! show that this can fail.
+//! Refinement test: drives the real replicas and planner through random schedules, and checks after
+//! every event that the model allows the resulting state. Mutant replicas show that the check can
+//! fail.
 
 mod operators;
 
@@ -22,16 +22,16 @@ use operators::Operator;
 use projection::Pair;
 use world::World;
 
-/// Things that happen in one run.
+/// The number of events per run.
 const STEPS: usize = 800;
-/// The model has room for so many epochs.
+/// The highest epoch that the model can represent.
 const EPOCHS_MAX: u64 = 7;
-/// Entries of one epoch the model has room for.
+/// The number of entries per epoch that the model can represent.
 const ENTRIES_MAX: usize = 3;
-/// Random runs with sound replicas.
+/// The number of random runs without a mutant.
 const SEEDS: u64 = 60;
 
-/// What is counted over all runs, so that a driver that does nothing is noticed.
+/// Totals over all runs, to detect a driver that makes no progress.
 #[derive(Debug, Default)]
 struct Counts {
     recorded_by_planner: u64,
@@ -46,7 +46,7 @@ struct Driver {
     world: World,
     pair: Pair,
     operators: [Operator; 2],
-    /// Every view that may still be on its way, by epoch.
+    /// Every view that may still be in flight, by epoch.
     views: BTreeMap<u64, View>,
     recorded: Option<View>,
     replaced: bool,
@@ -153,7 +153,7 @@ impl Driver {
 
     fn operator(&mut self) {
         let which = self.rng.random_range(0..2_usize);
-        // After a restore somebody tells that the object is old: that much is assumed.
+        // The model assumes that after a restore some node reveals that the object is stale.
         let all = self.highest() > self.epoch();
         let recorded = self.recorded.clone();
         let operator = &mut self.operators[which];
@@ -163,7 +163,7 @@ impl Driver {
                 if self.rng.random_bool(0.6) {
                     self.world.tell(at, &view, await_nodes.clone());
                     self.follow(format!(
-                        "operator {which} tells {at} {view}, await {await_nodes:?}"
+                        "operator {which} pushes to {at}: {view}, await {await_nodes:?}"
                     ));
                 }
             }
@@ -193,7 +193,7 @@ impl Driver {
         }
     }
 
-    /// Somebody tells a node a view, perhaps one of long ago, and perhaps whom to wait for.
+    /// Pushes a possibly outdated view to a node, sometimes with a pending standby.
     fn tell(&mut self, at: usize) {
         let views: Vec<View> = self.views.values().cloned().collect();
         let Some(view) = views.choose(&mut self.rng) else {
@@ -206,10 +206,11 @@ impl Driver {
             await_nodes.insert(other);
         }
         self.world.tell(at, view, await_nodes.clone());
-        self.follow(format!("{at} is told {view}, await {await_nodes:?}"));
+        self.follow(format!("{at} receives {view}, await {await_nodes:?}"));
     }
 
-    /// A change that the rules allow and no planner would want: safety must not rest on that.
+    /// Records a change that the rules allow but the planner would not choose. Safety must not
+    /// depend on the planner's choices.
     fn by_hand(&mut self) {
         let Some(view) = self.recorded.clone() else {
             return;
@@ -228,11 +229,11 @@ impl Driver {
         };
         if let Some(next) = next.filter(|next| view.check_successor(next).is_ok()) {
             self.counts.recorded_by_hand += 1;
-            self.record(&next, "somebody records");
+            self.record(&next, "an administrator records");
         }
     }
 
-    /// Some of those that the primary says have everything.
+    /// A random subset of the nodes that the primary reports as in sync.
     fn reported(&mut self, view: &View) -> Option<BTreeSet<NodeId>> {
         let status = self.world.status(self.world.at(&view.primary)?)?;
         let leads = matches!(status.role, RoleKind::Primary | RoleKind::SteppedDown);
@@ -249,7 +250,7 @@ impl Driver {
 
     fn kill(&mut self, at: usize) {
         self.world.kill(at);
-        self.follow(format!("{at} ends"));
+        self.follow(format!("{at} is killed"));
         if self.rng.random_bool(0.7) {
             self.start(at);
         }
@@ -266,7 +267,7 @@ impl Driver {
         let links = self.world.links();
         if let Some((session, _)) = links.choose(&mut self.rng) {
             self.world.cut(*session);
-            self.follow(format!("{session:?} is cut"));
+            self.follow(format!("{session:?} is disconnected"));
         }
     }
 
@@ -278,7 +279,7 @@ impl Driver {
         }
     }
 
-    /// The last copy of what was acknowledged is not lost: the model's own bound.
+    /// Loses a volume. As in the model, the last copy of an acknowledged write is never lost.
     fn lose(&mut self, at: usize) {
         if self.replaced || self.rng.random_bool(0.8) {
             return;
@@ -296,7 +297,8 @@ impl Driver {
         self.world.destroy(at, new);
         for operator in &mut self.operators {
             operator.forget(at);
-            // Written now it would be as if it had been written before: nothing depends on the order.
+            // Any other pending decision may stay: writing it now equals having written it before
+            // the loss.
             if recovers || self.recorded.is_none() {
                 operator.decided = None;
             }
@@ -305,8 +307,8 @@ impl Driver {
         self.start(at);
     }
 
-    /// The object is put back, or lost. What nobody has stored since does not arrive any more, and
-    /// nobody writes what he decided before.
+    /// Restores or deletes the view object. Later views that no node has stored never arrive, and
+    /// no operator writes a decision made before the restore.
     fn restore(&mut self) {
         if self.restored || self.rng.random_bool(0.8) {
             return;
@@ -341,7 +343,7 @@ impl Driver {
         for operator in &mut self.operators {
             *operator = Operator::default();
         }
-        self.follow(format!("the view object is put back to epoch {epoch}"));
+        self.follow(format!("the view object is restored to epoch {epoch}"));
     }
 }
 
@@ -380,7 +382,7 @@ fn caught(mutant: Mutant, seeds: u64) -> Option<u64> {
     found
 }
 
-/// Seeds within which each broken replica must be noticed.
+/// The number of seeds within which each mutant must be caught.
 const MUTANT_SEEDS: u64 = 60;
 
 #[test]

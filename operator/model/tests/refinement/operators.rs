@@ -1,5 +1,5 @@
-//! Two operators with the product's planner, each with its own memory and its own, often old, reports.
-//! What they decide is written later, by compare-and-swap, as the product's shell does.
+//! Operators that run the real planner, each with its own tracker and often stale reports. As in
+//! production, a decision is written later, by compare-and-swap.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +21,12 @@ use standby_operator_core::policy::Policy;
 
 use crate::world::World;
 
-/// An operator.
+/// One operator replica.
 #[derive(Debug, Default)]
 pub struct Operator {
     memory: Tracker,
     reports: BTreeMap<usize, NodeReport>,
-    /// What it decided and has not written yet.
+    /// A view that it has decided on but not written yet.
     pub decided: Option<(View, Precondition)>,
 }
 
@@ -52,7 +52,7 @@ fn cluster(available: bool) -> ClusterFacts {
     }
 }
 
-/// What a node tells operators.
+/// Converts a replica's status to the report that operators receive.
 fn report(world: &World, at: usize, status: Status) -> NodeReport {
     let place = &world.places[at];
     let run = place.process.as_ref().map_or(0, |process| process.run);
@@ -122,7 +122,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
 }
 
 impl Operator {
-    /// Looks at what it can reach. `all`: at everybody.
+    /// Observes a random subset of the nodes, or every node if `all` is set.
     fn observe(
         &mut self,
         world: &World,
@@ -138,7 +138,8 @@ impl Operator {
             if let Some(status) = status.filter(|_| reached) {
                 self.reports.insert(at, report(world, at, status));
             }
-            // An old report may still count as live for a while, and a silent node as lost at once.
+            // A stale report may still count as live, and an unreachable node may count as lost
+            // immediately.
             let lost = ended || (!reached && rng.random_bool(0.5));
             let run = place
                 .process
@@ -181,8 +182,8 @@ impl Operator {
         }
     }
 
-    /// Looks, plans, and keeps a decision to be written. Whom it tells of the recorded view, and whom the
-    /// primary shall wait for.
+    /// Observes, plans, and keeps any decided view for [`Self::write`]. Returns the plan and, if it
+    /// pushes the recorded view, the pending standbys.
     pub fn turn(
         &mut self,
         world: &World,
@@ -191,7 +192,7 @@ impl Operator {
         rng: &mut StdRng,
     ) -> (Plan, Option<BTreeSet<standby_core::NodeId>>) {
         if rng.random_bool(0.05) {
-            // Another process takes over.
+            // Another operator replica takes over.
             *self = Self::default();
         }
         let observation = self.observe(world, recorded, all, rng);
@@ -211,7 +212,7 @@ impl Operator {
         (plan, told)
     }
 
-    /// Writes what was decided, if what it was decided on is recorded still.
+    /// Returns the decided view, if the view that the decision was based on is still recorded.
     pub fn write(&mut self, recorded: Option<&View>) -> Option<View> {
         let (next, precondition) = self.decided.take()?;
         let as_planned = match &precondition {
@@ -226,7 +227,7 @@ impl Operator {
         allowed.then_some(next)
     }
 
-    /// What it knew of a place is void: another volume stands there.
+    /// Forgets the report of a node whose volume was replaced.
     pub fn forget(&mut self, at: usize) {
         self.reports.remove(&at);
     }

@@ -1,4 +1,4 @@
-//! What the model sees of the real world, and whether the model allows what happened.
+//! Maps the real system to a model state, and checks that the model allows each transition.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use standby_model::views::{Code, to_code};
 
 use crate::world::World;
 
-/// The most steps of the model that one thing in the real world may be: a view that is adopted with
-/// three promises, and what is committed by it.
+/// The maximum number of model steps per real event: adopting a view with three pending standbys,
+/// and the commits that follow.
 const STEPS_MAX: usize = 6;
-/// What may still happen is not bounded here.
+/// The budget is refilled before every step, so it bounds nothing here.
 const LEFT: Left = Left {
     writes: 3,
     losses: 1,
@@ -29,13 +29,13 @@ fn small(number: u64) -> u8 {
     u8::try_from(number).expect("the driver keeps numbers small")
 }
 
-/// The real world and the model's moment beside it.
+/// The model state that corresponds to the real system.
 #[derive(Debug)]
 pub struct Pair {
     pub rules: Rules,
     pub state: State,
     ids: BTreeMap<NodeId, Id>,
-    /// The logs of primaries as they last were, by epoch: what was sent may arrive after their end.
+    /// The last log of each epoch's primary. Its messages may arrive after its role has ended.
     sources: BTreeMap<u8, (Id, Log)>,
     acked: BTreeMap<(u8, Id), u8>,
     what: Vec<String>,
@@ -76,12 +76,13 @@ impl Pair {
         self.ids.get(node).copied()
     }
 
-    /// The view as the model knows it.
+    /// Packs a real view.
     pub fn code(&self, view: &View) -> Code {
-        to_code(view, |node| self.id(node)).expect("a view names nodes of this world")
+        to_code(view, |node| self.id(node)).expect("the view names known nodes")
     }
 
-    /// What the model sees now. Nothing but nodes and the recorded view is taken from the real world.
+    /// Projects the real system onto a model state. Only the nodes and the recorded view come from
+    /// the real system.
     fn seen(&mut self, world: &World, recorded: Option<&View>) -> State {
         let mut seen = self.state;
         for (id, node) in (0_u8..).zip(&mut seen.nodes) {
@@ -106,7 +107,8 @@ impl Pair {
                 continue;
             };
             let stored = place.disk.view.as_ref().map_or(0, |v| small(v.epoch.0));
-            // A view that was overtaken while it was being stored is on disk, and nobody acts on it.
+            // A view that was superseded while being stored is on disk, but the node does not act
+            // on it.
             let acted = place.process.as_ref().map(|p| small(p.replica.epoch().0));
             let epoch = acted.unwrap_or(stored);
             let role = place.process.as_ref().map(|p| (p, p.replica.role_kind()));
@@ -140,7 +142,7 @@ impl Pair {
         seen
     }
 
-    /// What a matched follower has on disk it has acknowledged, or is about to.
+    /// A matched follower has acknowledged, or is about to acknowledge, everything on its disk.
     fn acknowledgements(&mut self, seen: &mut State) {
         let nodes = seen.nodes;
         for (id, primary) in (0_u8..).zip(&mut seen.nodes) {
@@ -158,10 +160,10 @@ impl Pair {
         }
     }
 
-    /// Follows one thing that happened in the real world.
+    /// Advances the model by one real event.
     ///
     /// # Panics
-    /// When the model does not allow it.
+    /// If the model does not allow the event.
     pub fn follow(&mut self, what: String, world: &World, recorded: Option<&View>) {
         self.what.push(what);
         if let Some(early) = &world.served_early {
@@ -174,7 +176,8 @@ impl Pair {
             self.state = next;
         } else {
             panic!(
-                "the model does not allow the last of these:\n{}\nit was\n{}\nand is\n{}",
+                "refinement: the model does not allow the last of these \
+                 events:\n{}\nbefore:\n{}\nafter:\n{}",
                 self.story(),
                 describe(&self.state),
                 describe(&seen)
@@ -183,7 +186,7 @@ impl Pair {
         self.reports(world);
     }
 
-    /// What real primaries report as complete, the model must have reported too.
+    /// Checks that the model reports every node as complete that a real primary does.
     fn reports(&self, world: &World) {
         for at in 0..world.places.len() {
             let Some(status) = world.status(at) else {
@@ -201,7 +204,7 @@ impl Pair {
                 let lost = self.state.node(id).place == Place::Lost;
                 assert!(
                     lost || self.state.reported.has(id),
-                    "V4: {} reports that {} has everything, the model does not:\n{}\n{}",
+                    "V4: {} reports {} as in sync, but the model does not:\n{}\n{}",
                     world.places[at].node,
                     peer.node,
                     self.story(),
@@ -221,7 +224,7 @@ impl Pair {
             for state in &edge {
                 let mut free = *state;
                 free.left = LEFT;
-                // Only where one was seen: it would double the ways that are tried.
+                // Allow a step-down only if one was observed, because it doubles the search.
                 free.left.step_downs = seen.nodes.iter().any(|node| node.stepped_down).into();
                 let steps = self.rules.steps(&free).into_iter();
                 for follows in steps
@@ -238,13 +241,13 @@ impl Pair {
         None
     }
 
-    /// What comes later than in the model, where nothing is in flight.
+    /// Effects that happen later than in the model, which has nothing in flight.
     fn late<'a>(&'a self, state: &'a State) -> impl Iterator<Item = State> + 'a {
         self.late_message(state).chain(self.late_write(state))
     }
 
-    /// What a former primary wrote while it stored the view that ended its role reaches its disk after
-    /// that. In the model it was there before. Nobody is told of it in between.
+    /// A former primary's write may become durable after the view that ended its role. In the model
+    /// it was durable before. No other node can observe the difference.
     fn late_write<'a>(&'a self, state: &'a State) -> impl Iterator<Item = State> + 'a {
         state.here().filter_map(move |id| {
             let node = state.node(id);
@@ -259,8 +262,8 @@ impl Pair {
         })
     }
 
-    /// What a primary sent before its role ended may arrive after that. In the model it arrived before:
-    /// the follower was in the same epoch and matched already, so that nothing in between depends on it.
+    /// A primary's message may arrive after its role has ended. In the model it arrived before. The
+    /// follower was already matched in that epoch, so nothing in between depends on it.
     fn late_message<'a>(&'a self, state: &'a State) -> impl Iterator<Item = State> + 'a {
         state.here().filter_map(move |id| {
             let node = state.node(id);
@@ -280,10 +283,10 @@ impl Pair {
         })
     }
 
-    /// A volume is lost, another comes in its place.
+    /// Registers the replacement for a lost volume.
     pub fn replaced(&mut self, node: NodeId) {
         let next = u8::try_from(self.ids.len()).expect("few");
-        assert!(usize::from(next) < NODES, "the driver replaces once");
+        assert!(usize::from(next) < NODES, "the driver replaces at most one volume");
         self.ids.insert(node, next);
     }
 
@@ -293,8 +296,8 @@ impl Pair {
     }
 }
 
-/// A node without what is the model's own knowledge: how much of its log may not be on disk. Whether it
-/// waits for a volume that is gone does not matter either: it can then do less, not more.
+/// The observable part of a node. This omits the count of unsynced entries, which only the model
+/// tracks, and pending standbys whose volume is lost, because waiting for them only disables steps.
 fn visible(state: &State, at: usize) -> Node {
     let here = state.here().fold(Set::NONE, Set::with);
     let node = state.nodes[at];
@@ -312,7 +315,7 @@ fn same(state: &State, seen: &State) -> bool {
         && view(state) == view(seen)
 }
 
-/// A step is worth following only if it leaves alone what is as it was seen already.
+/// Whether a step is worth following: it must not change a node that already matches the target.
 fn nearer(before: &State, after: &State, seen: &State) -> bool {
     let settled = |state: &State, at: usize| visible(state, at) == seen.nodes[at];
     (0..NODES).all(|at| !settled(before, at) || settled(after, at))

@@ -1,5 +1,5 @@
-//! A schedule that chance meets too rarely: a lease that is asked for while the granter stores the view
-//! that makes it primary (V2, V5).
+//! A scripted schedule that random runs hit too rarely: a lease is requested while the granter
+//! stores the view that promotes it (V2, V5).
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,14 @@ use standby_model::views::cluster_id;
 
 use crate::world::World;
 
-/// Longer than every lease.
+/// Longer than any lease.
 const SETTLED_MS: u64 = 600;
-/// How long the granter's disk takes for the view: less than a lease, more than two heartbeats.
+/// How long the granter's disk takes to store the view: less than a lease, but more than two
+/// heartbeats.
 const STORING_MS: u64 = 350;
 const TICK_MS: u64 = 10;
 
-/// Everything arrives, and every disk but one is done.
+/// Delivers all messages and completes all disk jobs, except those of node `slow`.
 fn calm(world: &mut World, slow: Option<usize>) {
     loop {
         let mut quiet = true;
@@ -52,8 +53,9 @@ fn tell(world: &mut World, view: &View, slow: Option<usize>) {
     calm(world, slow);
 }
 
-/// The granter is promoted; its disk is slow, and the old primary, cut off from operators, goes on asking
-/// it. Whether it then serves before the last lease that it granted is over.
+/// Promotes a standby with a slow disk while the old primary, partitioned from the operators, keeps
+/// requesting leases from it. Returns a description if the new primary serves before its last grant
+/// has expired.
 fn served_early(mutant: Option<Mutant>) -> Option<String> {
     let nodes: Vec<NodeId> = (1..=3)
         .map(|serial| NodeId::new(format!("db-{serial}"), format!("{serial:016x}")))
@@ -67,7 +69,7 @@ fn served_early(mutant: Option<Mutant>) -> Option<String> {
     let pair = first.with_synchronous(set(1));
     tell(&mut world, &pair, None);
     run(&mut world, SETTLED_MS, None);
-    assert!(world.status(0).expect("it runs").serving);
+    assert!(world.status(0).expect("the node is running").serving);
     let promoted = pair.promote(nodes[1].clone());
     world.tell(1, &promoted, BTreeSet::new());
     run(&mut world, STORING_MS, Some(1));
@@ -75,7 +77,7 @@ fn served_early(mutant: Option<Mutant>) -> Option<String> {
     run(&mut world, TICK_MS, None);
     tell(&mut world, &promoted.with_synchronous(set(2)), None);
     run(&mut world, 2 * SETTLED_MS, None);
-    let status = world.status(1).expect("it runs");
+    let status = world.status(1).expect("the node is running");
     assert!(status.role == RoleKind::Primary && status.serving);
     world.served_early
 }
@@ -84,5 +86,5 @@ fn served_early(mutant: Option<Mutant>) -> Option<String> {
 fn a_lease_granted_while_the_next_view_is_stored_is_noticed() {
     assert_eq!(served_early(None), None);
     let early = served_early(Some(Mutant::GrantWhileStoring));
-    assert!(early.is_some(), "the grant passed unnoticed");
+    assert!(early.is_some(), "the mutant was not caught");
 }

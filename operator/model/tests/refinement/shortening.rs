@@ -1,5 +1,5 @@
-//! V11: at the end of a random run a follower presents itself with every shorter log. Whom the real primary lets in, the
-//! model's must let in too.
+//! V11: after a random run, each follower connects with every shorter log. If the real primary
+//! accepts it, the model's must too.
 
 use standby_core::replica::{Input, Mutant, Output, SessionId};
 use standby_core::{Hello, Index, Message};
@@ -9,9 +9,9 @@ use standby_model::steps::Action;
 use crate::Driver;
 use crate::world::outline;
 
-/// Random runs.
+/// The number of random runs.
 const SEEDS: u64 = 20;
-/// Messages and jobs of disks after which a world in which no time passes is quiet.
+/// The number of messages and disk jobs after which the system is idle, if no time passes.
 const QUIET_AFTER: usize = 200;
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Driver {
         };
         let (now, session) = (self.world.now, SessionId(u64::MAX));
         let process = self.world.places[primary].process.as_mut();
-        let replica = &mut process.expect("it leads").replica;
+        let replica = &mut process.expect("the primary is running").replica;
         replica.step(now, Input::Accepted(session));
         replica.step(now, Input::Message(session, Message::Hello(hello)));
         replica.step(now, Input::Closed(session));
@@ -43,7 +43,7 @@ impl Driver {
         replica.drain().iter().any(welcomes)
     }
 
-    /// Whether the model leaves the primary nothing but to have the follower begin anew.
+    /// Whether the model's primary can only make the follower discard its data.
     fn model_refuses(&self, primary: Id, follower: Id, length: u8) -> bool {
         let mut state = self.pair.state;
         let node = state.node_mut(follower);

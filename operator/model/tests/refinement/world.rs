@@ -1,5 +1,5 @@
-//! A world of real replicas, with disks and connections of the smallest kind: one thing happens at a
-//! time, chosen by whoever drives it. It carries out what the replicas command and decides nothing.
+//! Real replicas with minimal simulated disks and connections. The caller chooses each event, and
+//! this module only executes the replicas' outputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,7 +10,7 @@ use standby_core::replica::{
 use standby_core::{Entry, Epoch, Index, LogOutline, Message, Micros, NodeId, Position, View};
 use standby_model::views::cluster_id;
 
-/// Something a disk has not finished. Done in this order.
+/// A pending disk operation. Jobs complete in order.
 #[derive(Clone, Debug)]
 enum Job {
     Store(View),
@@ -18,7 +18,7 @@ enum Job {
     Cut(Index),
 }
 
-/// What is on a volume.
+/// The durable contents of a volume.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     pub view: Option<View>,
@@ -26,7 +26,7 @@ pub struct Disk {
     applied: Index,
 }
 
-/// A follower's stream.
+/// A replication stream to one follower.
 #[derive(Clone, Copy, Debug)]
 struct Stream {
     epoch: Epoch,
@@ -35,11 +35,11 @@ struct Stream {
     commit: Index,
 }
 
-/// A process that runs.
+/// A running node process.
 #[derive(Debug)]
 pub struct Process {
     pub replica: Replica,
-    /// The log as written, durable or not.
+    /// The log as written, including entries that are not durable yet.
     pub log: Vec<Entry>,
     streams: BTreeMap<SessionId, Stream>,
     follow: Option<NodeId>,
@@ -47,18 +47,18 @@ pub struct Process {
     pub run: u64,
 }
 
-/// A place where a node runs.
+/// One pod with its volume.
 #[derive(Debug)]
 pub struct Place {
     pub node: NodeId,
     pub disk: Disk,
     jobs: VecDeque<Job>,
     pub process: Option<Process>,
-    /// Leases granted by this run, by when and for which epoch.
+    /// The time and epoch of each lease that this run has granted.
     pub grants: Vec<(Micros, Epoch)>,
 }
 
-/// A connection of a follower to its primary.
+/// A connection from a follower to its primary.
 #[derive(Debug)]
 struct Link {
     follower: usize,
@@ -67,7 +67,7 @@ struct Link {
     down: VecDeque<Message>,
 }
 
-/// Everything.
+/// The nodes, their connections and the clock.
 #[derive(Debug)]
 pub struct World {
     pub now: Micros,
@@ -76,7 +76,7 @@ pub struct World {
     next_session: u64,
     runs: u64,
     mutant: Option<Mutant>,
-    /// A primary served before a lease that it granted was over (V5).
+    /// Set if a primary served before a lease that it had granted expired (V5).
     pub served_early: Option<String>,
 }
 
@@ -131,7 +131,7 @@ impl World {
         self.places.iter().position(|place| place.node == *node)
     }
 
-    // === processes ===
+    // Processes.
 
     pub fn start(&mut self, at: usize) {
         let place = &mut self.places[at];
@@ -162,7 +162,7 @@ impl World {
         self.settle(at);
     }
 
-    /// The process ends; its disk does not finish what it has not done yet.
+    /// Kills the process. Its pending disk jobs are lost.
     pub fn kill(&mut self, at: usize) {
         self.places[at].process = None;
         self.places[at].jobs.clear();
@@ -174,7 +174,7 @@ impl World {
         }
     }
 
-    /// The volume is destroyed; the place goes on under another identity.
+    /// Replaces the volume with an empty one that has the identity `node`.
     pub fn destroy(&mut self, at: usize, node: NodeId) {
         self.kill(at);
         self.places[at].node = node;
@@ -190,7 +190,7 @@ impl World {
 
     pub fn propose(&mut self, at: usize) {
         if let Some(process) = &mut self.places[at].process {
-            // A node that takes no writes says so; that is as good as no write.
+            // A rejected write is equivalent to no write.
             let _ = process
                 .replica
                 .propose(self.now, vec![Bytes::from_static(b"w")]);
@@ -214,13 +214,13 @@ impl World {
         }
     }
 
-    // === disk ===
+    // Disks.
 
     pub fn has_jobs(&self, at: usize) -> bool {
         !self.places[at].jobs.is_empty()
     }
 
-    /// Finishes the oldest job.
+    /// Completes the oldest disk job.
     pub fn finish(&mut self, at: usize) {
         let place = &mut self.places[at];
         let done = match place.jobs.pop_front() {
@@ -242,7 +242,7 @@ impl World {
         self.input(at, done);
     }
 
-    // === network ===
+    // Network.
 
     pub fn links(&self) -> Vec<(SessionId, bool)> {
         let mut ready = Vec::new();
@@ -286,7 +286,7 @@ impl World {
         }
     }
 
-    /// A follower without a connection dials.
+    /// Connects a follower to its primary, unless it is already connected.
     pub fn dial(&mut self, at: usize) {
         let Some(process) = &self.places[at].process else {
             return;
@@ -317,7 +317,7 @@ impl World {
         self.input(at, Input::Connected(session));
     }
 
-    // === commands ===
+    // Replica outputs.
 
     fn settle(&mut self, at: usize) {
         loop {
@@ -384,8 +384,8 @@ impl World {
                 }
             }
             Output::Commit(index) => self.committed(at, index),
-            Output::Discard => panic!("nothing was rolled back in this world"),
-            Output::SendSnapshot { .. } => panic!("no log is released in this world"),
+            Output::Discard => panic!("no volume is rolled back in this test"),
+            Output::SendSnapshot { .. } => panic!("no log is compacted in this test"),
             Output::ReadReady(..) | Output::ReadRefused(_) | Output::Role(_) => {}
         }
     }
@@ -404,7 +404,7 @@ impl World {
         }
     }
 
-    /// Sends what the stream may carry, an entry a message.
+    /// Sends entries up to the stream's limit, one per message.
     fn pump(&mut self, at: usize, session: SessionId) {
         loop {
             let Some(process) = &mut self.places[at].process else {
@@ -436,8 +436,8 @@ impl World {
         }
     }
 
-    /// V5: whoever leads serves nothing before a lease that it granted itself in this run is over. Nobody
-    /// proves anything in this world.
+    /// Checks V5: a primary must not serve until the leases that it granted in this run have
+    /// expired. This test never supplies proof that the old primary has stopped.
     fn committed(&mut self, at: usize, index: Index) {
         let place = &mut self.places[at];
         let Some(process) = &place.process else {
