@@ -4,11 +4,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::check::{Breach, Violation};
+use crate::invariants::{Breach, Violation};
 use crate::state::State;
 use crate::steps::{Action, Rules};
 use crate::table::{Inserted, Table};
-use crate::words;
+use crate::trace;
 
 /// The number of states that a thread takes from the frontier at a time.
 const CHUNK: usize = 512;
@@ -216,10 +216,10 @@ fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
         let (action, next) = step.expect("the search reached this state by a step");
         let same = possible(rules, &whole).find(|(same, next)| *same == action && leads(next));
         if let Some((_, after)) = same {
-            steps.push(words::step(&whole, action, &after));
+            steps.push(trace::step(&whole, action, &after));
             whole = after;
         } else {
-            steps.push(words::step(&state, action, &next));
+            steps.push(trace::step(&state, action, &next));
             whole = rules.reduce(&next);
         }
         state = rules.reduce(&next);
@@ -233,7 +233,7 @@ fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
     let last = breaks(&whole).map(|last| (last, whole));
     let last = last.or_else(|| breaks(&state).map(|last| (last, state)));
     let ((action, outcome), before) = last.expect("the search found a violation from this state");
-    steps.push(words::last(action, &before));
+    steps.push(trace::last(action, &before));
     Violation {
         breach: outcome.err().unwrap_or(breach),
         steps,

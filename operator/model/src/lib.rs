@@ -15,9 +15,9 @@
 
 #![forbid(unsafe_code)]
 
-pub mod check;
+pub mod invariants;
 pub mod explore;
-pub mod fault;
+pub mod mutant;
 pub mod log;
 mod reduce;
 pub mod runs;
@@ -26,4 +26,4 @@ pub mod steps;
 pub mod symmetry;
 pub mod table;
 pub mod views;
-pub mod words;
+pub mod trace;

@@ -3,7 +3,7 @@
 //! Bounds limit the number of epochs, writes and rare faults. Restarts, message loss, delay and
 //! duplication, pending standbys, and the number and staleness of operators are never bounded.
 
-use crate::fault::Fault;
+use crate::mutant::Fault;
 use crate::state::Left;
 use crate::steps::Bounds;
 

@@ -2,7 +2,7 @@
 //! small as the quick ones. A model that would let one of these pass proves nothing by passing itself.
 
 use standby_model::explore::{Limits, explore};
-use standby_model::fault::Fault;
+use standby_model::mutant::Fault;
 use standby_model::runs;
 use standby_model::steps::Rules;
 

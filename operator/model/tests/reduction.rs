@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use standby_model::check::Breach;
-use standby_model::fault::Fault;
+use standby_model::invariants::Breach;
+use standby_model::mutant::Fault;
 use standby_model::runs;
 use standby_model::state::{Left, State};
 use standby_model::steps::{Action, Bounds, Rules};

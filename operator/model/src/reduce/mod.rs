@@ -18,7 +18,7 @@
 mod history;
 mod primaries;
 
-use crate::fault::Fault;
+use crate::mutant::Fault;
 use crate::state::{Epoch, Id, Left, NODES, Node, Place, Set, State};
 use crate::steps::{Action, Rules};
 use crate::views::Code;

@@ -12,17 +12,17 @@
 //!   matters.
 //! - A node that is down takes no steps. A crash loses memory and whatever is not yet durable.
 
-pub mod misfortune;
+pub mod faults;
 pub mod node;
 pub mod operator;
-mod shortening;
+mod tail_loss;
 mod switchover;
 pub mod time;
 
 use std::fmt;
 
-use crate::check::{self, Breach};
-use crate::fault::Fault;
+use crate::invariants::{self, Breach};
+use crate::mutant::Fault;
 use crate::log::Log;
 use crate::state::{Epoch, Id, Left, Node, Place, Set, State};
 use crate::views::{Code, Views, Wish};
@@ -165,7 +165,7 @@ impl Out<'_> {
     /// Adds a step to `next`, after normalizing that state and checking its invariants.
     pub fn step(&mut self, action: Action, mut next: State) {
         self.settle(&mut next);
-        let outcome = check::state(&next, self.rules).map(|()| next);
+        let outcome = invariants::state(&next, self.rules).map(|()| next);
         self.found.push((action, outcome));
     }
 
@@ -251,9 +251,9 @@ impl Rules {
         };
         operator::steps(state, &mut out);
         node::steps(state, &mut out);
-        misfortune::steps(state, &mut out);
+        faults::steps(state, &mut out);
         switchover::steps(state, &mut out);
-        shortening::steps(state, &mut out);
+        tail_loss::steps(state, &mut out);
         if self.bounds.reads {
             time::steps(state, &mut out);
         }

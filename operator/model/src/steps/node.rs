@@ -1,8 +1,8 @@
 //! Node steps: store views, write, truncate, append, acknowledge and commit.
 
-use super::{Action, Out, shortening, time};
-use crate::check::{self, Breach};
-use crate::fault::Fault;
+use super::{Action, Out, tail_loss, time};
+use crate::invariants::{self, Breach};
+use crate::mutant::Fault;
 use crate::log::{ENTRIES_MAX, Log};
 use crate::state::{Epoch, Id, Node, Set, State};
 
@@ -119,7 +119,7 @@ fn commit(state: &State, id: Id, out: &mut Out) {
     next.node_mut(id).committed = count;
     next.node_mut(id).loose = 0;
     let committed = next.node(id).committed_log();
-    if let Err(breach) = check::commit(state, id, committed) {
+    if let Err(breach) = invariants::commit(state, id, committed) {
         out.breach(action, breach);
         return;
     }
@@ -147,7 +147,7 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     if follower.epoch != primary.epoch && !lower {
         return;
     }
-    if follower.unconfirmed && !shortening::meet(state, id, other, out) {
+    if follower.unconfirmed && !tail_loss::meet(state, id, other, out) {
         return;
     }
     let common = follower.log.common(primary.log);
@@ -182,7 +182,7 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
 /// A follower truncates the tail that diverges from the primary's log (V6).
 fn cut(state: &State, id: Id, other: Id, to: Log, out: &mut Out) {
     let action = Action::Cut(other, id);
-    if let Err(breach) = check::cut(state, other, to) {
+    if let Err(breach) = invariants::cut(state, other, to) {
         out.breach(action, breach);
         return;
     }

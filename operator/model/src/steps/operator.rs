@@ -1,9 +1,9 @@
 //! Operator steps: record the next view by compare-and-swap. They cover any number of operators
 //! with arbitrarily stale knowledge.
 
-use super::{Action, Out, shortening, unchecked};
-use crate::check::{self, Breach};
-use crate::fault::Fault;
+use super::{Action, Out, tail_loss, unchecked};
+use crate::invariants::{self, Breach};
+use crate::mutant::Fault;
 use crate::state::{Epoch, Id, Set, State};
 use crate::views::{Code, Wish};
 
@@ -25,7 +25,7 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     }
     let view = state.view(state.recorded);
     for id in view.complete().iter() {
-        if shortening::may_lead(state, view, id, out) {
+        if tail_loss::may_lead(state, view, id, out) {
             wish(state, Wish::Promote(id), out);
         }
     }
@@ -143,7 +143,7 @@ pub(super) fn report(state: &mut State, out: &Out) {
             continue;
         }
         let waited = bare || unawaited || primary.awaits.has(id);
-        let matched = state.node(id).epoch == epoch && check::matched(state, view.primary(), id);
+        let matched = state.node(id).epoch == epoch && invariants::matched(state, view.primary(), id);
         let has = primary.acked_by(id) >= everything || (partly && matched);
         if waited && has {
             state.reported = state.reported.with(id);

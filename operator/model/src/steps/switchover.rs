@@ -2,8 +2,8 @@
 //! Promotion needs no step of its own, because operators may promote a complete node at any time.
 
 use super::{Action, Out};
-use crate::check::Breach;
-use crate::fault::Fault;
+use crate::invariants::Breach;
+use crate::mutant::Fault;
 use crate::state::{Id, Place, State};
 use crate::views::Wish;
 

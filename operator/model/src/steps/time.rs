@@ -8,7 +8,7 @@
 //! time.
 
 use super::{Action, Out};
-use crate::fault::Fault;
+use crate::mutant::Fault;
 use crate::state::{Epoch, Id, Node, Set, State, TIMELINE};
 
 const LEASE: u8 = 0x80;

@@ -5,8 +5,8 @@
 mod operators;
 
 mod projection;
-mod script;
-mod shortening;
+mod late_grant;
+mod tail_loss;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};

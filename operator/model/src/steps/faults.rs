@@ -1,7 +1,7 @@
 //! Fault steps: process restarts, lost or rolled-back volumes, and a lost or restored view object.
 
 use super::{Action, Out, time};
-use crate::fault::Fault;
+use crate::mutant::Fault;
 use crate::state::{Id, Node, Place, Set, State};
 use crate::views::Code;
 

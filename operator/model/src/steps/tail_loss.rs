@@ -1,9 +1,9 @@
 //! A log loses acknowledged entries (V11), and primaries and operators respond. The stored epoch is
 //! never lost, and only one log is affected; `docs/concepts.md` describes what is lost otherwise.
 
-use super::{Action, Out, misfortune};
-use crate::check;
-use crate::fault::Fault;
+use super::{Action, Out, faults};
+use crate::invariants;
+use crate::mutant::Fault;
 use crate::state::{Id, State};
 use crate::views::Code;
 
@@ -34,7 +34,7 @@ pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
     // Before its first commit, the primary may or may not know of earlier commits.
     let knows = primary.committed > 0 && !primary.committed_log().is_prefix_of(follower.log);
     if knows || !state.committed.is_prefix_of(follower.log) {
-        let next = misfortune::replaced(state, other, out);
+        let next = faults::replaced(state, other, out);
         out.step(Action::Discard(other, id), next);
     }
     let named = state.view_of(id).complete().has(other) && !out.has(Fault::ShortenedTakenOnTrust);
@@ -44,7 +44,7 @@ pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
     if knows && (named || reported) {
         return false;
     }
-    if follower.log.last_epoch() < primary.epoch || !check::matched(state, id, other) {
+    if follower.log.last_epoch() < primary.epoch || !invariants::matched(state, id, other) {
         return true;
     }
     let mut next = *state;
