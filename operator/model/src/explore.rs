@@ -4,9 +4,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::invariants::{Breach, Violation};
+use crate::invariants::{Counterexample, Violation};
 use crate::state::State;
-use crate::steps::{Action, Rules};
+use crate::steps::{Action, Model};
 use crate::table::{Inserted, Table};
 use crate::trace;
 
@@ -28,7 +28,7 @@ pub struct Limits {
     /// The number of worker threads.
     pub threads: usize,
     /// Whether to print the progress of each level to standard error.
-    pub talk: bool,
+    pub verbose: bool,
 }
 
 impl Default for Limits {
@@ -37,14 +37,14 @@ impl Default for Limits {
             states: STATES_MAX,
             time: Duration::from_hours(1),
             threads: std::thread::available_parallelism().map_or(1, usize::from),
-            talk: false,
+            verbose: false,
         }
     }
 }
 
 /// The result of a search.
 #[derive(Debug)]
-pub struct Explored {
+pub struct SearchResult {
     /// The number of distinct states.
     pub states: usize,
     /// The number of transitions, including those to known states.
@@ -56,21 +56,21 @@ pub struct Explored {
     /// The duration of the search.
     pub time: Duration,
     /// The first violation found, with its trace.
-    pub violation: Option<Violation>,
+    pub counterexample: Option<Counterexample>,
 }
 
 /// The fingerprint of a state, and the violation that a step from it causes.
-type Found = (u64, Breach);
+type Found = (u64, Violation);
 
 struct Level<'a> {
-    rules: &'a Rules,
+    model: &'a Model,
     table: &'a Table,
     frontier: &'a [State],
     next_chunk: AtomicUsize,
     transitions: AtomicUsize,
     found: Mutex<Option<Found>>,
     stop: AtomicBool,
-    until: Instant,
+    deadline: Instant,
 }
 
 impl Level<'_> {
@@ -85,36 +85,36 @@ impl Level<'_> {
                 break;
             }
             for state in rest.iter().take(CHUNK) {
-                self.one(state, &mut new);
+                self.expand(state, &mut new);
             }
-            if Instant::now() >= self.until {
+            if Instant::now() >= self.deadline {
                 self.stop.store(true, Ordering::Relaxed);
             }
         }
         new
     }
 
-    fn one(&self, state: &State, new: &mut Vec<State>) {
+    fn expand(&self, state: &State, new: &mut Vec<State>) {
         let from = state.fingerprint();
-        let steps = self.rules.steps(state);
+        let steps = self.model.steps(state);
         self.transitions.fetch_add(steps.len(), Ordering::Relaxed);
         for (action, outcome) in steps {
             match outcome {
                 Ok(next) => {
-                    if self.rules.needless(state, action) {
+                    if self.model.is_redundant(state, action) {
                         continue;
                     }
-                    let next = self.rules.canonical(&next);
+                    let next = self.model.canonical(&next);
                     if self.table.insert(next.fingerprint(), from) == Inserted::New {
                         new.push(next);
                     }
                 }
-                Err(breach) => {
+                Err(violation) => {
                     let mut found = self
                         .found
                         .lock()
                         .expect("no worker panics while holding the lock");
-                    found.get_or_insert((from, breach));
+                    found.get_or_insert((from, violation));
                     self.stop.store(true, Ordering::Relaxed);
                     return;
                 }
@@ -128,31 +128,31 @@ impl Level<'_> {
 /// # Panics
 /// If a worker thread panics.
 #[must_use]
-pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
-    let began = Instant::now();
+pub fn explore(model: &Model, limits: &Limits) -> SearchResult {
+    let started = Instant::now();
     let mut table = Table::default();
-    let start = rules.canonical(&rules.start());
+    let start = model.canonical(&model.start());
     table.insert(start.fingerprint(), 0);
     let mut frontier = vec![start];
-    let mut done = Explored {
+    let mut result = SearchResult {
         states: 1,
         transitions: 0,
         depth: 0,
         complete: false,
         time: Duration::ZERO,
-        violation: None,
+        counterexample: None,
     };
     loop {
         table.reserve(frontier.len() * GROWTH);
         let level = Level {
-            rules,
+            model,
             table: &table,
             frontier: &frontier,
             next_chunk: AtomicUsize::new(0),
             transitions: AtomicUsize::new(0),
             found: Mutex::new(None),
             stop: AtomicBool::new(false),
-            until: began + limits.time,
+            deadline: started + limits.time,
         };
         let parts: Vec<Vec<State>> = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..limits.threads)
@@ -163,84 +163,85 @@ pub fn explore(rules: &Rules, limits: &Limits) -> Explored {
                 .map(|thread| thread.join().expect("a worker thread panicked"))
                 .collect()
         });
-        done.transitions += level.transitions.load(Ordering::Relaxed);
+        result.transitions += level.transitions.load(Ordering::Relaxed);
         let stopped = level.stop.load(Ordering::Relaxed);
         let found = level.found.into_inner().expect("no worker panicked");
         let next = parts.concat();
-        done.states = table.len();
-        if let Some((at, breach)) = found {
-            done.depth += 1;
-            done.violation = Some(explain(rules, &table, at, breach));
+        result.states = table.len();
+        if let Some((at, violation)) = found {
+            result.depth += 1;
+            result.counterexample = Some(explain(model, &table, at, violation));
             break;
         }
-        if limits.talk {
+        if limits.verbose {
             eprintln!(
                 "  depth {}: {} states, {} new, {:.0} s",
-                done.depth + 1,
-                done.states,
+                result.depth + 1,
+                result.states,
                 next.len(),
-                began.elapsed().as_secs_f64()
+                started.elapsed().as_secs_f64()
             );
         }
         if next.is_empty() && !stopped {
-            done.complete = true;
+            result.complete = true;
             break;
         }
-        done.depth += 1;
-        if stopped || done.states >= limits.states {
+        result.depth += 1;
+        if stopped || result.states >= limits.states {
             break;
         }
         frontier = next;
     }
-    done.time = began.elapsed();
-    done
+    result.time = started.elapsed();
+    result
 }
 
 /// Reconstructs the trace to a violation, with consistent node names throughout.
 ///
 /// The search visited reduced states. Where the same step is possible in the unreduced state, the
 /// trace describes that one, so that it shows the real logs and epochs.
-fn explain(rules: &Rules, table: &Table, at: u64, breach: Breach) -> Violation {
-    let mut way = vec![at];
+fn explain(model: &Model, table: &Table, at: u64, violation: Violation) -> Counterexample {
+    let mut path = vec![at];
     let mut key = at;
     while let Some(parent) = table.parent(key).filter(|parent| *parent != 0) {
-        way.push(parent);
+        path.push(parent);
         key = parent;
     }
-    let mut state = rules.reduce(&rules.start());
-    let mut whole = rules.start();
+    let mut state = model.reduce(&model.start());
+    let mut unreduced = model.start();
     let mut steps = Vec::new();
-    for key in way.iter().rev().skip(1) {
-        let leads = |state: &State| rules.canonical(state).fingerprint() == *key;
-        let step = possible(rules, &state).find(|(_, next)| leads(next));
+    for key in path.iter().rev().skip(1) {
+        let matches_key = |state: &State| model.canonical(state).fingerprint() == *key;
+        let step = valid_steps(model, &state).find(|(_, next)| matches_key(next));
         let (action, next) = step.expect("the search reached this state by a step");
-        let same = possible(rules, &whole).find(|(same, next)| *same == action && leads(next));
+        let same = valid_steps(model, &unreduced)
+            .find(|(same, next)| *same == action && matches_key(next));
         if let Some((_, after)) = same {
-            steps.push(trace::step(&whole, action, &after));
-            whole = after;
+            steps.push(trace::step(&unreduced, action, &after));
+            unreduced = after;
         } else {
             steps.push(trace::step(&state, action, &next));
-            whole = rules.reduce(&next);
+            unreduced = model.reduce(&next);
         }
-        state = rules.reduce(&next);
+        state = model.reduce(&next);
     }
-    let breaks = |state: &State| {
-        rules
+    let violating_step = |state: &State| {
+        model
             .steps(state)
             .into_iter()
             .find(|(_, next)| next.is_err())
     };
-    let last = breaks(&whole).map(|last| (last, whole));
-    let last = last.or_else(|| breaks(&state).map(|last| (last, state)));
+    let last = violating_step(&unreduced).map(|last| (last, unreduced));
+    let last = last.or_else(|| violating_step(&state).map(|last| (last, state)));
     let ((action, outcome), before) = last.expect("the search found a violation from this state");
     steps.push(trace::last(action, &before));
-    Violation {
-        breach: outcome.err().unwrap_or(breach),
+    Counterexample {
+        violation: outcome.err().unwrap_or(violation),
         steps,
     }
 }
 
-fn possible(rules: &Rules, state: &State) -> impl Iterator<Item = (Action, State)> {
-    let steps = rules.steps(state).into_iter();
+fn valid_steps(model: &Model, state: &State) -> impl Iterator<Item = (Action, State)> {
+    let steps = model.steps(state).into_iter();
     steps.filter_map(|(action, next)| Some((action, next.ok()?)))
 }

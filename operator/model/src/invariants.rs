@@ -3,60 +3,60 @@
 use std::fmt;
 
 use crate::log::Log;
-use crate::state::{Epoch, Id, Node, Place, State};
-use crate::steps::{Rules, time};
+use crate::state::{Epoch, Id, Node, Presence, State};
+use crate::steps::{Model, time};
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Breach {
+pub enum Violation {
     /// V1: an entry was committed without a copy on a synchronous node.
     #[error("V1: db-{} commits an entry that synchronous node db-{} does not have", .0 + 1, .1 + 1)]
     NotOnSynchronous(Id, Id),
     /// V1, V3: the acknowledged history no longer contains an earlier acknowledged write.
     #[error("V1, V3: db-{} acknowledges a history that omits an acknowledged write", .0 + 1)]
-    HistoryLost(Id),
+    AcknowledgedWriteLost(Id),
     /// V4: a node that may be promoted is missing an acknowledged write.
     #[error("V4: db-{} is complete in epoch {} but is missing an acknowledged write", .0 + 1, .1)]
-    CompleteLacks(Id, Epoch),
+    CompleteNodeBehind(Id, Epoch),
     /// V3, V6: two runs of a process wrote to the same log positions.
     #[error("V3, V6: db-{} opens epoch {} a second time, so log positions are written twice", .0 + 1, .1)]
     WrittenTwice(Id, Epoch),
     /// V6: a follower truncated committed entries.
     #[error("V6: db-{} truncates committed entries", .0 + 1)]
-    CommittedCut(Id),
+    CommittedTruncated(Id),
     /// V5: a read misses an acknowledged write.
     #[error("V5: db-{} may serve a read that misses an acknowledged write", .0 + 1)]
     StaleRead(Id),
     /// V3, V10: two views have the same epoch.
     #[error("V3, V10: a different view is recorded for epoch {0}, which nodes have already stored")]
-    TwoViews(Epoch),
+    ConflictingViews(Epoch),
     /// V8: a switchover drops a write that the old primary had accepted.
     #[error("V8: switchover target db-{} is missing a write that the old primary accepted", .0 + 1)]
-    LeftBehind(Id),
+    SwitchoverDropsWrite(Id),
 }
 
 /// A violation and the steps that lead to it.
 #[derive(Debug)]
-pub struct Violation {
+pub struct Counterexample {
     /// The violated invariant.
-    pub breach: Breach,
+    pub violation: Violation,
     /// A description of each step. The last one causes the violation.
     pub steps: Vec<String>,
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, step) in self.steps.iter().enumerate() {
             writeln!(f, "{:>3}. {step}", number + 1)?;
         }
-        write!(f, "     {}", self.breach)
+        write!(f, "     {}", self.violation)
     }
 }
 
 /// Whether a node must hold everything it acknowledged. A node that lost its log tail is exempt
 /// until it becomes primary or a primary confirms its log (V11).
 fn is_relied_on(node: &Node) -> bool {
-    node.place == Place::Here && !node.unconfirmed
+    node.presence == Presence::Present && !node.unconfirmed
 }
 
 /// Whether the log of `other` is a prefix of the primary's.
@@ -67,16 +67,16 @@ pub fn matched(state: &State, primary: Id, other: Id) -> bool {
 
 /// Checks a commit by `id` that makes `committed` acknowledged (V1, V6). The commit may be late, so
 /// that the acknowledged history already extends it, but the two must not diverge.
-pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Breach> {
+pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Violation> {
     let known = state.committed;
     if !known.is_prefix_of(committed) && !committed.is_prefix_of(known) {
-        return Err(Breach::HistoryLost(id));
+        return Err(Violation::AcknowledgedWriteLost(id));
     }
     let view = state.view_of(id);
     for other in view.synchronous().iter() {
         let node = state.node(other);
         if is_relied_on(node) && !committed.is_prefix_of(node.log) {
-            return Err(Breach::NotOnSynchronous(id, other));
+            return Err(Violation::NotOnSynchronous(id, other));
         }
     }
     Ok(())
@@ -85,26 +85,26 @@ pub fn commit(state: &State, id: Id, committed: Log) -> Result<(), Breach> {
 /// Checks the truncation of the log of `id` to `to` (V6). Only complete nodes are checked: a new
 /// node that follows a long-deposed primary may hold entries without knowing that they are
 /// committed.
-pub fn cut(state: &State, id: Id, to: Log) -> Result<(), Breach> {
+pub fn truncation(state: &State, id: Id, to: Log) -> Result<(), Violation> {
     let named = state.view(state.recorded).complete();
     // While the view object is stale, recovery continues from the highest stored epoch (V10).
     let later = state.view(state.highest().max(state.recorded)).complete();
-    let counted = named.or(later).has(id);
-    let had = state.node(id).log.common(state.committed);
-    if counted && !had.is_prefix_of(to) {
-        return Err(Breach::CommittedCut(id));
+    let is_complete = named.or(later).has(id);
+    let committed_here = state.node(id).log.common_prefix(state.committed);
+    if is_complete && !committed_here.is_prefix_of(to) {
+        return Err(Violation::CommittedTruncated(id));
     }
     Ok(())
 }
 
 /// Checks the invariants that hold in every state.
-pub fn state(state: &State, rules: &Rules) -> Result<(), Breach> {
+pub fn state(state: &State, model: &Model) -> Result<(), Violation> {
     complete(state)?;
-    if rules.bounds.reads {
-        for id in state.here() {
+    if model.bounds.reads {
+        for id in state.present() {
             let behind = state.node(id).committed_log() != state.committed;
-            if behind && time::may_read(state, id, rules.fault) {
-                return Err(Breach::StaleRead(id));
+            if behind && time::may_read(state, id, model.mutant) {
+                return Err(Violation::StaleRead(id));
             }
         }
     }
@@ -113,14 +113,14 @@ pub fn state(state: &State, rules: &Rules) -> Result<(), Breach> {
 
 /// V3, V4: every node in the recorded complete set has every acknowledged write. This does not
 /// apply while the view object is restored to an earlier epoch (V10).
-fn complete(state: &State) -> Result<(), Breach> {
+fn complete(state: &State) -> Result<(), Violation> {
     if state.recorded == 0 || state.highest() > state.recorded {
         return Ok(());
     }
     for id in state.view(state.recorded).complete().iter() {
         let node = state.node(id);
         if is_relied_on(node) && !state.committed.is_prefix_of(node.log) {
-            return Err(Breach::CompleteLacks(id, state.recorded));
+            return Err(Violation::CompleteNodeBehind(id, state.recorded));
         }
     }
     Ok(())

@@ -15,15 +15,15 @@
 
 #![forbid(unsafe_code)]
 
-pub mod invariants;
 pub mod explore;
-pub mod mutant;
+pub mod invariants;
 pub mod log;
+pub mod mutant;
 mod reduce;
 pub mod runs;
 pub mod state;
 pub mod steps;
 pub mod symmetry;
 pub mod table;
-pub mod views;
 pub mod trace;
+pub mod views;

@@ -58,34 +58,34 @@ impl Log {
 
     /// The longest common prefix of two logs.
     #[must_use]
-    pub fn common(self, other: Self) -> Self {
+    pub fn common_prefix(self, other: Self) -> Self {
         let differing = self.0 ^ other.0;
         if differing == 0 {
             return self;
         }
         let epoch = first_epoch(differing);
         let low = (1_u16 << (BITS * epoch)) - 1;
-        let least = self.count(epoch).min(other.count(epoch));
-        Self(self.0 & low).with(epoch, least)
+        let shorter = self.count(epoch).min(other.count(epoch));
+        Self(self.0 & low).with(epoch, shorter)
     }
 
     /// Whether this log is a prefix of `other`.
     #[must_use]
     pub fn is_prefix_of(self, other: Self) -> bool {
-        self.common(other) == self
+        self.common_prefix(other) == self
     }
 
     /// The prefix that ends after `count` entries of `epoch`.
     #[must_use]
-    pub fn upto(self, epoch: Epoch, count: u8) -> Self {
+    pub fn up_to(self, epoch: Epoch, count: u8) -> Self {
         let low = (1_u16 << (BITS * epoch)) - 1;
-        let least = self.count(epoch).min(count);
-        Self(self.0 & low).with(epoch, least)
+        let shorter = self.count(epoch).min(count);
+        Self(self.0 & low).with(epoch, shorter)
     }
 
     /// Extends this prefix of `whole` by the next entry. Returns `None` if the logs are equal.
     #[must_use]
-    pub fn next_of(self, whole: Self) -> Option<Self> {
+    pub fn advance_toward(self, whole: Self) -> Option<Self> {
         let differing = self.0 ^ whole.0;
         if differing == 0 {
             return None;
@@ -97,12 +97,12 @@ impl Log {
     /// The first `length` entries.
     #[must_use]
     pub fn first(self, length: u8) -> Self {
-        let mut left = length;
+        let mut remaining = length;
         let mut log = Self::default();
         for epoch in 1..8 {
-            let count = self.count(epoch).min(left);
+            let count = self.count(epoch).min(remaining);
             log = log.with(epoch, count);
-            left -= count;
+            remaining -= count;
         }
         log
     }
@@ -118,27 +118,27 @@ mod tests {
     }
 
     #[test]
-    fn logs_part_at_the_first_epoch_that_differs() {
+    fn common_prefix_ends_at_the_first_differing_epoch() {
         let old = log(&[(1, 1), (2, 3)]);
         let new = log(&[(1, 1), (2, 1), (3, 2)]);
-        assert_eq!(old.common(new), log(&[(1, 1), (2, 1)]));
-        assert_eq!(new.common(old), log(&[(1, 1), (2, 1)]));
+        assert_eq!(old.common_prefix(new), log(&[(1, 1), (2, 1)]));
+        assert_eq!(new.common_prefix(old), log(&[(1, 1), (2, 1)]));
         assert!(log(&[(1, 1)]).is_prefix_of(old));
         assert!(!old.is_prefix_of(new));
     }
 
     #[test]
-    fn what_comes_next_is_the_earliest_that_is_missing() {
+    fn advancing_appends_the_earliest_missing_entry() {
         let whole = log(&[(1, 1), (2, 2), (4, 1)]);
         let mut at = Log::default();
         let mut steps = 0;
-        while let Some(next) = at.next_of(whole) {
+        while let Some(next) = at.advance_toward(whole) {
             assert!(at.is_prefix_of(whole) && next.len() == at.len() + 1);
             (at, steps) = (next, steps + 1);
         }
         assert_eq!((at, steps), (whole, 4));
         assert_eq!(whole.first(2), log(&[(1, 1), (2, 1)]));
-        assert_eq!(whole.upto(2, 1), log(&[(1, 1), (2, 1)]));
+        assert_eq!(whole.up_to(2, 1), log(&[(1, 1), (2, 1)]));
         assert_eq!(whole.last_epoch(), 4);
     }
 }

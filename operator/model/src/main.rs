@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::Parser;
 use serde_json::json;
-use standby_model::explore::{Explored, Limits, explore};
+use standby_model::explore::{Limits, SearchResult, explore};
 use standby_model::runs;
-use standby_model::steps::{Bounds, Rules};
+use standby_model::steps::{Bounds, Model};
 
 /// Check the model of the view protocol exhaustively.
 #[derive(Parser)]
@@ -33,7 +33,7 @@ struct Arguments {
 
 /// The totals over all runs.
 #[derive(Default)]
-struct Sum {
+struct Totals {
     states: usize,
     transitions: usize,
     depth: usize,
@@ -43,8 +43,8 @@ struct Sum {
 }
 
 fn main() -> Result<ExitCode> {
-    let clean = run(&Arguments::parse())?;
-    Ok(if clean {
+    let passed = run(&Arguments::parse())?;
+    Ok(if passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -52,28 +52,28 @@ fn main() -> Result<ExitCode> {
 }
 
 fn run(arguments: &Arguments) -> Result<bool> {
-    let (whole, reduced): (&[Bounds], &[Bounds]) = if arguments.full {
+    let (unreduced, reduced): (&[Bounds], &[Bounds]) = if arguments.full {
         (&runs::FULL, &runs::FULL_REDUCED)
     } else {
         (&runs::QUICK, &[])
     };
-    let whole = whole.iter().map(|bounds| (bounds, arguments.reduced));
-    let all = whole.chain(reduced.iter().map(|bounds| (bounds, true)));
+    let unreduced = unreduced.iter().map(|bounds| (bounds, arguments.reduced));
+    let all = unreduced.chain(reduced.iter().map(|bounds| (bounds, true)));
     let wanted = |name: &str| arguments.only.as_ref().is_none_or(|only| only == name);
-    let mut sum = Sum::default();
+    let mut totals = Totals::default();
     for (bounds, reduced) in all.filter(|(bounds, _)| wanted(bounds.name)) {
-        let how = if reduced { ", reduced" } else { "" };
-        eprintln!("{}: {bounds}{how}", bounds.name);
+        let suffix = if reduced { ", reduced" } else { "" };
+        eprintln!("{}: {bounds}{suffix}", bounds.name);
         let limits = Limits {
-            talk: arguments.full,
+            verbose: arguments.full,
             ..Limits::default()
         };
-        let mut rules = Rules::new(*bounds);
-        rules.reduced = reduced;
-        let explored = explore(&rules, &limits);
-        sum.add(&rules, &explored);
-        if let Some(violation) = explored.violation {
-            eprintln!("violated:\n{violation}");
+        let mut model = Model::new(*bounds);
+        model.reduced = reduced;
+        let explored = explore(&model, &limits);
+        totals.add(&model, &explored);
+        if let Some(counterexample) = explored.counterexample {
+            eprintln!("violated:\n{counterexample}");
         }
     }
     let (total, caught) = if arguments.no_mutants {
@@ -81,19 +81,19 @@ fn run(arguments: &Arguments) -> Result<bool> {
     } else {
         count_caught()
     };
-    let complete = sum.incomplete == 0 && !sum.runs.is_empty();
+    let complete = totals.incomplete == 0 && !totals.runs.is_empty();
     let report = json!({
-        "states": sum.states,
-        "transitions": sum.transitions,
+        "states": totals.states,
+        "transitions": totals.transitions,
         "complete": complete,
-        "depth": sum.depth,
-        "seconds": sum.seconds.round(),
+        "depth": totals.depth,
+        "seconds": totals.seconds.round(),
         "mutants": { "total": total, "caught": caught },
-        "runs": sum.runs,
+        "runs": totals.runs,
     });
     eprintln!(
         "{} states, complete: {complete}, mutants caught: {caught} of {total}",
-        sum.states
+        totals.states
     );
     if let Some(path) = &arguments.json {
         let text = serde_json::to_string_pretty(&report)? + "\n";
@@ -102,9 +102,9 @@ fn run(arguments: &Arguments) -> Result<bool> {
     Ok(complete && caught == total)
 }
 
-impl Sum {
-    fn add(&mut self, rules: &Rules, explored: &Explored) {
-        let bounds = &rules.bounds;
+impl Totals {
+    fn add(&mut self, model: &Model, explored: &SearchResult) {
+        let bounds = &model.bounds;
         let seconds = explored.time.as_secs_f64();
         eprintln!(
             "  {} states, {} transitions, depth {}, {seconds:.0} s, complete: {}",
@@ -118,30 +118,30 @@ impl Sum {
         self.runs.push(json!({
             "name": bounds.name,
             "bounds": bounds.to_string(),
-            "reduced": rules.reduced,
+            "reduced": model.reduced,
             "states": explored.states,
             "transitions": explored.transitions,
             "depth": explored.depth,
             "seconds": seconds.round(),
             "complete": explored.complete,
-            "violation": explored.violation.as_ref().map(ToString::to_string),
+            "violation": explored.counterexample.as_ref().map(ToString::to_string),
         }));
     }
 }
 
 fn count_caught() -> (usize, usize) {
-    let teeth = runs::teeth();
-    let total = teeth.len();
+    let mutants = runs::mutants();
+    let total = mutants.len();
     let mut caught = 0;
-    for (fault, bounds) in teeth {
-        let explored = explore(&Rules::new(bounds).broken(fault), &Limits::default());
-        let noticed = explored.violation.is_some();
-        caught += usize::from(noticed);
-        let by = explored
-            .violation
-            .map_or_else(|| "NOT caught".to_owned(), |v| v.breach.to_string());
+    for (mutant, bounds) in mutants {
+        let explored = explore(&Model::new(bounds).with_mutant(mutant), &Limits::default());
+        let is_caught = explored.counterexample.is_some();
+        caught += usize::from(is_caught);
+        let verdict = explored
+            .counterexample
+            .map_or_else(|| "NOT caught".to_owned(), |v| v.violation.to_string());
         eprintln!(
-            "  {fault:?}: {by} ({}, {} states)",
+            "  {mutant:?}: {verdict} ({}, {} states)",
             bounds.name, explored.states
         );
     }

@@ -3,7 +3,7 @@
 
 /// A deliberate bug in the modeled protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fault {
+pub enum Mutant {
     /// V2: a node appends and acknowledges entries of an epoch below its stored one.
     AppendFromLowerEpoch,
     /// V2: a node adopts a view with a lower epoch.
@@ -32,7 +32,7 @@ pub enum Fault {
     /// V4: the primary reports a pending standby as complete without waiting for it.
     PendingStandbyIgnored,
     /// V4: the primary stops waiting for a pending standby within the epoch.
-    PromiseTakenBack,
+    PendingStandbyDropped,
     /// V4: a follower with only part of the log is reported complete.
     CompleteWithPartialLog,
     /// V4: an operator records a node that the primary did not report complete.
@@ -50,11 +50,11 @@ pub enum Fault {
     /// V7: a primary drops its synchronous node without a recorded view.
     AloneUnrecorded,
     /// V10: a missing view object is treated as a new cluster.
-    StartAfresh,
+    LostViewStartsNewCluster,
     /// V10: recovery continues above the recorded epoch instead of the highest stored one.
-    ContinueAboveRecorded,
+    RecoverAboveRecorded,
     /// V10: recovery continues above the epoch of the first node that answers.
-    ContinueWithoutAsking,
+    RecoverFromFirstReport,
     /// An empty volume takes over the identity of the lost one.
     NameReused,
     /// V5: a new primary serves while leases that it granted may still be valid.
@@ -78,19 +78,19 @@ pub enum Fault {
     /// V8: a primary serves reads after stepping down.
     ReadAfterStepDown,
     /// V8: a switchover does not wait for the synchronous node to catch up.
-    HandOverUndrained,
+    SwitchoverUndrained,
     /// V11: a primary accepts a complete node that is missing committed entries.
-    ShortenedTakenOnTrust,
+    CompleteNodeUnchecked,
     /// V11: a primary accepts a pending standby that it has reported complete and that is now
     /// missing committed entries.
-    ReportedTakenOnTrust,
+    ReportedNodeUnchecked,
     /// V11: a node with an unconfirmed log is promoted although another node has a longer one.
     ShorterLogPromoted,
     /// V3, V11: a process leads a view that was recorded for its previous run.
     RunIgnored,
 }
 
-impl Fault {
+impl Mutant {
     /// Every mutant.
     pub const ALL: [Self; 41] = [
         Self::AppendFromLowerEpoch,
@@ -106,7 +106,7 @@ impl Fault {
         Self::TailKept,
         Self::TruncateCommitted,
         Self::PendingStandbyIgnored,
-        Self::PromiseTakenBack,
+        Self::PendingStandbyDropped,
         Self::CompleteWithPartialLog,
         Self::RecordUnreported,
         Self::TrustCachedView,
@@ -115,9 +115,9 @@ impl Fault {
         Self::NewPrimaryNotBare,
         Self::CompleteGrowsInBareView,
         Self::AloneUnrecorded,
-        Self::StartAfresh,
-        Self::ContinueAboveRecorded,
-        Self::ContinueWithoutAsking,
+        Self::LostViewStartsNewCluster,
+        Self::RecoverAboveRecorded,
+        Self::RecoverFromFirstReport,
         Self::NameReused,
         Self::ServeBeforeLeaseExpiry,
         Self::RestartForgetsGrants,
@@ -129,9 +129,9 @@ impl Fault {
         Self::GrantOfLowerEpoch,
         Self::ReadWithoutLease,
         Self::ReadAfterStepDown,
-        Self::HandOverUndrained,
-        Self::ShortenedTakenOnTrust,
-        Self::ReportedTakenOnTrust,
+        Self::SwitchoverUndrained,
+        Self::CompleteNodeUnchecked,
+        Self::ReportedNodeUnchecked,
         Self::ShorterLogPromoted,
         Self::RunIgnored,
     ];

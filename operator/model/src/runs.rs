@@ -3,37 +3,37 @@
 //! Bounds limit the number of epochs, writes and rare faults. Restarts, message loss, delay and
 //! duplication, pending standbys, and the number and staleness of operators are never bounded.
 
-use crate::mutant::Fault;
-use crate::state::Left;
+use crate::mutant::Mutant;
+use crate::state::Budget;
 use crate::steps::Bounds;
 
-const NOTHING: Left = Left {
+const NO_BUDGET: Budget = Budget {
     writes: 0,
     losses: 0,
     restores: 0,
     alone: 0,
-    put_back: 0,
+    rollbacks: 0,
     step_downs: 0,
-    shortenings: 0,
+    tail_losses: 0,
 };
 
 const SMALL: Bounds = Bounds {
     name: "",
     nodes: 3,
     epochs: 3,
-    left: NOTHING,
+    budget: NO_BUDGET,
     paired: false,
     reads: false,
-    blind: false,
+    acts_on_stale_view: false,
 };
 
 /// A failover, starting without a view: four epochs and one write.
 pub const FAILOVER: Bounds = Bounds {
     name: "failover",
     epochs: 4,
-    left: Left {
+    budget: Budget {
         writes: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
     ..SMALL
 };
@@ -41,37 +41,38 @@ pub const FAILOVER: Bounds = Bounds {
 /// A lost volume and a lost or restored view object, within three epochs.
 pub const FAULTS: Bounds = Bounds {
     name: "faults",
-    left: Left {
+    budget: Budget {
         writes: 1,
         losses: 1,
         restores: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
     ..SMALL
 };
 
 /// Two failovers, starting from a primary and standby in epoch 2.
-pub const AGAIN: Bounds = Bounds {
+pub const REPEATED_FAILOVER: Bounds = Bounds {
     name: "again",
     epochs: 4,
-    left: Left {
+    budget: Budget {
         writes: 1,
         losses: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
     paired: true,
     ..SMALL
 };
 
 /// The primary's volume is rolled back while it is down, around a failover.
-pub const PUT_BACK: Bounds = Bounds {
+pub const ROLLBACK: Bounds = Bounds {
+    // Released as a value of `--only` and in the JSON report.
     name: "put back",
     epochs: 4,
-    left: Left {
+    budget: Budget {
         writes: 1,
         alone: 1,
-        put_back: 1,
-        ..NOTHING
+        rollbacks: 1,
+        ..NO_BUDGET
     },
     paired: true,
     ..SMALL
@@ -81,9 +82,9 @@ pub const PUT_BACK: Bounds = Bounds {
 pub const READS: Bounds = Bounds {
     name: "reads",
     epochs: 4,
-    left: Left {
+    budget: Budget {
         writes: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
     paired: true,
     reads: true,
@@ -94,7 +95,7 @@ pub const READS: Bounds = Bounds {
 pub const OLD_LEASES: Bounds = Bounds {
     name: "old leases",
     epochs: 6,
-    left: NOTHING,
+    budget: NO_BUDGET,
     ..READS
 };
 
@@ -102,42 +103,48 @@ pub const OLD_LEASES: Bounds = Bounds {
 pub const MORE_LEASES: Bounds = Bounds {
     name: "more leases",
     epochs: 5,
-    left: NOTHING,
+    budget: NO_BUDGET,
     ..READS
 };
 
 /// A switchover, with leases and reads (V8).
 pub const SWITCHOVER: Bounds = Bounds {
     name: "switchover",
-    left: Left {
+    budget: Budget {
         step_downs: 1,
-        ..READS.left
+        ..READS.budget
     },
     ..READS
 };
 
 /// Any one log loses a durable tail of any length, around a failover (V11).
-pub const SHORTENED: Bounds = Bounds {
+pub const TAIL_LOSS: Bounds = Bounds {
     name: "shortened",
-    left: Left {
+    budget: Budget {
         writes: 1,
-        shortenings: 1,
-        ..NOTHING
+        tail_losses: 1,
+        ..NO_BUDGET
     },
-    ..AGAIN
+    ..REPEATED_FAILOVER
 };
 
 /// The default runs. Together they take under two minutes.
 pub const QUICK: [Bounds; 7] = [
-    FAILOVER, FAULTS, AGAIN, PUT_BACK, READS, SWITCHOVER, SHORTENED,
+    FAILOVER,
+    FAULTS,
+    REPEATED_FAILOVER,
+    ROLLBACK,
+    READS,
+    SWITCHOVER,
+    TAIL_LOSS,
 ];
 
 /// [`FAILOVER`] with two writes.
 pub const FULL_FAILOVER: Bounds = Bounds {
     name: "full failover",
-    left: Left {
+    budget: Budget {
         writes: 2,
-        ..NOTHING
+        ..NO_BUDGET
     },
     ..FAILOVER
 };
@@ -145,12 +152,12 @@ pub const FULL_FAILOVER: Bounds = Bounds {
 /// [`FAULTS`] with two writes and a primary that goes alone.
 pub const FULL_FAULTS: Bounds = Bounds {
     name: "full faults",
-    left: Left {
+    budget: Budget {
         writes: 2,
         losses: 1,
         restores: 1,
         alone: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
     ..SMALL
 };
@@ -158,36 +165,36 @@ pub const FULL_FAULTS: Bounds = Bounds {
 /// Epochs 2 to 4 with two writes, a lost volume and a primary that goes alone.
 pub const FULL_LOSS: Bounds = Bounds {
     name: "full loss",
-    left: Left {
+    budget: Budget {
         writes: 2,
         losses: 1,
         alone: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
-    ..AGAIN
+    ..REPEATED_FAILOVER
 };
 
 /// Epochs 2 to 4 with two writes and a lost or restored view object.
 pub const FULL_RESTORE: Bounds = Bounds {
     name: "full restore",
-    left: Left {
+    budget: Budget {
         writes: 2,
         restores: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
-    ..AGAIN
+    ..REPEATED_FAILOVER
 };
 
 /// Epochs 2 to 4 with two writes, a lost volume and a lost or restored view object.
 pub const FULL_BOTH: Bounds = Bounds {
     name: "full both",
-    left: Left {
+    budget: Budget {
         writes: 2,
         losses: 1,
         restores: 1,
-        ..NOTHING
+        ..NO_BUDGET
     },
-    ..AGAIN
+    ..REPEATED_FAILOVER
 };
 
 /// Leases and reads around two changes of primary.
@@ -225,35 +232,35 @@ pub const FULL_REDUCED: [Bounds; 3] = [FULL_BOTH, FULL_ALL, FULL_FIVE];
 
 /// Each mutant, with the bounds within which it must be caught.
 #[must_use]
-pub fn teeth() -> Vec<(Fault, Bounds)> {
-    Fault::ALL
+pub fn mutants() -> Vec<(Mutant, Bounds)> {
+    Mutant::ALL
         .into_iter()
-        .map(|fault| (fault, bounds_for(fault)))
+        .map(|mutant| (mutant, bounds_for(mutant)))
         .collect()
 }
 
-fn bounds_for(fault: Fault) -> Bounds {
-    match fault {
-        Fault::StartAfresh
-        | Fault::ContinueAboveRecorded
-        | Fault::ContinueWithoutAsking
-        | Fault::NameReused => FAULTS,
-        Fault::TrustCachedView => AGAIN,
-        Fault::LeadUnseenView => PUT_BACK,
-        Fault::ReadAfterStepDown | Fault::HandOverUndrained => SWITCHOVER,
-        Fault::ShortenedTakenOnTrust
-        | Fault::ReportedTakenOnTrust
-        | Fault::ShorterLogPromoted
-        | Fault::RunIgnored => SHORTENED,
-        Fault::AcknowledgementGrantsNothing => OLD_LEASES,
-        Fault::LeaseBySynchronousOnly => MORE_LEASES,
-        Fault::ServeBeforeLeaseExpiry
-        | Fault::RestartForgetsGrants
-        | Fault::StopProofClearsAllGrants
-        | Fault::PromotedOnSuspicion
-        | Fault::GrantWhileStoring
-        | Fault::GrantOfLowerEpoch
-        | Fault::ReadWithoutLease => READS,
+fn bounds_for(mutant: Mutant) -> Bounds {
+    match mutant {
+        Mutant::LostViewStartsNewCluster
+        | Mutant::RecoverAboveRecorded
+        | Mutant::RecoverFromFirstReport
+        | Mutant::NameReused => FAULTS,
+        Mutant::TrustCachedView => REPEATED_FAILOVER,
+        Mutant::LeadUnseenView => ROLLBACK,
+        Mutant::ReadAfterStepDown | Mutant::SwitchoverUndrained => SWITCHOVER,
+        Mutant::CompleteNodeUnchecked
+        | Mutant::ReportedNodeUnchecked
+        | Mutant::ShorterLogPromoted
+        | Mutant::RunIgnored => TAIL_LOSS,
+        Mutant::AcknowledgementGrantsNothing => OLD_LEASES,
+        Mutant::LeaseBySynchronousOnly => MORE_LEASES,
+        Mutant::ServeBeforeLeaseExpiry
+        | Mutant::RestartForgetsGrants
+        | Mutant::StopProofClearsAllGrants
+        | Mutant::PromotedOnSuspicion
+        | Mutant::GrantWhileStoring
+        | Mutant::GrantOfLowerEpoch
+        | Mutant::ReadWithoutLease => READS,
         _ => FAILOVER,
     }
 }

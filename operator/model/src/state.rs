@@ -8,7 +8,7 @@ use std::hash::Hash;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::log::Log;
-use crate::views::Code;
+use crate::views::PackedView;
 
 /// The number of node identities (name **and** volume): three, plus one replacement.
 pub const NODES: usize = 4;
@@ -24,9 +24,9 @@ pub type Epoch = u8;
 
 /// A set of nodes, as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Set(pub u8);
+pub struct NodeSet(pub u8);
 
-impl Set {
+impl NodeSet {
     /// The empty set.
     pub const NONE: Self = Self(0);
 
@@ -62,7 +62,7 @@ impl Set {
 
     /// Whether this set is a subset of `other`.
     #[must_use]
-    pub fn within(self, other: Self) -> bool {
+    pub fn is_subset_of(self, other: Self) -> bool {
         self.0 & !other.0 == 0
     }
 
@@ -81,12 +81,12 @@ impl Set {
 /// Whether a node exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-pub enum Place {
+pub enum Presence {
     /// A replacement that has not been needed yet.
     #[default]
-    Unborn,
+    Unused,
     /// The node exists. A node that is down is modeled as taking no steps.
-    Here,
+    Present,
     /// The node's volume is permanently lost.
     Lost,
 }
@@ -95,7 +95,7 @@ pub enum Place {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node {
     /// Whether the node exists.
-    pub place: Place,
+    pub presence: Presence,
     /// The epoch of its stored view.
     pub epoch: Epoch,
     /// Whether it is primary: this run stored the view, and the view names this node (V3).
@@ -106,19 +106,19 @@ pub struct Node {
     pub committed: u8,
     /// Primary only: the pending standbys, which it waits for in addition to the view's synchronous
     /// nodes (V4).
-    pub awaits: Set,
+    pub pending: NodeSet,
     /// Primary only: the number of entries of its epoch that each node has acknowledged, two bits
     /// per node.
     pub acked: u8,
     /// Primary only, until its first commit: the number of entries just before its epoch that may
     /// not be durable. It accepted them as the previous primary, while storing the current view.
-    pub loose: u8,
+    pub unsynced: u8,
     /// Primary only: it has stopped serving in this epoch (V8).
     pub stepped_down: bool,
     /// Its log lost a durable tail, and no primary has checked the log since (V11).
     pub unconfirmed: bool,
     /// Views up to this epoch name a run from before the tail loss (V3).
-    pub earlier_run_upto: Epoch,
+    pub earlier_run_up_to: Epoch,
 }
 
 impl Node {
@@ -129,7 +129,7 @@ impl Node {
     }
 
     /// Records an acknowledgment from `id`.
-    pub fn note_ack(&mut self, id: Id, count: u8) {
+    pub fn record_ack(&mut self, id: Id, count: u8) {
         self.acked = (self.acked & !(3 << (2 * id))) | ((count & 3) << (2 * id));
     }
 
@@ -137,22 +137,22 @@ impl Node {
     pub fn resign(&mut self) {
         self.leads = false;
         self.committed = 0;
-        self.awaits = Set::NONE;
+        self.pending = NodeSet::NONE;
         self.acked = 0;
-        self.loose = 0;
+        self.unsynced = 0;
         self.stepped_down = false;
     }
 
     /// The committed prefix of this primary's log.
     #[must_use]
     pub fn committed_log(&self) -> Log {
-        self.log.upto(self.epoch, self.committed)
+        self.log.up_to(self.epoch, self.committed)
     }
 }
 
 /// How many more times each bounded event may happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Left {
+pub struct Budget {
     /// Client writes.
     pub writes: u8,
     /// Lost volumes.
@@ -162,11 +162,11 @@ pub struct Left {
     /// Transitions to a view in which the primary acknowledges alone.
     pub alone: u8,
     /// Rollbacks of a primary's volume to before it stored its view.
-    pub put_back: u8,
+    pub rollbacks: u8,
     /// Step-downs of a primary.
     pub step_downs: u8,
     /// Losses of an acknowledged log tail.
-    pub shortenings: u8,
+    pub tail_losses: u8,
 }
 
 /// One state of the whole system.
@@ -175,19 +175,19 @@ pub struct State {
     /// The nodes.
     pub nodes: [Node; NODES],
     /// The view of each epoch, kept as long as a node or operator can still act on it.
-    pub views: [Code; EPOCHS],
+    pub views: [PackedView; EPOCHS],
     /// The epoch in the view object, or zero if there is no object.
     pub recorded: Epoch,
     /// The nodes that the recorded view's primary has ever reported complete, to any operator.
-    pub reported: Set,
+    pub reported: NodeSet,
     /// The nodes reported complete in earlier epochs. Only mutants use this.
-    pub reported_before: Set,
+    pub reported_before: NodeSet,
     /// The log of all acknowledged entries.
     pub committed: Log,
     /// The epochs that have been opened, as a bit mask.
     pub opened: u8,
     /// The remaining budget.
-    pub left: Left,
+    pub budget: Budget,
     /// Outstanding leases and the waits they cause. See [`crate::steps::time`].
     pub timeline: [u8; TIMELINE],
 }
@@ -205,30 +205,30 @@ impl State {
     }
 
     /// The nodes that exist.
-    pub fn here(&self) -> impl Iterator<Item = Id> + use<> {
-        let places = self.nodes.map(|node| node.place);
+    pub fn present(&self) -> impl Iterator<Item = Id> + use<> {
+        let presences = self.nodes.map(|node| node.presence);
         (0_u8..)
-            .zip(places)
-            .filter(|(_, place)| *place == Place::Here)
+            .zip(presences)
+            .filter(|(_, presence)| *presence == Presence::Present)
             .map(|(id, _)| id)
     }
 
     /// The view of an epoch.
     #[must_use]
-    pub fn view(&self, epoch: Epoch) -> Code {
+    pub fn view(&self, epoch: Epoch) -> PackedView {
         self.views[usize::from(epoch)]
     }
 
     /// The view that this primary leads.
     #[must_use]
-    pub fn view_of(&self, id: Id) -> Code {
+    pub fn view_of(&self, id: Id) -> PackedView {
         self.view(self.node(id).epoch)
     }
 
     /// The highest epoch that any node has stored.
     #[must_use]
     pub fn highest(&self) -> Epoch {
-        self.here()
+        self.present()
             .map(|id| self.node(id).epoch)
             .max()
             .unwrap_or_default()
@@ -236,30 +236,30 @@ impl State {
 
     /// Drops information that can no longer affect any step, so that equivalent states compare
     /// equal.
-    pub fn tidy(&mut self) {
+    pub fn normalize(&mut self) {
         // A replacement starts without a view, and any view may be pushed to it.
-        let birth = self.left.losses + self.left.shortenings > 0
+        let replacement_possible = self.budget.losses + self.budget.tail_losses > 0
             || self.nodes.iter().any(|node| node.unconfirmed);
-        let stored = self.here().map(|id| self.node(id).epoch).min();
-        let lowest = stored.filter(|_| !birth).unwrap_or(0);
+        let stored = self.present().map(|id| self.node(id).epoch).min();
+        let lowest = stored.filter(|_| !replacement_possible).unwrap_or(0);
         for epoch in 1..usize::from(lowest.min(self.recorded)) {
-            self.views[epoch] = Code::NONE;
+            self.views[epoch] = PackedView::NONE;
             self.opened &= !(1 << epoch);
         }
         for id in 0..NODES {
             let node = self.nodes[id];
-            if node.earlier_run_upto <= node.epoch {
-                self.nodes[id].earlier_run_upto = 0;
+            if node.earlier_run_up_to <= node.epoch {
+                self.nodes[id].earlier_run_up_to = 0;
             }
             if node.leads {
                 let view = self.view(node.epoch);
-                let waited = Set(node.awaits.0 & !view.synchronous().0);
-                self.nodes[id].awaits = waited;
+                let waited = NodeSet(node.pending.0 & !view.synchronous().0);
+                self.nodes[id].pending = waited;
                 // The primary of a superseded view that cannot acknowledge can do nothing more,
                 // unless the view object is restored to that view.
-                let overtaken = node.epoch < self.recorded && self.left.restores == 0;
-                if overtaken && !view.can_acknowledge() {
-                    self.nodes[id].awaits = Set::NONE;
+                let superseded = node.epoch < self.recorded && self.budget.restores == 0;
+                if superseded && !view.can_acknowledge() {
+                    self.nodes[id].pending = NodeSet::NONE;
                     self.nodes[id].acked = 0;
                 }
             }
@@ -276,20 +276,20 @@ impl State {
             at += 1;
         };
         for node in &self.nodes {
-            let place = match node.place {
-                Place::Unborn => 0,
-                Place::Here => 1,
-                Place::Lost => 2,
+            let presence = match node.presence {
+                Presence::Unused => 0,
+                Presence::Present => 1,
+                Presence::Lost => 2,
             };
             let [low, high] = node.log.0.to_le_bytes();
-            put(place | (u8::from(node.leads) << 2) | (node.epoch << 3));
+            put(presence | (u8::from(node.leads) << 2) | (node.epoch << 3));
             put(low);
             put(high);
-            put(node.committed | (node.awaits.0 << 2) | (node.loose << 6));
+            put(node.committed | (node.pending.0 << 2) | (node.unsynced << 6));
             put(node.acked);
             put(u8::from(node.stepped_down)
                 | (u8::from(node.unconfirmed) << 1)
-                | (node.earlier_run_upto << 2));
+                | (node.earlier_run_up_to << 2));
         }
         for view in &self.views {
             let [low, high] = view.0.to_le_bytes();
@@ -302,9 +302,9 @@ impl State {
         put(low);
         put(high);
         put(self.opened);
-        put(self.left.writes | (self.left.losses << 2) | (self.left.restores << 4));
-        put(self.left.alone | (self.left.put_back << 4));
-        put(self.left.step_downs | (self.left.shortenings << 4));
+        put(self.budget.writes | (self.budget.losses << 2) | (self.budget.restores << 4));
+        put(self.budget.alone | (self.budget.rollbacks << 4));
+        put(self.budget.step_downs | (self.budget.tail_losses << 4));
         for item in self.timeline {
             put(item);
         }

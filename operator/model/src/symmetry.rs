@@ -3,12 +3,12 @@
 //! Nodes are sorted by a signature that does not depend on names. Among nodes with equal
 //! signatures, every permutation is tried and the smallest state is kept.
 
-use crate::state::{EPOCHS, Id, NODES, Node, Set, State};
+use crate::state::{EPOCHS, Id, NODES, Node, NodeSet, State};
 use crate::steps::time;
-use crate::views::Code;
+use crate::views::PackedView;
 
 /// The properties of a node that do not refer to other nodes.
-fn portrait(state: &State, id: Id) -> u64 {
+fn signature(state: &State, id: Id) -> u64 {
     let node = state.node(id);
     let mut roles: u64 = 0;
     for view in state.views {
@@ -23,33 +23,33 @@ fn portrait(state: &State, id: Id) -> u64 {
         | (u64::from(node.committed) << 20)
         | (u64::from(state.reported.has(id)) << 22)
         | (u64::from(state.reported_before.has(id)) << 23)
-        | ((node.place as u64) << 24);
+        | ((node.presence as u64) << 24);
     (own << 24) | roles
 }
 
 /// A hash of what each primary knows about the node, keyed by the primaries' signatures.
-fn seen(state: &State, id: Id, portraits: &[u64; NODES]) -> u64 {
+fn seen_by_primaries(state: &State, id: Id, signatures: &[u64; NODES]) -> u64 {
     let mut sum: u64 = 0;
-    for (other, portrait) in state.nodes.iter().zip(portraits) {
+    for (other, signature) in state.nodes.iter().zip(signatures) {
         if other.leads {
-            let view = u64::from(other.acked_by(id)) | (u64::from(other.awaits.has(id)) << 2);
-            let mixed = (portrait.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20) ^ (view + 1);
+            let view = u64::from(other.acked_by(id)) | (u64::from(other.pending.has(id)) << 2);
+            let mixed = (signature.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 20) ^ (view + 1);
             sum = sum.wrapping_add(mixed.wrapping_mul(0xD6E8_FEB8_6659_FD93));
         }
     }
     sum
 }
 
-fn rename_set(set: Set, to: [Id; NODES]) -> Set {
+fn rename_set(set: NodeSet, to: [Id; NODES]) -> NodeSet {
     set.iter()
-        .fold(Set::NONE, |all, id| all.with(to[usize::from(id)]))
+        .fold(NodeSet::NONE, |all, id| all.with(to[usize::from(id)]))
 }
 
-fn rename_view(view: Code, to: [Id; NODES]) -> Code {
+fn rename_view(view: PackedView, to: [Id; NODES]) -> PackedView {
     if !view.is_some() {
         return view;
     }
-    Code::new(
+    PackedView::new(
         to[usize::from(view.primary())],
         rename_set(view.synchronous(), to),
         view.alone(),
@@ -60,10 +60,10 @@ fn rename_view(view: Code, to: [Id; NODES]) -> Code {
 fn rename_node(node: Node, to: [Id; NODES]) -> Node {
     let mut renamed = node;
     if node.leads {
-        renamed.awaits = rename_set(node.awaits, to);
+        renamed.pending = rename_set(node.pending, to);
         renamed.acked = 0;
         for (id, name) in (0_u8..).zip(to) {
-            renamed.note_ack(name, node.acked_by(id));
+            renamed.record_ack(name, node.acked_by(id));
         }
     }
     renamed
@@ -72,18 +72,21 @@ fn rename_node(node: Node, to: [Id; NODES]) -> Node {
 /// The representative of all states that are symmetric to `state`.
 #[must_use]
 pub fn canonical(state: &State) -> State {
-    let mut portraits = [0; NODES];
-    for (id, portrait) in (0_u8..).zip(&mut portraits) {
-        *portrait = self::portrait(state, id);
+    let mut signatures = [0; NODES];
+    for (id, signature) in (0_u8..).zip(&mut signatures) {
+        *signature = self::signature(state, id);
     }
     let mut order: [Id; NODES] = [0, 1, 2, 3];
     let mut keys = [(0, 0); NODES];
     for (id, key) in (0_u8..).zip(&mut keys) {
-        *key = (portraits[usize::from(id)], seen(state, id, &portraits));
+        *key = (
+            signatures[usize::from(id)],
+            seen_by_primaries(state, id, &signatures),
+        );
     }
     order.sort_by_key(|id| keys[usize::from(*id)]);
-    let alike = |a: Id, b: Id| keys[usize::from(a)] == keys[usize::from(b)];
-    let mut least = named(state, order);
+    let equal = |a: Id, b: Id| keys[usize::from(a)] == keys[usize::from(b)];
+    let mut smallest = reordered(state, order);
     let mut others = [order; 24];
     let mut used = 1;
     // Enumerate the permutations of equal nodes by inserting each at every position among its equal
@@ -93,7 +96,7 @@ pub fn canonical(state: &State) -> State {
         for known in 0..before {
             let mut moved = others[known];
             let mut at = place;
-            while at > 0 && alike(moved[at - 1], moved[at]) {
+            while at > 0 && equal(moved[at - 1], moved[at]) {
                 moved.swap(at - 1, at);
                 at -= 1;
                 others[used] = moved;
@@ -102,13 +105,13 @@ pub fn canonical(state: &State) -> State {
         }
     }
     for order in &others[1..used] {
-        least = least.min(named(state, *order));
+        smallest = smallest.min(reordered(state, *order));
     }
-    least
+    smallest
 }
 
 /// Returns the state with its nodes arranged in `order`.
-fn named(state: &State, order: [Id; NODES]) -> State {
+fn reordered(state: &State, order: [Id; NODES]) -> State {
     if order == [0, 1, 2, 3] {
         return *state;
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 /// The initial number of slots.
 const SLOTS_MIN: usize = 1 << 16;
 /// The load factor, in percent, above which the table grows.
-const FULL_PERCENT: usize = 70;
+const LOAD_PERCENT_MAX: usize = 70;
 
 /// The result of an insertion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Table {
                     self.used.fetch_add(1, Ordering::Relaxed);
                     return Inserted::New;
                 }
-                Err(there) if there == key => return Inserted::Known,
+                Err(existing) if existing == key => return Inserted::Known,
                 Err(_) => at = (at + 1) & mask,
             }
         }
@@ -106,7 +106,7 @@ impl Table {
             let slot = &self.slots[at];
             match slot.key.load(Ordering::Relaxed) {
                 0 => return None,
-                there if there == key => return Some(slot.parent.load(Ordering::Relaxed)),
+                existing if existing == key => return Some(slot.parent.load(Ordering::Relaxed)),
                 _ => at = (at + 1) & mask,
             }
         }
@@ -114,7 +114,7 @@ impl Table {
 
     /// Reserves capacity for `more` additional keys.
     pub fn reserve(&mut self, more: usize) {
-        let wanted = (self.len() + more) * 100 / FULL_PERCENT;
+        let wanted = (self.len() + more) * 100 / LOAD_PERCENT_MAX;
         let count = wanted.next_power_of_two();
         if count <= self.slots.len() {
             return;
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_put_in_is_known_also_after_growing() {
+    fn keys_and_parents_survive_growth() {
         let mut table = Table::default();
         let keys: Vec<u64> = (1..200_000_u64)
             .map(|n| n.wrapping_mul(0x9E37_79B9_7F4A_7C15))

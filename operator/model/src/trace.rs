@@ -1,24 +1,24 @@
 //! Describes the steps of a counterexample in English.
 
 use crate::log::Log;
-use crate::state::{Epoch, Id, Set, State};
+use crate::state::{Epoch, Id, NodeSet, State};
 use crate::steps::Action;
-use crate::views::{Code, Wish};
+use crate::views::{Change, PackedView};
 
 fn name(id: Id) -> String {
     format!("db-{}", id + 1)
 }
 
-fn names(set: Set) -> String {
+fn names(set: NodeSet) -> String {
     let names: Vec<String> = set.iter().map(name).collect();
     if names.is_empty() {
-        "nobody".into()
+        "none".into()
     } else {
         names.join(", ")
     }
 }
 
-fn view(epoch: Epoch, view: Code) -> String {
+fn view(epoch: Epoch, view: PackedView) -> String {
     let with = if view.alone() {
         "alone".to_owned()
     } else {
@@ -49,7 +49,7 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
     let log_of = |id: Id| log(after.node(id).log);
     match action {
         Action::First(_) => format!("an operator records the first view, {}", recorded()),
-        Action::Record(Wish::Promote(id)) => {
+        Action::Record(Change::Promote(id)) => {
             format!(
                 "an operator promotes {} and records {}",
                 name(id),
@@ -61,26 +61,33 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
             "an operator queries every node and recovers the view: {}",
             recorded()
         ),
-        Action::Commit(id) => format!("{}; the acknowledged log is {}", plain(action, before), {
-            log(after.node(id).committed_log())
-        }),
+        Action::Commit(id) => format!(
+            "{}; the acknowledged log is {}",
+            action_text(action, before),
+            { log(after.node(id).committed_log()) }
+        ),
         Action::Adopt(id, _) if after.node(id).leads => {
-            format!("{} and opens the epoch: {}", plain(action, before), log_of(id))
+            format!(
+                "{} and opens the epoch: {}",
+                action_text(action, before),
+                log_of(id)
+            )
         }
         Action::Write(id)
-        | Action::Cut(id, _)
+        | Action::Truncate(id, _)
         | Action::Append(id, _)
         | Action::Restart(id, _)
-        | Action::Shorten(id)
-        | Action::PutBack(id) => {
-            format!("{}: its log is {}", plain(action, before), log_of(id))
+        | Action::LoseTail(id)
+        | Action::RollBack(id) => {
+            format!("{}: its log is {}", action_text(action, before), log_of(id))
         }
-        Action::Broken(id, _) if after.recorded > before.recorded => {
-            let _ = id;
+        Action::Mutated(..) if after.recorded > before.recorded => {
             format!("a mutant operator records {}", recorded())
         }
-        Action::Broken(id, _) => format!("{}: its log is {}", plain(action, before), log_of(id)),
-        _ => plain(action, before),
+        Action::Mutated(id, _) => {
+            format!("{}: its log is {}", action_text(action, before), log_of(id))
+        }
+        _ => action_text(action, before),
     }
 }
 
@@ -94,11 +101,11 @@ pub fn last(action: Action, before: &State) -> String {
                 before.recorded
             )
         }
-        _ => plain(action, before),
+        _ => action_text(action, before),
     }
 }
 
-fn plain(action: Action, before: &State) -> String {
+fn action_text(action: Action, before: &State) -> String {
     let epoch = |id: Id| before.node(id).epoch;
     match action {
         Action::First(id) => format!("an operator makes {} the first primary", name(id)),
@@ -106,7 +113,11 @@ fn plain(action: Action, before: &State) -> String {
         Action::Recover(id) => format!("an operator recovers the view with {}", name(id)),
         Action::Adopt(id, to) => format!("{} stores the view of epoch {to}", name(id)),
         Action::Write(id) => format!("{} accepts a write in epoch {}", name(id), epoch(id)),
-        Action::Cut(id, from) => format!("{} truncates the tail that diverges from {}", name(id), name(from)),
+        Action::Truncate(id, from) => format!(
+            "{} truncates the tail that diverges from {}",
+            name(id),
+            name(from)
+        ),
         Action::Append(id, from) => format!(
             "{} persists an entry from {} and acknowledges it in epoch {}",
             name(id),
@@ -116,20 +127,24 @@ fn plain(action: Action, before: &State) -> String {
         Action::Commit(id) => {
             format!("{} commits and responds in epoch {}", name(id), epoch(id))
         }
-        Action::Promise(id, other) => {
-            format!("{} starts waiting for pending standby {}", name(id), name(other))
+        Action::AwaitStandby(id, other) => {
+            format!(
+                "{} starts waiting for pending standby {}",
+                name(id),
+                name(other)
+            )
         }
         Action::Restart(id, _) => format!("{} restarts", name(id)),
         Action::LoseVolume(id) => format!(
             "the volume of {} is lost and replaced by an empty one",
             name(id)
         ),
-        Action::PutBack(id) => format!(
+        Action::RollBack(id) => format!(
             "the volume of {} is rolled back to before it stored its view",
             name(id)
         ),
         Action::StepDown(id) => format!("{} steps down", name(id)),
-        Action::Shorten(id) => format!("{} restarts without the tail of its log", name(id)),
+        Action::LoseTail(id) => format!("{} restarts without the tail of its log", name(id)),
         Action::Confirm(id, by) => format!("{} confirms the log of {}", name(by), name(id)),
         Action::Discard(id, by) => format!("{} makes {} discard its data", name(by), name(id)),
         Action::Restore(0) => "the view object is lost".into(),
@@ -144,13 +159,15 @@ fn plain(action: Action, before: &State) -> String {
                 epoch(to)
             )
         }
-        Action::Pass => "the oldest leases expire".into(),
-        Action::Proof(id) => format!(
+        Action::ExpireLeases => "the oldest leases expire".into(),
+        Action::ProveStopped(id) => format!(
             "{} receives proof that the primary of epoch {} has stopped",
             name(id),
             epoch(id).saturating_sub(1)
         ),
-        Action::Broken(id, other) if id == other => format!("{} takes a mutant step", name(id)),
-        Action::Broken(id, other) => format!("{} takes a mutant step toward {}", name(id), name(other)),
+        Action::Mutated(id, other) if id == other => format!("{} takes a mutant step", name(id)),
+        Action::Mutated(id, other) => {
+            format!("{} takes a mutant step toward {}", name(id), name(other))
+        }
     }
 }

@@ -9,33 +9,33 @@ use standby_api::view::check_change;
 use standby_api::{Consent, ConsentKind, StandbyViewSpec};
 use standby_core::{ClusterId, Epoch, NodeId, View};
 
-use crate::state::{Id, NODES, Set};
+use crate::state::{Id, NODES, NodeSet};
 
 /// A view without its epoch: the primary, the synchronous nodes, the alone flag and the complete
 /// set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Code(pub u16);
+pub struct PackedView(pub u16);
 
 /// A view change that an operator may attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Wish {
+pub enum Change {
     /// Promote this node, with no synchronous node yet.
     Promote(Id),
     /// Keep the primary and set its synchronous nodes.
-    Synchronous(Set),
+    Synchronous(NodeSet),
     /// Keep the primary and let it acknowledge alone (V7).
     Alone,
     /// Recover a lost view with this node as primary (V10).
     Recover(Id),
 }
 
-impl Code {
+impl PackedView {
     /// No view.
     pub const NONE: Self = Self(0);
 
     /// Packs a view without validating it.
     #[must_use]
-    pub fn new(primary: Id, synchronous: Set, alone: bool, complete: Set) -> Self {
+    pub fn new(primary: Id, synchronous: NodeSet, alone: bool, complete: NodeSet) -> Self {
         let parts = u16::from(primary)
             | (u16::from(synchronous.0) << 2)
             | (u16::from(alone) << 6)
@@ -62,8 +62,8 @@ impl Code {
 
     /// The synchronous nodes.
     #[must_use]
-    pub fn synchronous(self) -> Set {
-        Set(self.byte(2, 15))
+    pub fn synchronous(self) -> NodeSet {
+        NodeSet(self.byte(2, 15))
     }
 
     /// Whether the primary may acknowledge by itself.
@@ -74,8 +74,8 @@ impl Code {
 
     /// The complete nodes.
     #[must_use]
-    pub fn complete(self) -> Set {
-        Set(self.byte(7, 15))
+    pub fn complete(self) -> NodeSet {
+        NodeSet(self.byte(7, 15))
     }
 
     /// Whether writes can be acknowledged in this view (V1).
@@ -97,35 +97,35 @@ pub fn cluster_id() -> ClusterId {
     ClusterId("model".into())
 }
 
-fn names(set: Set) -> BTreeSet<NodeId> {
+fn names(set: NodeSet) -> BTreeSet<NodeId> {
     set.iter().map(node_id).collect()
 }
 
 /// Unpacks a view.
 #[must_use]
-pub fn to_view(code: Code, epoch: u64) -> View {
+pub fn unpack(packed_view: PackedView, epoch: u64) -> View {
     View {
         cluster_id: cluster_id(),
         epoch: Epoch(epoch),
-        primary: node_id(code.primary()),
+        primary: node_id(packed_view.primary()),
         run: String::new(),
-        synchronous: names(code.synchronous()),
-        alone: code.alone(),
-        complete: names(code.complete()),
+        synchronous: names(packed_view.synchronous()),
+        alone: packed_view.alone(),
+        complete: names(packed_view.complete()),
         loss: None,
     }
 }
 
 /// Packs a real view. `ids` maps real identities to model nodes.
-pub fn to_code(view: &View, ids: impl Fn(&NodeId) -> Option<Id>) -> Option<Code> {
+pub fn pack(view: &View, ids: impl Fn(&NodeId) -> Option<Id>) -> Option<PackedView> {
     let set = |nodes: &BTreeSet<NodeId>| {
-        let mut set = Set::NONE;
+        let mut set = NodeSet::NONE;
         for node in nodes {
             set = set.with(ids(node)?);
         }
         Some(set)
     };
-    Some(Code::new(
+    Some(PackedView::new(
         ids(&view.primary)?,
         set(&view.synchronous)?,
         view.alone,
@@ -136,8 +136,8 @@ pub fn to_code(view: &View, ids: impl Fn(&NodeId) -> Option<Id>) -> Option<Code>
 /// Every view change that the production rules allow.
 #[derive(Debug)]
 pub struct Views {
-    next: HashMap<(Code, Wish), Code>,
-    first: [Code; NODES],
+    next: HashMap<(PackedView, Change), PackedView>,
+    first: [PackedView; NODES],
 }
 
 impl Default for Views {
@@ -154,27 +154,27 @@ fn own_id(node: &NodeId) -> Option<Id> {
     all_ids().find(|id| node_id(*id) == *node)
 }
 
-fn wishes() -> Vec<Wish> {
-    let mut wishes = vec![Wish::Alone];
-    wishes.extend((1..1 << NODES).map(|set| Wish::Synchronous(Set(set))));
+fn changes() -> Vec<Change> {
+    let mut changes = vec![Change::Alone];
+    changes.extend((1..1 << NODES).map(|set| Change::Synchronous(NodeSet(set))));
     for id in all_ids() {
-        wishes.extend([Wish::Promote(id), Wish::Recover(id)]);
+        changes.extend([Change::Promote(id), Change::Recover(id)]);
     }
-    wishes
+    changes
 }
 
-fn made_by_the_core(view: &View, wish: Wish) -> View {
-    match wish {
-        Wish::Promote(id) | Wish::Recover(id) => view.promote(node_id(id)),
-        Wish::Synchronous(set) => view.with_synchronous(names(set)),
-        Wish::Alone => view.go_alone(),
+fn apply_change(view: &View, change: Change) -> View {
+    match change {
+        Change::Promote(id) | Change::Recover(id) => view.promote(node_id(id)),
+        Change::Synchronous(set) => view.with_synchronous(names(set)),
+        Change::Alone => view.go_alone(),
     }
 }
 
 /// Whether both the core and the API server allow `next` to follow `view`.
-fn allowed(view: &View, next: &View, wish: Wish) -> bool {
+fn allowed(view: &View, next: &View, change: Change) -> bool {
     let (old, mut new) = (StandbyViewSpec::from(view), StandbyViewSpec::from(next));
-    if let Wish::Recover(_) = wish {
+    if let Change::Recover(_) = change {
         new = new.with_consent(Consent {
             kind: ConsentKind::Recovery,
             epoch: 2,
@@ -200,39 +200,39 @@ impl Views {
     pub fn new() -> Self {
         let mut next = HashMap::new();
         for parts in 1..1 << 11 {
-            let code = Code(parts);
-            let view = to_view(code, 1);
+            let packed_view = PackedView(parts);
+            let view = unpack(packed_view, 1);
             if view.check().is_err() {
                 continue;
             }
-            for wish in wishes() {
-                let follows = made_by_the_core(&view, wish);
-                if allowed(&view, &follows, wish)
-                    && let Some(made) = to_code(&follows, own_id)
+            for change in changes() {
+                let successor = apply_change(&view, change);
+                if allowed(&view, &successor, change)
+                    && let Some(packed) = pack(&successor, own_id)
                 {
-                    next.insert((code, wish), made);
+                    next.insert((packed_view, change), packed);
                 }
             }
         }
-        let mut first = [Code::NONE; NODES];
+        let mut first = [PackedView::NONE; NODES];
         for (id, slot) in all_ids().zip(&mut first) {
             let view = View::first(cluster_id(), node_id(id));
             let api = check_change(None, &StandbyViewSpec::from(&view));
             assert!(view.check_first().is_ok() && api.is_ok(), "{view}");
-            *slot = to_code(&view, own_id).expect("the view names a model node");
+            *slot = pack(&view, own_id).expect("the view names a model node");
         }
         Self { next, first }
     }
 
     /// The view that results from applying `change`, if the rules allow it.
     #[must_use]
-    pub fn next(&self, code: Code, wish: Wish) -> Option<Code> {
-        self.next.get(&(code, wish)).copied()
+    pub fn next(&self, packed_view: PackedView, change: Change) -> Option<PackedView> {
+        self.next.get(&(packed_view, change)).copied()
     }
 
     /// The first view of a cluster.
     #[must_use]
-    pub fn first(&self, id: Id) -> Code {
+    pub fn first(&self, id: Id) -> PackedView {
         self.first[usize::from(id)]
     }
 

@@ -1,27 +1,41 @@
-//! The quick bounds, with every test run: everything is seen, and no rule is broken.
+//! Explores the quick bounds exhaustively. No invariant may be violated.
 
 use standby_model::explore::{Limits, explore};
 use standby_model::runs;
-use standby_model::steps::Rules;
+use standby_model::steps::{Bounds, Model};
+
+/// The quick bounds that are small enough for every test run.
+const SMALL: [Bounds; 3] = [runs::FAILOVER, runs::ROLLBACK, runs::READS];
+
+fn assert_safe(bounds: Bounds) {
+    let result = explore(&Model::new(bounds), &Limits::default());
+    if let Some(counterexample) = &result.counterexample {
+        panic!("{bounds}:\n{counterexample}");
+    }
+    assert!(
+        result.complete,
+        "{bounds}: stopped after {} states",
+        result.states
+    );
+    println!(
+        "{}: {} states, depth {}, {:.1} s",
+        bounds.name,
+        result.states,
+        result.depth,
+        result.time.as_secs_f64()
+    );
+}
 
 #[test]
-fn no_rule_is_broken_within_the_quick_bounds() {
-    for bounds in runs::QUICK {
-        let explored = explore(&Rules::new(bounds), &Limits::default());
-        if let Some(violation) = &explored.violation {
-            panic!("{bounds}:\n{violation}");
-        }
-        assert!(
-            explored.complete,
-            "{bounds}: stopped after {} states",
-            explored.states
-        );
-        println!(
-            "{}: {} states, depth {}, {:.1} s",
-            bounds.name,
-            explored.states,
-            explored.depth,
-            explored.time.as_secs_f64()
-        );
-    }
+fn invariants_hold_within_the_small_bounds() {
+    SMALL.into_iter().for_each(assert_safe);
+}
+
+#[test]
+#[ignore = "long: run by cargo xtask test --full"]
+fn invariants_hold_within_the_other_quick_bounds() {
+    let others = runs::QUICK
+        .into_iter()
+        .filter(|bounds| !SMALL.contains(bounds));
+    others.for_each(assert_safe);
 }

@@ -7,104 +7,114 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use standby_model::invariants::Breach;
-use standby_model::mutant::Fault;
+use standby_model::invariants::Violation;
+use standby_model::mutant::Mutant;
 use standby_model::runs;
-use standby_model::state::{Left, State};
-use standby_model::steps::{Action, Bounds, Rules};
+use standby_model::state::{Budget, State};
+use standby_model::steps::{Action, Bounds, Model};
 
 /// The successors of a state, and the rules that its steps violate.
 #[derive(Default)]
-struct After {
-    moments: HashSet<u64>,
-    broken: BTreeSet<String>,
+struct Successors {
+    states: HashSet<u64>,
+    violated: BTreeSet<String>,
 }
 
 /// The rule numbers of a violation, without node names.
-fn rule(breach: Breach) -> String {
-    let text = breach.to_string();
+fn rule(violation: Violation) -> String {
+    let text = violation.to_string();
     let rule = text.split(':').next();
     rule.unwrap_or_default().to_owned()
 }
 
-fn after(rules: &Rules, state: &State) -> After {
-    let own = rules.canonical(state).fingerprint();
-    let mut after = After::default();
-    for (action, next) in rules.steps(state) {
+fn successors(model: &Model, state: &State) -> Successors {
+    let own = model.canonical(state).fingerprint();
+    let mut successors = Successors::default();
+    for (action, next) in model.steps(state) {
         match next {
-            Err(breach) => _ = after.broken.insert(rule(breach)),
-            Ok(_) if rules.needless(state, action) => {}
-            Ok(next) => _ = after.moments.insert(rules.canonical(&next).fingerprint()),
+            Err(violation) => _ = successors.violated.insert(rule(violation)),
+            Ok(_) if model.is_redundant(state, action) => {}
+            Ok(next) => {
+                _ = successors
+                    .states
+                    .insert(model.canonical(&next).fingerprint())
+            }
         }
     }
-    after.moments.remove(&own);
-    after
+    successors.states.remove(&own);
+    successors
 }
 
 /// The successors of a state after followers truncate tails that its representative has already
 /// dropped.
-fn after_cuts(rules: &Rules, state: &State) -> HashSet<u64> {
-    let own = rules.canonical(state).fingerprint();
-    let mut edge = vec![*state];
-    let mut moments = HashSet::new();
-    while let Some(state) = edge.pop() {
-        moments.extend(after(rules, &state).moments);
-        let steps = rules.steps(&state).into_iter();
-        edge.extend(steps.filter_map(|(action, next)| {
+fn successors_after_truncation(model: &Model, state: &State) -> HashSet<u64> {
+    let own = model.canonical(state).fingerprint();
+    let mut frontier = vec![*state];
+    let mut states = HashSet::new();
+    while let Some(state) = frontier.pop() {
+        states.extend(successors(model, &state).states);
+        let steps = model.steps(&state).into_iter();
+        frontier.extend(steps.filter_map(|(action, next)| {
             let next = next.ok()?;
-            let same = rules.canonical(&next).fingerprint() == own;
-            (matches!(action, Action::Cut(..)) && same).then_some(next)
+            let same = model.canonical(&next).fingerprint() == own;
+            (matches!(action, Action::Truncate(..)) && same).then_some(next)
         }));
     }
-    moments
+    states
 }
 
 /// Visits every reachable state, applying only symmetry reduction.
-fn every_moment(rules: &Rules, mut visit: impl FnMut(&State)) {
-    let start = rules.canonical(&rules.start());
+fn visit_all_states(model: &Model, mut visit: impl FnMut(&State)) {
+    let start = model.canonical(&model.start());
     let mut seen = HashSet::from([start.fingerprint()]);
-    let mut edge = vec![start];
-    while let Some(state) = edge.pop() {
+    let mut frontier = vec![start];
+    while let Some(state) = frontier.pop() {
         visit(&state);
-        for (_, next) in rules.steps(&state) {
-            if let Ok(next) = next.map(|next| rules.canonical(&next))
+        for (_, next) in model.steps(&state) {
+            if let Ok(next) = next.map(|next| model.canonical(&next))
                 && seen.insert(next.fingerprint())
             {
-                edge.push(next);
+                frontier.push(next);
             }
         }
     }
 }
 
 fn compare(bounds: Bounds) {
-    let rules = Rules::new(bounds).reduced();
-    every_moment(&Rules::new(bounds), |state| {
-        let kept = rules.reduce(state);
-        let (own, its) = (after(&rules, state), after(&rules, &kept));
-        assert_eq!(own.broken, its.broken, "{state:?}\n{kept:?}");
-        assert!(own.moments.is_subset(&its.moments), "{state:?}\n{kept:?}");
-        if !its.moments.is_subset(&own.moments) {
-            let later = after_cuts(&rules, state);
-            assert!(its.moments.is_subset(&later), "{state:?}\n{kept:?}");
+    let model = Model::new(bounds).reduced();
+    visit_all_states(&Model::new(bounds), |state| {
+        let kept = model.reduce(state);
+        let (own, representative) = (successors(&model, state), successors(&model, &kept));
+        assert_eq!(own.violated, representative.violated, "{state:?}\n{kept:?}");
+        assert!(
+            own.states.is_subset(&representative.states),
+            "{state:?}\n{kept:?}"
+        );
+        if !representative.states.is_subset(&own.states) {
+            let later = successors_after_truncation(&model, state);
+            assert!(
+                representative.states.is_subset(&later),
+                "{state:?}\n{kept:?}"
+            );
         }
     });
 }
 
 /// Returns `bounds` with this many epochs and writes.
 fn smaller(bounds: Bounds, epochs: u8, writes: u8) -> Bounds {
-    let left = Left {
+    let budget = Budget {
         writes,
-        ..bounds.left
+        ..bounds.budget
     };
     Bounds {
         epochs,
-        left,
+        budget,
         ..bounds
     }
 }
 
 #[test]
-fn what_is_kept_leads_to_the_same() {
+fn reduction_preserves_successors() {
     compare(smaller(runs::FAILOVER, 3, 1));
     compare(smaller(runs::FULL_BOTH, 3, 0));
     compare(smaller(runs::FULL_LOSS, 3, 1));
@@ -112,11 +122,11 @@ fn what_is_kept_leads_to_the_same() {
 
 #[test]
 #[ignore = "long: run by cargo xtask test --full"]
-fn what_is_kept_leads_to_the_same_within_the_quick_bounds() {
+fn reduction_preserves_successors_within_quick_bounds() {
     compare(smaller(runs::FAILOVER, 3, 2));
     compare(smaller(runs::FULL_BOTH, 3, 1));
     compare(runs::FAILOVER);
-    compare(runs::AGAIN);
+    compare(runs::REPEATED_FAILOVER);
     compare(runs::FAULTS);
 }
 
@@ -124,25 +134,25 @@ fn what_is_kept_leads_to_the_same_within_the_quick_bounds() {
 /// half an hour.
 #[test]
 #[ignore = "long: run by cargo xtask test --full"]
-fn what_is_kept_leads_to_the_same_within_all_bounds() {
+fn reduction_preserves_successors_with_all_faults() {
     compare(smaller(runs::FULL_ALL, 4, 0));
 }
 
 /// All rules that are violated in any reachable state. The search continues past the first.
-fn violated(rules: &Rules) -> BTreeSet<String> {
+fn violated(model: &Model) -> BTreeSet<String> {
     let mut violated = BTreeSet::new();
-    let start = rules.canonical(&rules.start());
+    let start = model.canonical(&model.start());
     let mut seen = HashSet::from([start.fingerprint()]);
-    let mut edge = vec![start];
-    while let Some(state) = edge.pop() {
-        for (action, next) in rules.steps(&state) {
+    let mut frontier = vec![start];
+    while let Some(state) = frontier.pop() {
+        for (action, next) in model.steps(&state) {
             match next {
-                Err(breach) => _ = violated.insert(rule(breach)),
-                Ok(_) if rules.needless(&state, action) => {}
+                Err(violation) => _ = violated.insert(rule(violation)),
+                Ok(_) if model.is_redundant(&state, action) => {}
                 Ok(next) => {
-                    let next = rules.canonical(&next);
+                    let next = model.canonical(&next);
                     if seen.insert(next.fingerprint()) {
-                        edge.push(next);
+                        frontier.push(next);
                     }
                 }
             }
@@ -152,14 +162,14 @@ fn violated(rules: &Rules) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_fault_violates_the_same_rules() {
-    faults_violate_the_same(&[smaller(runs::FULL_BOTH, 3, 0)]);
+fn reduction_preserves_mutant_violations() {
+    compare_mutants(&[smaller(runs::FULL_BOTH, 3, 0)]);
 }
 
 #[test]
 #[ignore = "long: run by cargo xtask test --full"]
-fn every_fault_violates_the_same_rules_within_larger_bounds() {
-    faults_violate_the_same(&[
+fn reduction_preserves_mutant_violations_within_larger_bounds() {
+    compare_mutants(&[
         smaller(runs::FAILOVER, 3, 1),
         smaller(runs::FULL_LOSS, 4, 0),
         smaller(runs::FAULTS, 3, 0),
@@ -169,20 +179,20 @@ fn every_fault_violates_the_same_rules_within_larger_bounds() {
 /// Compares the violated rules, allowing one difference. While the view object is stale, the
 /// complete set is not checked (V4), so the bug surfaces only at a later truncation (V6). If the
 /// reductions skip that restore, it surfaces as V4 instead.
-fn alike(reduced: &BTreeSet<String>, whole: &BTreeSet<String>) -> bool {
-    let mut missing = whole.difference(reduced);
+fn equivalent(reduced: &BTreeSet<String>, unreduced: &BTreeSet<String>) -> bool {
+    let mut missing = unreduced.difference(reduced);
     let earlier = reduced.contains("V4") && missing.all(|rule| rule == "V6");
-    reduced == whole || (reduced.is_subset(whole) && earlier)
+    reduced == unreduced || (reduced.is_subset(unreduced) && earlier)
 }
 
-fn faults_violate_the_same(bounds: &[Bounds]) {
+fn compare_mutants(bounds: &[Bounds]) {
     let mut differing = Vec::new();
-    for fault in Fault::ALL {
+    for mutant in Mutant::ALL {
         for bounds in bounds.iter().copied() {
-            let reduced = violated(&Rules::new(bounds).broken(fault).reduced());
-            let whole = violated(&Rules::new(bounds).broken(fault));
-            if !alike(&reduced, &whole) {
-                differing.push((fault, bounds.name, reduced, whole));
+            let reduced = violated(&Model::new(bounds).with_mutant(mutant).reduced());
+            let unreduced = violated(&Model::new(bounds).with_mutant(mutant));
+            if !equivalent(&reduced, &unreduced) {
+                differing.push((mutant, bounds.name, reduced, unreduced));
             }
         }
     }

@@ -1,37 +1,41 @@
 //! Reductions on logs: drops entries that cannot affect any later step.
 
 use crate::log::Log;
-use crate::state::{Node, Place, Set, State};
+use crate::state::{Node, NodeSet, Presence, State};
 
-fn here(state: &State) -> impl Iterator<Item = &Node> {
-    state.nodes.iter().filter(|n| n.place == Place::Here)
+fn present(state: &State) -> impl Iterator<Item = &Node> {
+    state
+        .nodes
+        .iter()
+        .filter(|n| n.presence == Presence::Present)
 }
 
 /// The prefix that all logs share now and will share after any restart or volume replacement.
-fn common(state: &State) -> Log {
-    let unborn = state.nodes.iter().any(|n| n.place == Place::Unborn);
-    if unborn && state.left.losses > 0 {
+fn common_prefix(state: &State) -> Log {
+    let has_unused = state.nodes.iter().any(|n| n.presence == Presence::Unused);
+    if has_unused && state.budget.losses > 0 {
         return Log::default();
     }
     let kept = |node: &Node| {
-        let loose = node.log.count(node.epoch) + node.loose;
-        let lost = if node.leads { loose } else { 0 };
+        let unsynced = node.log.count(node.epoch) + node.unsynced;
+        let lost = if node.leads { unsynced } else { 0 };
         node.log.first(node.log.len() - lost)
     };
-    let common = here(state).map(kept).reduce(Log::common);
-    common.unwrap_or_default()
+    let common_prefix = present(state).map(kept).reduce(Log::common_prefix);
+    common_prefix.unwrap_or_default()
 }
 
 /// Removes the entries that all logs share, because no node truncates or replicates them. This
 /// applies only to epochs that get no more entries. It also applies to the committed history, which
 /// is a prefix of some log.
-pub(super) fn squeeze(state: &mut State, live: u8) {
-    let common = common(state);
-    if !common.is_prefix_of(state.committed) && !state.committed.is_prefix_of(common) {
+pub(super) fn drop_common_prefix(state: &mut State, live: u8) {
+    let common_prefix = common_prefix(state);
+    if !common_prefix.is_prefix_of(state.committed) && !state.committed.is_prefix_of(common_prefix)
+    {
         return;
     }
     for epoch in (1..8_u8).filter(|epoch| live & (1 << *epoch) == 0) {
-        let shared = common.count(epoch);
+        let shared = common_prefix.count(epoch);
         let shorter = |log: Log| log.with(epoch, log.count(epoch).saturating_sub(shared));
         for node in &mut state.nodes {
             node.log = shorter(node.log);
@@ -46,7 +50,7 @@ pub(super) fn squeeze(state: &mut State, live: u8) {
 fn renumber(state: &mut State, live: u8) {
     let used = |state: &State, epoch: u8| {
         let held = |log: Log| log.count(epoch) > 0;
-        live & (1 << epoch) != 0 || held(state.committed) || here(state).any(|n| held(n.log))
+        live & (1 << epoch) != 0 || held(state.committed) || present(state).any(|n| held(n.log))
     };
     for epoch in 2..8_u8 {
         if live & (1 << epoch) != 0 || !used(state, epoch) {
@@ -70,7 +74,7 @@ fn renumber(state: &mut State, live: u8) {
 /// its log. Its uncommitted entries that no current or future primary has are therefore treated as
 /// already truncated.
 pub(super) fn trim_tails(state: &mut State, live: u8) {
-    let mut leaders = Set::NONE;
+    let mut leaders = NodeSet::NONE;
     for (id, node) in (0_u8..).zip(&state.nodes) {
         let led = |epoch: u8| live & (1 << epoch) != 0 && state.view(epoch).is_some();
         let may = |epoch: u8| led(epoch) && state.view(epoch).primary() == id;
@@ -80,13 +84,13 @@ pub(super) fn trim_tails(state: &mut State, live: u8) {
     }
     let nodes = state.nodes;
     for (id, node) in (0_u8..).zip(&mut state.nodes) {
-        if node.place != Place::Here || leaders.has(id) {
+        if node.presence != Presence::Present || leaders.has(id) {
             continue;
         }
         let others = leaders.iter().map(|other| nodes[usize::from(other)].log);
-        let shared = others.map(|log| node.log.common(log));
+        let shared = others.map(|log| node.log.common_prefix(log));
         let longest = shared.max_by_key(|log| log.len()).unwrap_or_default();
-        let kept = node.log.common(state.committed);
+        let kept = node.log.common_prefix(state.committed);
         node.log = if longest.len() > kept.len() {
             longest
         } else {

@@ -1,12 +1,12 @@
 //! Reductions on the acknowledgments that primaries have received.
 
 use super::Outlook;
-use crate::state::{Epoch, Id, NODES, Place, Set, State};
+use crate::state::{Epoch, Id, NODES, NodeSet, Presence, State};
 
 /// Whether a node accepts nothing more from this epoch, because it is lost or in a later one (V2).
-pub(super) fn gone(state: &State, id: Id, epoch: Epoch) -> bool {
+pub(super) fn has_departed(state: &State, id: Id, epoch: Epoch) -> bool {
     let node = state.node(id);
-    node.place == Place::Lost || (node.place == Place::Here && node.epoch > epoch)
+    node.presence == Presence::Lost || (node.presence == Presence::Present && node.epoch > epoch)
 }
 
 /// A primary can never commit beyond what each departed node that it waits for has acknowledged, so
@@ -19,24 +19,32 @@ pub(super) fn reduce(state: &mut State, outlook: Outlook) {
             continue;
         }
         let view = state.view(node.epoch);
-        let waits = view.synchronous().or(node.awaits);
-        let away = (0..4).filter(|id| gone(state, *id, node.epoch));
-        let away = away.fold(Set::NONE, Set::with);
-        let held = waits.iter().filter(|id| away.has(*id));
-        let most = held.map(|id| node.acked_by(id)).min().unwrap_or(3);
-        let heard = outlook.heard(state, node.epoch);
+        let waits = view.synchronous().or(node.pending);
+        let departed = (0..4).filter(|id| has_departed(state, *id, node.epoch));
+        let departed = departed.fold(NodeSet::NONE, NodeSet::with);
+        let held = waits.iter().filter(|id| departed.has(*id));
+        let cap = held.map(|id| node.acked_by(id)).min().unwrap_or(3);
+        let reports_matter = outlook.reports_matter(state, node.epoch);
         let bare = !view.can_acknowledge();
-        let reported = if heard { node.committed.max(1) } else { 0 };
-        let most = most.max(node.committed).max(reported);
+        let reported = if reports_matter {
+            node.committed.max(1)
+        } else {
+            0
+        };
+        let cap = cap.max(node.committed).max(reported);
         for id in 0..4 {
-            let had = node.acked_by(id).min(most);
-            let needed = if heard { reported } else { node.committed + 1 };
-            let never = !heard && ((away.has(id) && !waits.has(id)) || bare);
+            let had = node.acked_by(id).min(cap);
+            let needed = if reports_matter {
+                reported
+            } else {
+                node.committed + 1
+            };
+            let never = !reports_matter && ((departed.has(id) && !waits.has(id)) || bare);
             let ack = if never || had < needed { 0 } else { had };
-            state.nodes[at].note_ack(id, ack);
+            state.nodes[at].record_ack(id, ack);
         }
-        if bare && !heard {
-            state.nodes[at].awaits = Set::NONE;
+        if bare && !reports_matter {
+            state.nodes[at].pending = NodeSet::NONE;
         }
     }
 }

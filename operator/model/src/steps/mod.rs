@@ -15,17 +15,17 @@
 pub mod faults;
 pub mod node;
 pub mod operator;
-mod tail_loss;
 mod switchover;
+mod tail_loss;
 pub mod time;
 
 use std::fmt;
 
-use crate::invariants::{self, Breach};
-use crate::mutant::Fault;
+use crate::invariants::{self, Violation};
 use crate::log::Log;
-use crate::state::{Epoch, Id, Left, Node, Place, Set, State};
-use crate::views::{Code, Views, Wish};
+use crate::mutant::Mutant;
+use crate::state::{Budget, Epoch, Id, Node, NodeSet, Presence, State};
+use crate::views::{Change, PackedView, Views};
 use crate::{reduce, symmetry};
 
 /// The size of the system to explore.
@@ -38,13 +38,13 @@ pub struct Bounds {
     /// The highest epoch that may be recorded.
     pub epochs: Epoch,
     /// How often each bounded event may happen.
-    pub left: Left,
+    pub budget: Budget,
     /// Whether to start with a primary and standby in epoch 2, instead of without a view.
     pub paired: bool,
     /// Whether to model leases and reads (V5).
     pub reads: bool,
     /// Whether operators may act on a restored view object before a node reveals that it is stale.
-    pub blind: bool,
+    pub acts_on_stale_view: bool,
 }
 
 impl fmt::Display for Bounds {
@@ -54,21 +54,21 @@ impl fmt::Display for Bounds {
         } else {
             "from no view"
         };
-        let left = self.left;
+        let budget = self.budget;
         write!(
             f,
             "{} nodes, {begin} up to epoch {}, writes {}, volumes lost {}, view object lost or \
              restored {}, alone {}",
-            self.nodes, self.epochs, left.writes, left.losses, left.restores, left.alone
+            self.nodes, self.epochs, budget.writes, budget.losses, budget.restores, budget.alone
         )?;
-        if left.put_back > 0 {
-            write!(f, ", volumes rolled back {}", left.put_back)?;
+        if budget.rollbacks > 0 {
+            write!(f, ", volumes rolled back {}", budget.rollbacks)?;
         }
-        if left.step_downs > 0 {
-            write!(f, ", step-downs {}", left.step_downs)?;
+        if budget.step_downs > 0 {
+            write!(f, ", step-downs {}", budget.step_downs)?;
         }
-        if left.shortenings > 0 {
-            write!(f, ", log tails lost {}", left.shortenings)?;
+        if budget.tail_losses > 0 {
+            write!(f, ", log tails lost {}", budget.tail_losses)?;
         }
         if self.reads {
             f.write_str(", leases and reads")?;
@@ -79,11 +79,11 @@ impl fmt::Display for Bounds {
 
 /// A configured model: its bounds, its mutant if any, and whether reductions apply.
 #[derive(Debug)]
-pub struct Rules {
+pub struct Model {
     /// The size of the system.
     pub bounds: Bounds,
     /// The enabled mutant.
-    pub fault: Option<Fault>,
+    pub mutant: Option<Mutant>,
     /// The allowed view changes.
     pub views: Views,
     /// Whether the search merges equivalent states and skips redundant steps (see `reduce`).
@@ -96,7 +96,7 @@ pub enum Action {
     /// An operator records the first view of the cluster.
     First(Id),
     /// An operator records a view.
-    Record(Wish),
+    Record(Change),
     /// An operator recovers a lost view.
     Recover(Id),
     /// A node stores the view of this epoch.
@@ -104,87 +104,87 @@ pub enum Action {
     /// The primary accepts a write.
     Write(Id),
     /// A follower truncates its log where it diverges from the primary's.
-    Cut(Id, Id),
+    Truncate(Id, Id),
     /// A follower persists and acknowledges the primary's next entry.
     Append(Id, Id),
     /// The primary commits its next entry and responds to the client.
     Commit(Id),
     /// The primary starts waiting for a pending standby.
-    Promise(Id, Id),
+    AwaitStandby(Id, Id),
     /// A process restarts and loses this many entries that were not durable.
     Restart(Id, u8),
     /// A volume is lost and replaced by an empty one.
     LoseVolume(Id),
     /// A primary's volume is rolled back to before it stored its view.
-    PutBack(Id),
+    RollBack(Id),
     /// The view object is restored to this epoch, or lost if it is zero.
     Restore(Epoch),
     /// A follower grants the primary a lease.
     Grant(Id, Id),
     /// The oldest leases expire, which ends the waits for them.
-    Pass,
+    ExpireLeases,
     /// A node receives proof that the previous primary has stopped.
-    Proof(Id),
+    ProveStopped(Id),
     /// A primary stops serving, for a switchover.
     StepDown(Id),
     /// A process restarts and loses a log tail that was durable.
-    Shorten(Id),
+    LoseTail(Id),
     /// A primary finds nothing missing in a follower's log.
     Confirm(Id, Id),
     /// A primary finds that a follower is missing committed entries. The follower discards its data
     /// and gets a new identity.
     Discard(Id, Id),
     /// A step that only a mutant can take.
-    Broken(Id, Id),
+    Mutated(Id, Id),
 }
 
 /// A step with its resulting state or violation.
-pub type Outcome = (Action, Result<State, Breach>);
+pub type Outcome = (Action, Result<State, Violation>);
 
 /// Collects the steps from one state.
 #[derive(Debug)]
-pub struct Out<'a> {
+pub struct Successors<'a> {
     /// The model being explored.
-    pub rules: &'a Rules,
+    pub model: &'a Model,
     /// The steps collected so far.
     pub found: Vec<Outcome>,
 }
 
-impl Out<'_> {
+impl Successors<'_> {
     /// Whether this mutant is enabled.
     #[must_use]
-    pub fn has(&self, fault: Fault) -> bool {
-        self.rules.fault == Some(fault)
+    pub fn has(&self, mutant: Mutant) -> bool {
+        self.model.mutant == Some(mutant)
     }
 
     /// Adds a step that violates an invariant.
-    pub fn breach(&mut self, action: Action, breach: Breach) {
-        self.found.push((action, Err(breach)));
+    pub fn violation(&mut self, action: Action, violation: Violation) {
+        self.found.push((action, Err(violation)));
     }
 
     /// Adds a step to `next`, after normalizing that state and checking its invariants.
     pub fn step(&mut self, action: Action, mut next: State) {
         self.settle(&mut next);
-        let outcome = invariants::state(&next, self.rules).map(|()| next);
+        let outcome = invariants::state(&next, self.model).map(|()| next);
         self.found.push((action, outcome));
     }
 
     fn settle(&self, state: &mut State) {
         operator::report(state, self);
-        if !self.rules.bounds.blind {
-            state.tidy();
+        if !self.model.bounds.acts_on_stale_view {
+            state.normalize();
         }
         time::settle(state);
     }
 }
 
-impl Rules {
+impl Model {
     /// A model without a mutant or reductions.
     #[must_use]
     pub fn new(bounds: Bounds) -> Self {
         Self {
             bounds,
-            fault: None,
+            mutant: None,
             views: Views::new(),
             reduced: false,
         }
@@ -199,8 +199,8 @@ impl Rules {
 
     /// Enables a mutant.
     #[must_use]
-    pub fn broken(mut self, fault: Fault) -> Self {
-        self.fault = Some(fault);
+    pub fn with_mutant(mut self, mutant: Mutant) -> Self {
+        self.mutant = Some(mutant);
         self
     }
 
@@ -208,11 +208,11 @@ impl Rules {
     #[must_use]
     pub fn start(&self) -> State {
         let mut state = State {
-            left: self.bounds.left,
+            budget: self.bounds.budget,
             ..State::default()
         };
         for id in 0..self.bounds.nodes {
-            state.node_mut(id).place = Place::Here;
+            state.node_mut(id).presence = Presence::Present;
         }
         if self.bounds.paired {
             self.pair(&mut state);
@@ -223,13 +223,13 @@ impl Rules {
     /// Sets up epoch 2 with `db-1` as primary and `db-2` as standby. Both have the opening entries
     /// of both epochs, and nothing is committed.
     fn pair(&self, state: &mut State) {
-        let pair = Wish::Synchronous(Set::of(1));
+        let pair = Change::Synchronous(NodeSet::of(1));
         let view = self.views.next(self.views.first(0), pair);
         let view = view.expect("a complete node may become synchronous");
         let log = Log::default().with(1, 1).with(2, 1);
         for id in [0, 1] {
             *state.node_mut(id) = Node {
-                place: Place::Here,
+                presence: Presence::Present,
                 epoch: 2,
                 leads: id == 0,
                 log,
@@ -239,14 +239,14 @@ impl Rules {
         }
         state.views[1] = self.views.first(0);
         state.views[2] = view;
-        (state.recorded, state.reported, state.opened) = (2, Set::of(1), 0b110);
+        (state.recorded, state.reported, state.opened) = (2, NodeSet::of(1), 0b110);
     }
 
     /// Every step from `state`.
     #[must_use]
     pub fn steps(&self, state: &State) -> Vec<Outcome> {
-        let mut out = Out {
-            rules: self,
+        let mut out = Successors {
+            model: self,
             found: Vec::with_capacity(32),
         };
         operator::steps(state, &mut out);
@@ -262,8 +262,8 @@ impl Rules {
 
     /// Whether everything reachable after this step is also reachable without it.
     #[must_use]
-    pub fn needless(&self, state: &State, action: Action) -> bool {
-        self.reduced && reduce::needless(state, action, self)
+    pub fn is_redundant(&self, state: &State, action: Action) -> bool {
+        self.reduced && reduce::is_redundant(state, action, self)
     }
 
     /// The representative of `state` after the reductions and symmetry reduction.
@@ -284,6 +284,6 @@ impl Rules {
 }
 
 /// Packs a view that the rules would reject.
-pub(crate) fn unchecked(primary: Id, synchronous: Set, complete: Set) -> Code {
-    Code::new(primary, synchronous, false, complete)
+pub(crate) fn unchecked(primary: Id, synchronous: NodeSet, complete: NodeSet) -> PackedView {
+    PackedView::new(primary, synchronous, false, complete)
 }

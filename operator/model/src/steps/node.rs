@@ -1,38 +1,38 @@
 //! Node steps: store views, write, truncate, append, acknowledge and commit.
 
-use super::{Action, Out, tail_loss, time};
-use crate::invariants::{self, Breach};
-use crate::mutant::Fault;
+use super::{Action, Successors, tail_loss, time};
+use crate::invariants::{self, Violation};
 use crate::log::{ENTRIES_MAX, Log};
-use crate::state::{Epoch, Id, Node, Set, State};
+use crate::mutant::Mutant;
+use crate::state::{Epoch, Id, Node, NodeSet, State};
 
-pub(super) fn steps(state: &State, out: &mut Out) {
-    for id in state.here() {
+pub(super) fn steps(state: &State, out: &mut Successors) {
+    for id in state.present() {
         adopt(state, id, out);
         if !state.node(id).leads {
             continue;
         }
         write(state, id, out);
         commit(state, id, out);
-        for other in state.here().filter(|other| *other != id) {
+        for other in state.present().filter(|other| *other != id) {
             replicate(state, id, other, out);
-            promise(state, id, other, out);
+            await_standby(state, id, other, out);
         }
     }
 }
 
 /// Whether the view of `epoch` can reach a node. An operator may push a recorded view at any time.
 /// A view that a restore has undone can come only from a node that stored it (V9).
-fn told(state: &State, epoch: Epoch) -> bool {
-    let by_nodes = || state.here().any(|id| state.node(id).epoch == epoch);
+fn can_be_pushed(state: &State, epoch: Epoch) -> bool {
+    let by_nodes = || state.present().any(|id| state.node(id).epoch == epoch);
     state.view(epoch).is_some() && (epoch <= state.recorded || by_nodes())
 }
 
-fn adopt(state: &State, id: Id, out: &mut Out) {
+fn adopt(state: &State, id: Id, out: &mut Successors) {
     let stored = state.node(id).epoch;
     for epoch in 1..8 {
-        let lower = out.has(Fault::AdoptLowerEpoch) && epoch != stored;
-        if (epoch > stored || lower) && told(state, epoch) {
+        let lower = out.has(Mutant::AdoptLowerEpoch) && epoch != stored;
+        if (epoch > stored || lower) && can_be_pushed(state, epoch) {
             adopt_one(state, id, epoch, out);
         }
     }
@@ -41,13 +41,13 @@ fn adopt(state: &State, id: Id, out: &mut Out) {
 /// Stores a view. Disk writes are ordered, so entries written before the view arrived are durable
 /// once the view is. Entries that a primary accepts while storing the view may become durable
 /// later.
-fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
+fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Successors) {
     let action = Action::Adopt(id, epoch);
     let stored = state.node(id).epoch;
     let mut next = *state;
     time::resign(&mut next, id);
     let node = next.node_mut(id);
-    let comes_from_before = node.leads && stored + 1 == epoch;
+    let led_previous_epoch = node.leads && stored + 1 == epoch;
     let earlier = node.acked;
     let tail = if node.leads {
         node.log.count(stored) - node.committed
@@ -59,19 +59,19 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
     let view = state.view(epoch);
     // A node that did not lead the previous epoch may lead only a view that cannot acknowledge
     // (V3).
-    let may = comes_from_before || !view.can_acknowledge() || out.has(Fault::LeadUnseenView);
-    if view.primary() == id && may && epoch > node.earlier_run_upto {
+    let may = led_previous_epoch || !view.can_acknowledge() || out.has(Mutant::LeadUnseenView);
+    if view.primary() == id && may && epoch > node.earlier_run_up_to {
         // Each epoch opens with its own entry (V6), which is persisted like any other.
         let opened = state.opened & (1 << epoch) != 0;
         if opened || node.log.last_epoch() >= epoch {
-            out.breach(action, Breach::WrittenTwice(id, epoch));
+            out.violation(action, Violation::WrittenTwice(id, epoch));
             return;
         }
         node.leads = true;
         node.unconfirmed = false;
-        node.loose = tail;
+        node.unsynced = tail;
         node.log = node.log.with(epoch, 1);
-        if out.has(Fault::AcknowledgementOfEarlierEpoch) {
+        if out.has(Mutant::AcknowledgementOfEarlierEpoch) {
             node.acked = earlier;
         }
         next.opened |= 1 << epoch;
@@ -79,48 +79,48 @@ fn adopt_one(state: &State, id: Id, epoch: Epoch, out: &mut Out) {
     out.step(action, next);
 }
 
-fn write(state: &State, id: Id, out: &mut Out) {
+fn write(state: &State, id: Id, out: &mut Successors) {
     let node = state.node(id);
     let count = node.log.count(node.epoch);
-    if state.left.writes == 0 || count >= ENTRIES_MAX || node.stepped_down {
+    if state.budget.writes == 0 || count >= ENTRIES_MAX || node.stepped_down {
         return;
     }
     let mut next = *state;
-    next.left.writes -= 1;
+    next.budget.writes -= 1;
     next.node_mut(id).log = node.log.with(node.epoch, count + 1);
     out.step(Action::Write(id), next);
 }
 
 /// The nodes that a primary waits for: the view's synchronous nodes and the pending standbys (V4).
-fn waits_for(state: &State, id: Id, out: &Out) -> Set {
+fn waits_for(state: &State, id: Id, out: &Successors) -> NodeSet {
     let node = state.node(id);
     let synchronous = state.view(node.epoch).synchronous();
-    match out.rules.fault {
-        Some(Fault::AcknowledgeOnOwnDisk) => Set::NONE,
-        Some(Fault::PendingStandbyIgnored) => synchronous,
-        _ => synchronous.or(node.awaits),
+    match out.model.mutant {
+        Some(Mutant::AcknowledgeOnOwnDisk) => NodeSet::NONE,
+        Some(Mutant::PendingStandbyIgnored) => synchronous,
+        _ => synchronous.or(node.pending),
     }
 }
 
 /// Commits the next entry once it is durable on the primary and on every node it waits for (V1).
-fn commit(state: &State, id: Id, out: &mut Out) {
+fn commit(state: &State, id: Id, out: &mut Successors) {
     let node = *state.node(id);
     let view = state.view(node.epoch);
     let count = node.committed + 1;
-    let may = view.can_acknowledge() || out.has(Fault::CommitInBareView);
+    let may = view.can_acknowledge() || out.has(Mutant::CommitInBareView);
     let waits = waits_for(state, id, out);
     let held = waits.iter().all(|other| node.acked_by(other) >= count);
-    let after = !time::holds_back(state, id) || out.has(Fault::ServeBeforeLeaseExpiry);
+    let after = !time::must_wait(state, id) || out.has(Mutant::ServeBeforeLeaseExpiry);
     if !may || !held || !after || count > node.log.count(node.epoch) {
         return;
     }
     let action = Action::Commit(id);
     let mut next = *state;
     next.node_mut(id).committed = count;
-    next.node_mut(id).loose = 0;
+    next.node_mut(id).unsynced = 0;
     let committed = next.node(id).committed_log();
-    if let Err(breach) = invariants::commit(state, id, committed) {
-        out.breach(action, breach);
+    if let Err(violation) = invariants::commit(state, id, committed) {
+        out.violation(action, violation);
         return;
     }
     if state.committed.is_prefix_of(committed) {
@@ -133,7 +133,7 @@ fn commit(state: &State, id: Id, out: &mut Out) {
 /// only the committed prefix to the others (V1).
 fn sent_to(state: &State, primary: Node, other: Id) -> Log {
     let view = state.view(primary.epoch);
-    let waited = view.synchronous().or(primary.awaits).has(other);
+    let waited = view.synchronous().or(primary.pending).has(other);
     if waited || !view.can_acknowledge() {
         primary.log
     } else {
@@ -141,29 +141,35 @@ fn sent_to(state: &State, primary: Node, other: Id) -> Log {
     }
 }
 
-fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
+fn replicate(state: &State, id: Id, other: Id, out: &mut Successors) {
     let (primary, follower) = (*state.node(id), *state.node(other));
-    let lower = follower.epoch > primary.epoch && out.has(Fault::AppendFromLowerEpoch);
+    let lower = follower.epoch > primary.epoch && out.has(Mutant::AppendFromLowerEpoch);
     if follower.epoch != primary.epoch && !lower {
         return;
     }
-    if follower.unconfirmed && !tail_loss::meet(state, id, other, out) {
+    if follower.unconfirmed && !tail_loss::handshake(state, id, other, out) {
         return;
     }
-    let common = follower.log.common(primary.log);
-    if common != follower.log && !lower {
-        cut(state, id, other, common, out);
-        if out.has(Fault::TailKept) {
-            kept(state, id, other, out);
+    let common_prefix = follower.log.common_prefix(primary.log);
+    if common_prefix != follower.log && !lower {
+        truncate(state, id, other, common_prefix, out);
+        if out.has(Mutant::TailKept) {
+            append_after_tail(state, id, other, out);
         }
         return;
     }
-    if out.has(Fault::TruncateCommitted) && !common.is_empty() {
-        cut(state, id, other, common.first(common.len() - 1), out);
+    if out.has(Mutant::TruncateCommitted) && !common_prefix.is_empty() {
+        truncate(
+            state,
+            id,
+            other,
+            common_prefix.first(common_prefix.len() - 1),
+            out,
+        );
     }
     // The acknowledgment also covers entries that the follower already had, which the primary's
     // current run may not know about.
-    let Some(log) = common.next_of(sent_to(state, primary, other)) else {
+    let Some(log) = common_prefix.advance_toward(sent_to(state, primary, other)) else {
         return;
     };
     if lower && !follower.log.is_prefix_of(log) {
@@ -172,18 +178,18 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Out) {
     let mut next = *state;
     next.node_mut(other).log = log;
     let has = log.count(primary.epoch);
-    next.node_mut(id).note_ack(other, has);
-    if !out.has(Fault::AcknowledgementGrantsNothing) {
+    next.node_mut(id).record_ack(other, has);
+    if !out.has(Mutant::AcknowledgementGrantsNothing) {
         time::note(&mut next, out, other, primary.epoch);
     }
     out.step(Action::Append(other, id), next);
 }
 
 /// A follower truncates the tail that diverges from the primary's log (V6).
-fn cut(state: &State, id: Id, other: Id, to: Log, out: &mut Out) {
-    let action = Action::Cut(other, id);
-    if let Err(breach) = invariants::cut(state, other, to) {
-        out.breach(action, breach);
+fn truncate(state: &State, id: Id, other: Id, to: Log, out: &mut Successors) {
+    let action = Action::Truncate(other, id);
+    if let Err(violation) = invariants::truncation(state, other, to) {
+        out.violation(action, violation);
         return;
     }
     let mut next = *state;
@@ -192,7 +198,7 @@ fn cut(state: &State, id: Id, other: Id, to: Log, out: &mut Out) {
 }
 
 /// [`Mutant::TailKept`]: the follower appends the primary's entry after its divergent tail.
-fn kept(state: &State, id: Id, other: Id, out: &mut Out) {
+fn append_after_tail(state: &State, id: Id, other: Id, out: &mut Successors) {
     let (primary, follower) = (state.node(id), state.node(other));
     let count = follower.log.count(primary.epoch) + 1;
     if count > primary.log.count(primary.epoch) {
@@ -200,29 +206,29 @@ fn kept(state: &State, id: Id, other: Id, out: &mut Out) {
     }
     let mut next = *state;
     next.node_mut(other).log = follower.log.with(primary.epoch, count);
-    next.node_mut(id).note_ack(other, count);
-    out.step(Action::Broken(other, id), next);
+    next.node_mut(id).record_ack(other, count);
+    out.step(Action::Mutated(other, id), next);
 }
 
 /// Adds a pending standby. The primary waits for it until the epoch ends (V4).
-fn promise(state: &State, id: Id, other: Id, out: &mut Out) {
+fn await_standby(state: &State, id: Id, other: Id, out: &mut Successors) {
     let node = state.node(id);
     let view = state.view(node.epoch);
     if view.synchronous().has(other) {
-        if out.has(Fault::AloneUnrecorded) {
+        if out.has(Mutant::AloneUnrecorded) {
             let mut next = *state;
-            next.node_mut(id).note_ack(other, 3);
-            out.step(Action::Broken(id, other), next);
+            next.node_mut(id).record_ack(other, 3);
+            out.step(Action::Mutated(id, other), next);
         }
         return;
     }
     let mut next = *state;
-    let awaits = &mut next.node_mut(id).awaits;
-    if !awaits.has(other) {
-        *awaits = awaits.with(other);
-        out.step(Action::Promise(id, other), next);
-    } else if out.has(Fault::PromiseTakenBack) {
-        *awaits = awaits.without(other);
-        out.step(Action::Broken(id, other), next);
+    let pending = &mut next.node_mut(id).pending;
+    if !pending.has(other) {
+        *pending = pending.with(other);
+        out.step(Action::AwaitStandby(id, other), next);
+    } else if out.has(Mutant::PendingStandbyDropped) {
+        *pending = pending.without(other);
+        out.step(Action::Mutated(id, other), next);
     }
 }

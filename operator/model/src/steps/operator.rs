@@ -1,21 +1,21 @@
 //! Operator steps: record the next view by compare-and-swap. They cover any number of operators
 //! with arbitrarily stale knowledge.
 
-use super::{Action, Out, tail_loss, unchecked};
-use crate::invariants::{self, Breach};
-use crate::mutant::Fault;
-use crate::state::{Epoch, Id, Set, State};
-use crate::views::{Code, Wish};
+use super::{Action, Successors, tail_loss, unchecked};
+use crate::invariants::{self, Violation};
+use crate::mutant::Mutant;
+use crate::state::{Epoch, Id, NodeSet, State};
+use crate::views::{Change, PackedView};
 
-pub(super) fn steps(state: &State, out: &mut Out) {
-    if state.recorded >= out.rules.bounds.epochs {
+pub(super) fn steps(state: &State, out: &mut Successors) {
+    if state.recorded >= out.model.bounds.epochs {
         return;
     }
     let highest = state.highest();
     if highest > state.recorded {
         recover(state, highest, out);
         // Some node reveals that the object is stale (V10).
-        if !out.rules.bounds.blind {
+        if !out.model.bounds.acts_on_stale_view {
             return;
         }
     }
@@ -26,85 +26,91 @@ pub(super) fn steps(state: &State, out: &mut Out) {
     let view = state.view(state.recorded);
     for id in view.complete().iter() {
         if tail_loss::may_lead(state, view, id, out) {
-            wish(state, Wish::Promote(id), out);
+            attempt(state, Change::Promote(id), out);
         }
     }
     for parts in 1..16 {
-        let set = Set(parts);
-        if set.within(state.reported) {
-            wish(state, Wish::Synchronous(set), out);
+        let set = NodeSet(parts);
+        if set.is_subset_of(state.reported) {
+            attempt(state, Change::Synchronous(set), out);
         }
     }
-    if state.left.alone > 0 || view.alone() {
-        wish(state, Wish::Alone, out);
+    if state.budget.alone > 0 || view.alone() {
+        attempt(state, Change::Alone, out);
     }
-    broken(state, view, out);
+    mutant_steps(state, view, out);
 }
 
 /// Records a first view, but only if no volume has ever stored one (V10).
-fn first(state: &State, out: &mut Out) {
-    if state.highest() > 0 && !out.has(Fault::StartAfresh) {
+fn first(state: &State, out: &mut Successors) {
+    if state.highest() > 0 && !out.has(Mutant::LostViewStartsNewCluster) {
         return;
     }
-    for id in state.here() {
-        let view = out.rules.views.first(id);
+    for id in state.present() {
+        let view = out.model.views.first(id);
         record(state, 1, view, Action::First(id), out);
     }
 }
 
-fn wish(state: &State, wish: Wish, out: &mut Out) {
+fn attempt(state: &State, change: Change, out: &mut Successors) {
     let view = state.view(state.recorded);
-    if let Some(next) = out.rules.views.next(view, wish) {
-        record(state, state.recorded + 1, next, Action::Record(wish), out);
+    if let Some(next) = out.model.views.next(view, change) {
+        record(state, state.recorded + 1, next, Action::Record(change), out);
     }
 }
 
 /// Recovers from a missing or stale view object by querying every node and continuing above the
 /// highest epoch (V10).
-fn recover(state: &State, highest: Epoch, out: &mut Out) {
+fn recover(state: &State, highest: Epoch, out: &mut Successors) {
     let mut from = highest;
     let mut above = highest;
-    if out.has(Fault::StartAfresh) && state.recorded == 0 {
+    if out.has(Mutant::LostViewStartsNewCluster) && state.recorded == 0 {
         first(state, out);
     }
-    if out.has(Fault::ContinueAboveRecorded) {
+    if out.has(Mutant::RecoverAboveRecorded) {
         above = state.recorded;
     }
-    if out.has(Fault::ContinueWithoutAsking) {
-        let lowest = state.here().map(|id| state.node(id).epoch);
+    if out.has(Mutant::RecoverFromFirstReport) {
+        let lowest = state.present().map(|id| state.node(id).epoch);
         from = lowest.filter(|e| *e > state.recorded).min().unwrap_or(from);
         above = from;
     }
     let view = state.view(from);
     let named = view.complete().or(view.synchronous());
-    let here = state.here().fold(Set::NONE, Set::with);
-    if !named.within(here) || above >= out.rules.bounds.epochs {
+    let present = state.present().fold(NodeSet::NONE, NodeSet::with);
+    if !named.is_subset_of(present) || above >= out.model.bounds.epochs {
         return;
     }
     for id in view.complete().iter() {
-        if let Some(next) = out.rules.views.next(view, Wish::Recover(id)) {
+        if let Some(next) = out.model.views.next(view, Change::Recover(id)) {
             record(state, above + 1, next, Action::Recover(id), out);
         }
     }
 }
 
 /// Writes the view object.
-pub(super) fn record(state: &State, epoch: Epoch, view: Code, action: Action, out: &mut Out) {
+pub(super) fn record(
+    state: &State,
+    epoch: Epoch,
+    view: PackedView,
+    action: Action,
+    out: &mut Successors,
+) {
     let mut next = *state;
     let was = state.view(epoch);
-    let adopted = state.here().any(|id| state.node(id).epoch == epoch);
+    let adopted = state.present().any(|id| state.node(id).epoch == epoch);
     if was.is_some() && was != view && adopted {
-        out.breach(action, Breach::TwoViews(epoch));
+        out.violation(action, Violation::ConflictingViews(epoch));
         return;
     }
     if view.alone() && !state.view(state.recorded).alone() {
-        next.left.alone -= 1;
+        next.budget.alone -= 1;
     }
-    if out.has(Fault::TrustCachedView) {
+    if out.has(Mutant::TrustCachedView) {
         let known = if was.primary() == view.primary() {
             state.reported_before.or(state.reported)
         } else {
-            Set::NONE
+            NodeSet::NONE
         };
         next.reported_before = known;
     }
@@ -114,14 +120,14 @@ pub(super) fn record(state: &State, epoch: Epoch, view: Code, action: Action, ou
     }
     next.views[usize::from(epoch)] = view;
     next.recorded = epoch;
-    next.reported = Set::NONE;
+    next.reported = NodeSet::NONE;
     out.step(action, next);
 }
 
 /// Updates the set of nodes that the recorded view's primary reports as complete (V4). A report is
 /// visible immediately and lasts as long as the view, because an operator that acts on an older
 /// report could have acted earlier.
-pub(super) fn report(state: &mut State, out: &Out) {
+pub(super) fn report(state: &mut State, out: &Successors) {
     let epoch = state.recorded;
     let view = state.view(epoch);
     if epoch == 0 {
@@ -135,16 +141,17 @@ pub(super) fn report(state: &mut State, out: &Out) {
     // for them since.
     state.reported = state.reported.or(view.synchronous());
     let bare = !view.can_acknowledge();
-    let everything = primary.committed.max(1);
-    let partly = out.has(Fault::CompleteWithPartialLog);
-    let unawaited = out.has(Fault::PendingStandbyIgnored);
-    for id in state.here() {
+    let required = primary.committed.max(1);
+    let partly = out.has(Mutant::CompleteWithPartialLog);
+    let unawaited = out.has(Mutant::PendingStandbyIgnored);
+    for id in state.present() {
         if id == view.primary() {
             continue;
         }
-        let waited = bare || unawaited || primary.awaits.has(id);
-        let matched = state.node(id).epoch == epoch && invariants::matched(state, view.primary(), id);
-        let has = primary.acked_by(id) >= everything || (partly && matched);
+        let waited = bare || unawaited || primary.pending.has(id);
+        let matched =
+            state.node(id).epoch == epoch && invariants::matched(state, view.primary(), id);
+        let has = primary.acked_by(id) >= required || (partly && matched);
         if waited && has {
             state.reported = state.reported.with(id);
         }
@@ -152,32 +159,32 @@ pub(super) fn report(state: &mut State, out: &Out) {
 }
 
 /// The steps of mutant operators.
-fn broken(state: &State, view: Code, out: &mut Out) {
+fn mutant_steps(state: &State, view: PackedView, out: &mut Successors) {
     let (epoch, primary) = (state.recorded + 1, view.primary());
-    for id in state.here() {
-        let action = Action::Broken(id, id);
-        match out.rules.fault {
-            Some(Fault::RecordUnreported) if id != primary => {
-                wish(state, Wish::Synchronous(Set::of(id)), out);
+    for id in state.present() {
+        let action = Action::Mutated(id, id);
+        match out.model.mutant {
+            Some(Mutant::RecordUnreported) if id != primary => {
+                attempt(state, Change::Synchronous(NodeSet::of(id)), out);
             }
-            Some(Fault::TrustCachedView) if state.reported_before.has(id) => {
-                wish(state, Wish::Synchronous(Set::of(id)), out);
+            Some(Mutant::TrustCachedView) if state.reported_before.has(id) => {
+                attempt(state, Change::Synchronous(NodeSet::of(id)), out);
             }
-            Some(Fault::PromoteIncomplete) => {
-                let next = unchecked(id, Set::NONE, view.complete().with(id));
+            Some(Mutant::PromoteIncomplete) => {
+                let next = unchecked(id, NodeSet::NONE, view.complete().with(id));
                 record(state, epoch, next, action, out);
             }
-            Some(Fault::NewPrimaryNotBare) if !view.complete().has(id) => {
+            Some(Mutant::NewPrimaryNotBare) if !view.complete().has(id) => {
                 for to in view.complete().without(primary).iter() {
-                    let next = unchecked(to, Set::of(id), Set::of(to).with(id));
+                    let next = unchecked(to, NodeSet::of(id), NodeSet::of(to).with(id));
                     record(state, epoch, next, action, out);
                 }
             }
-            Some(Fault::CompleteGrowsInBareView) if !view.can_acknowledge() => {
-                let next = unchecked(primary, Set::NONE, view.complete().with(id));
+            Some(Mutant::CompleteGrowsInBareView) if !view.can_acknowledge() => {
+                let next = unchecked(primary, NodeSet::NONE, view.complete().with(id));
                 record(state, epoch, next, action, out);
             }
-            Some(Fault::NoCompareAndSwap) => over_written(state, id, out),
+            Some(Mutant::NoCompareAndSwap) => overwrite(state, id, out),
             _ => {}
         }
     }
@@ -185,11 +192,11 @@ fn broken(state: &State, view: Code, out: &mut Out) {
 
 /// [`Mutant::NoCompareAndSwap`]: overwrites the recorded view with a decision based on the previous
 /// one.
-fn over_written(state: &State, id: Id, out: &mut Out) {
+fn overwrite(state: &State, id: Id, out: &mut Successors) {
     let before = state.view(state.recorded.saturating_sub(1));
-    if let Some(next) = out.rules.views.next(before, Wish::Promote(id))
+    if let Some(next) = out.model.views.next(before, Change::Promote(id))
         && next != state.view(state.recorded)
     {
-        record(state, state.recorded, next, Action::Broken(id, id), out);
+        record(state, state.recorded, next, Action::Mutated(id, id), out);
     }
 }

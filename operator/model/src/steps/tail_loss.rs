@@ -1,35 +1,35 @@
 //! A log loses acknowledged entries (V11), and primaries and operators respond. The stored epoch is
 //! never lost, and only one log is affected; `docs/concepts.md` describes what is lost otherwise.
 
-use super::{Action, Out, faults};
+use super::{Action, Successors, faults};
 use crate::invariants;
-use crate::mutant::Fault;
+use crate::mutant::Mutant;
 use crate::state::{Id, State};
-use crate::views::Code;
+use crate::views::PackedView;
 
-pub(super) fn steps(state: &State, out: &mut Out) {
-    if state.left.shortenings == 0 {
+pub(super) fn steps(state: &State, out: &mut Successors) {
+    if state.budget.tail_losses == 0 {
         return;
     }
-    for id in state.here() {
+    for id in state.present() {
         for length in 0..state.node(id).log.len() {
             let mut next = *state;
-            next.left.shortenings -= 1;
+            next.budget.tail_losses -= 1;
             let node = next.node_mut(id);
             node.resign();
             node.log = node.log.first(length);
             node.unconfirmed = true;
-            if !out.has(Fault::RunIgnored) {
-                node.earlier_run_upto = state.recorded;
+            if !out.has(Mutant::RunIgnored) {
+                node.earlier_run_up_to = state.recorded;
             }
-            out.step(Action::Shorten(id), next);
+            out.step(Action::LoseTail(id), next);
         }
     }
 }
 
 /// The handshake between primary `id` and a follower with an unconfirmed log. Returns whether
 /// replication must first bring the follower into the epoch.
-pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
+pub(super) fn handshake(state: &State, id: Id, other: Id, out: &mut Successors) -> bool {
     let (primary, follower) = (state.node(id), state.node(other));
     // Before its first commit, the primary may or may not know of earlier commits.
     let knows = primary.committed > 0 && !primary.committed_log().is_prefix_of(follower.log);
@@ -37,10 +37,10 @@ pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
         let next = faults::replaced(state, other, out);
         out.step(Action::Discard(other, id), next);
     }
-    let named = state.view_of(id).complete().has(other) && !out.has(Fault::ShortenedTakenOnTrust);
-    let reported = primary.awaits.has(other)
+    let named = state.view_of(id).complete().has(other) && !out.has(Mutant::CompleteNodeUnchecked);
+    let reported = primary.pending.has(other)
         && primary.acked_by(other) >= primary.committed
-        && !out.has(Fault::ReportedTakenOnTrust);
+        && !out.has(Mutant::ReportedNodeUnchecked);
     if knows && (named || reported) {
         return false;
     }
@@ -50,19 +50,19 @@ pub(super) fn meet(state: &State, id: Id, other: Id, out: &mut Out) -> bool {
     let mut next = *state;
     next.node_mut(other).unconfirmed = false;
     next.node_mut(id)
-        .note_ack(other, follower.log.count(primary.epoch));
+        .record_ack(other, follower.log.count(primary.epoch));
     out.step(Action::Confirm(other, id), next);
     false
 }
 
 /// A node with an unconfirmed log may be promoted only if no complete node has a longer one. The
 /// real operator waits a minute for their reports; the model waits forever.
-pub(super) fn may_lead(state: &State, view: Code, id: Id, out: &Out) -> bool {
+pub(super) fn may_lead(state: &State, view: PackedView, id: Id, out: &Successors) -> bool {
     let end = |id: Id| {
         let log = state.node(id).log;
         (log.last_epoch(), log.len())
     };
     !state.node(id).unconfirmed
-        || out.has(Fault::ShorterLogPromoted)
+        || out.has(Mutant::ShorterLogPromoted)
         || view.complete().iter().all(|other| end(other) <= end(id))
 }

@@ -7,9 +7,9 @@
 //! so items leave the timeline from the front. Within that order, anything may take any amount of
 //! time.
 
-use super::{Action, Out};
-use crate::mutant::Fault;
-use crate::state::{Epoch, Id, Node, Set, State, TIMELINE};
+use super::{Action, Successors};
+use crate::mutant::Mutant;
+use crate::state::{Epoch, Id, Node, NodeSet, State, TIMELINE};
 
 const LEASE: u8 = 0x80;
 const NOTE: u8 = 0x40;
@@ -54,8 +54,8 @@ fn put(state: &mut State, item: u8) {
 }
 
 /// Notes that `id` granted a lease or sent an acknowledgment in `epoch`. Epoch zero notes a start.
-pub(super) fn note(state: &mut State, out: &Out, id: Id, epoch: Epoch) {
-    if out.rules.bounds.reads {
+pub(super) fn note(state: &mut State, out: &Successors, id: Id, epoch: Epoch) {
+    if out.model.bounds.reads {
         put(state, note_of(id, epoch));
     }
 }
@@ -71,40 +71,40 @@ pub(super) fn forget(state: &mut State, id: Id) {
 }
 
 /// Whether a node must still wait before serving.
-pub(super) fn holds_back(state: &State, id: Id) -> bool {
+pub(super) fn must_wait(state: &State, id: Id) -> bool {
     items(state).any(|item| noted_by(item, id))
 }
 
 /// Whether a primary may answer a linearizable read.
-pub(crate) fn may_read(state: &State, id: Id, fault: Option<Fault>) -> bool {
+pub(crate) fn may_read(state: &State, id: Id, mutant: Option<Mutant>) -> bool {
     let node = state.node(id);
     let view = state.view(node.epoch);
     let granted = items(state)
         .filter(|item| is_lease(*item) && holder(*item) == id)
-        .fold(Set::NONE, |set, item| set.with(item & 3));
-    let granters = match fault {
-        Some(Fault::LeaseBySynchronousOnly) => view.synchronous(),
-        Some(Fault::ReadWithoutLease) => Set::NONE,
-        _ => view.synchronous().or(node.awaits),
+        .fold(NodeSet::NONE, |set, item| set.with(item & 3));
+    let granters = match mutant {
+        Some(Mutant::LeaseBySynchronousOnly) => view.synchronous(),
+        Some(Mutant::ReadWithoutLease) => NodeSet::NONE,
+        _ => view.synchronous().or(node.pending),
     };
-    let serves = node.leads && (!node.stepped_down || fault == Some(Fault::ReadAfterStepDown));
-    serves && view.can_acknowledge() && node.committed > 0 && granters.within(granted)
+    let serves = node.leads && (!node.stepped_down || mutant == Some(Mutant::ReadAfterStepDown));
+    serves && view.can_acknowledge() && node.committed > 0 && granters.is_subset_of(granted)
 }
 
 /// Normalizes the timeline. Leading notes are dropped, because no earlier lease remains to wait
 /// for. Adjacent leases are sorted, as are adjacent notes, because their order has no effect.
 pub(crate) fn settle(state: &mut State) {
     let first = items(state).position(is_lease);
-    let line = match first {
+    let timeline = match first {
         None => [0; TIMELINE],
         Some(at) => {
-            let mut line = state.timeline;
-            line.rotate_left(at);
-            line[TIMELINE - at..].fill(0);
-            line
+            let mut timeline = state.timeline;
+            timeline.rotate_left(at);
+            timeline[TIMELINE - at..].fill(0);
+            timeline
         }
     };
-    state.timeline = line;
+    state.timeline = timeline;
     let used = items(state).count();
     for run in state.timeline[..used].chunk_by_mut(|a, b| is_lease(*a) == is_lease(*b)) {
         run.sort_unstable();
@@ -112,8 +112,8 @@ pub(crate) fn settle(state: &mut State) {
 }
 
 /// Returns the timeline with its nodes renamed.
-pub(crate) fn rename(line: [u8; TIMELINE], name: impl Fn(Id) -> Id) -> [u8; TIMELINE] {
-    line.map(|item| {
+pub(crate) fn rename(timeline: [u8; TIMELINE], name: impl Fn(Id) -> Id) -> [u8; TIMELINE] {
+    timeline.map(|item| {
         if item == 0 {
             0
         } else if is_lease(item) {
@@ -124,33 +124,33 @@ pub(crate) fn rename(line: [u8; TIMELINE], name: impl Fn(Id) -> Id) -> [u8; TIME
     })
 }
 
-pub(super) fn steps(state: &State, out: &mut Out) {
+pub(super) fn steps(state: &State, out: &mut Successors) {
     if items(state).next().is_some() {
-        pass(state, out);
+        expire_leases(state, out);
     }
-    for id in state.here() {
+    for id in state.present() {
         if state.node(id).leads {
-            for other in state.here().filter(|other| *other != id) {
+            for other in state.present().filter(|other| *other != id) {
                 grant(state, id, other, out);
             }
-            proof(state, id, out);
+            prove_stopped(state, id, out);
         }
     }
 }
 
-fn pass(state: &State, out: &mut Out) {
+fn expire_leases(state: &State, out: &mut Successors) {
     let mut next = *state;
     let leases = items(state).take_while(|item| is_lease(*item)).count();
     next.timeline.rotate_left(leases);
     next.timeline[TIMELINE - leases..].fill(0);
-    out.step(Action::Pass, next);
+    out.step(Action::ExpireLeases, next);
 }
 
 /// A matched follower answers a heartbeat, which grants a lease and adds a note.
-fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
+fn grant(state: &State, id: Id, other: Id, out: &mut Successors) {
     let (primary, follower) = (state.node(id), state.node(other));
     let epoch = primary.epoch;
-    let lower = follower.epoch > epoch && out.has(Fault::GrantOfLowerEpoch);
+    let lower = follower.epoch > epoch && out.has(Mutant::GrantOfLowerEpoch);
     let same = follower.epoch == epoch && follower.log.is_prefix_of(primary.log);
     // Only a view that can acknowledge serves reads.
     if !(same || lower) || !state.view(epoch).can_acknowledge() {
@@ -158,9 +158,9 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
     }
     let mut next = *state;
     put(&mut next, lease(id, other));
-    if out.has(Fault::GrantWhileStoring) {
+    if out.has(Mutant::GrantWhileStoring) {
         // The node is storing another view, and grants once more without a note.
-        out.step(Action::Broken(other, id), next);
+        out.step(Action::Mutated(other, id), next);
     }
     if !lower {
         note(&mut next, out, other, epoch);
@@ -170,22 +170,22 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Out) {
 
 /// The previous epoch's primary is proven to have stopped, which voids the leases of that epoch.
 /// Leases of earlier epochs had other holders and stay valid.
-fn proof(state: &State, id: Id, out: &mut Out) {
+fn prove_stopped(state: &State, id: Id, out: &mut Successors) {
     let epoch = state.node(id).epoch;
     let before = epoch - 1;
     let serves = |node: &Node| node.leads && !node.stepped_down && node.epoch == before;
     let proven = !state.nodes.iter().any(serves);
     let holds = items(state).any(|item| item == note_of(id, before));
-    if !(proven || out.has(Fault::PromotedOnSuspicion)) {
+    if !(proven || out.has(Mutant::PromotedOnSuspicion)) {
         return;
     }
     let mut next = *state;
-    if out.has(Fault::StopProofClearsAllGrants) {
+    if out.has(Mutant::StopProofClearsAllGrants) {
         forget(&mut next, id);
     } else if holds {
         keep(&mut next, |item| item != note_of(id, before));
     } else {
         return;
     }
-    out.step(Action::Proof(id), next);
+    out.step(Action::ProveStopped(id), next);
 }

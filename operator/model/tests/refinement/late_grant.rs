@@ -17,20 +17,20 @@ const STORING_MS: u64 = 350;
 const TICK_MS: u64 = 10;
 
 /// Delivers all messages and completes all disk jobs, except those of node `slow`.
-fn calm(world: &mut World, slow: Option<usize>) {
+fn run_until_idle(world: &mut World, slow: Option<usize>) {
     loop {
-        let mut quiet = true;
+        let mut idle = true;
         for (session, up) in world.links() {
             world.deliver(session, up);
-            quiet = false;
+            idle = false;
         }
-        for at in 0..world.places.len() {
+        for at in 0..world.instances.len() {
             if Some(at) != slow && world.has_jobs(at) {
                 world.finish(at);
-                quiet = false;
+                idle = false;
             }
         }
-        if quiet {
+        if idle {
             return;
         }
     }
@@ -38,19 +38,19 @@ fn calm(world: &mut World, slow: Option<usize>) {
 
 fn run(world: &mut World, millis: u64, slow: Option<usize>) {
     for _ in 0..millis / TICK_MS {
-        world.pass(TICK_MS);
-        for at in 0..world.places.len() {
+        world.advance(TICK_MS);
+        for at in 0..world.instances.len() {
             world.dial(at);
         }
-        calm(world, slow);
+        run_until_idle(world, slow);
     }
 }
 
-fn tell(world: &mut World, view: &View, slow: Option<usize>) {
-    for at in 0..world.places.len() {
-        world.tell(at, view, BTreeSet::new());
+fn push_view(world: &mut World, view: &View, slow: Option<usize>) {
+    for at in 0..world.instances.len() {
+        world.push_view(at, view, BTreeSet::new());
     }
-    calm(world, slow);
+    run_until_idle(world, slow);
 }
 
 /// Promotes a standby with a slow disk while the old primary, partitioned from the operators, keeps
@@ -64,18 +64,18 @@ fn served_early(mutant: Option<Mutant>) -> Option<String> {
     let mut world = World::new(nodes.clone(), mutant);
     run(&mut world, SETTLED_MS, None);
     let first = View::first(cluster_id(), nodes[0].clone());
-    tell(&mut world, &first, None);
+    push_view(&mut world, &first, None);
     run(&mut world, SETTLED_MS, None);
     let pair = first.with_synchronous(set(1));
-    tell(&mut world, &pair, None);
+    push_view(&mut world, &pair, None);
     run(&mut world, SETTLED_MS, None);
     assert!(world.status(0).expect("the node is running").serving);
     let promoted = pair.promote(nodes[1].clone());
-    world.tell(1, &promoted, BTreeSet::new());
+    world.push_view(1, &promoted, BTreeSet::new());
     run(&mut world, STORING_MS, Some(1));
-    tell(&mut world, &promoted, None);
+    push_view(&mut world, &promoted, None);
     run(&mut world, TICK_MS, None);
-    tell(&mut world, &promoted.with_synchronous(set(2)), None);
+    push_view(&mut world, &promoted.with_synchronous(set(2)), None);
     run(&mut world, 2 * SETTLED_MS, None);
     let status = world.status(1).expect("the node is running");
     assert!(status.role == RoleKind::Primary && status.serving);
@@ -83,7 +83,7 @@ fn served_early(mutant: Option<Mutant>) -> Option<String> {
 }
 
 #[test]
-fn a_lease_granted_while_the_next_view_is_stored_is_noticed() {
+fn lease_granted_while_storing_a_view_is_caught() {
     assert_eq!(served_early(None), None);
     let early = served_early(Some(Mutant::GrantWhileStoring));
     assert!(early.is_some(), "the mutant was not caught");

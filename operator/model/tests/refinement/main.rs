@@ -4,8 +4,8 @@
 
 mod operators;
 
-mod projection;
 mod late_grant;
+mod projection;
 mod tail_loss;
 mod world;
 
@@ -19,7 +19,7 @@ use standby_core::replica::{Input, Mutant, RoleKind};
 use standby_core::{Epoch, NodeId, View};
 
 use operators::Operator;
-use projection::Pair;
+use projection::Projection;
 use world::World;
 
 /// The number of events per run.
@@ -35,7 +35,7 @@ const SEEDS: u64 = 60;
 #[derive(Debug, Default)]
 struct Counts {
     recorded_by_planner: u64,
-    recorded_by_hand: u64,
+    recorded_manually: u64,
     recovered: u64,
     commits: u64,
     promotions: u64,
@@ -44,7 +44,7 @@ struct Counts {
 struct Driver {
     rng: StdRng,
     world: World,
-    pair: Pair,
+    projection: Projection,
     operators: [Operator; 2],
     /// Every view that may still be in flight, by epoch.
     views: BTreeMap<u64, View>,
@@ -63,7 +63,7 @@ impl Driver {
         let nodes: Vec<NodeId> = (1..=3).map(|serial| node(serial, serial)).collect();
         Self {
             rng: StdRng::seed_from_u64(seed),
-            pair: Pair::new(&nodes),
+            projection: Projection::new(&nodes),
             world: World::new(nodes, mutant),
             operators: [Operator::default(), Operator::default()],
             views: BTreeMap::new(),
@@ -79,23 +79,25 @@ impl Driver {
     }
 
     fn highest(&self) -> u64 {
-        let stored = |place: &world::Place| place.disk.view.as_ref().map_or(0, |v| v.epoch.0);
-        self.world.places.iter().map(stored).max().unwrap_or(0)
+        let stored =
+            |instance: &world::Instance| instance.disk.view.as_ref().map_or(0, |v| v.epoch.0);
+        self.world.instances.iter().map(stored).max().unwrap_or(0)
     }
 
-    fn follow(&mut self, what: String) {
-        let before = self.pair.state.committed;
-        self.pair.follow(what, &self.world, self.recorded.as_ref());
-        self.counts.commits += u64::from(self.pair.state.committed != before);
+    fn follow(&mut self, event: String) {
+        let before = self.projection.state.committed;
+        self.projection
+            .follow(event, &self.world, self.recorded.as_ref());
+        self.counts.commits += u64::from(self.projection.state.committed != before);
     }
 
     fn run(&mut self) {
         for _ in 0..STEPS {
-            self.one();
+            self.random_event();
         }
     }
 
-    fn one(&mut self) {
+    fn random_event(&mut self) {
         let at = self.rng.random_range(0..3_usize);
         match self.rng.random_range(0..100) {
             0..=44 => self.deliver(),
@@ -106,19 +108,19 @@ impl Driver {
             }
             68..=74 => {
                 let millis = self.rng.random_range(5..250);
-                self.world.pass(millis);
+                self.world.advance(millis);
                 self.follow(format!("{millis} ms pass"));
             }
             75..=78 => self.propose(at),
             79..=85 => self.operator(),
             86..=90 => self.write(),
-            91 | 92 => self.tell(at),
-            93 => self.by_hand(),
+            91 | 92 => self.push_view(at),
+            93 => self.record_manually(),
             94 => self.kill(at),
             95 | 96 => self.start(at),
-            97 => self.cut(),
+            97 => self.disconnect(),
             98 => self.step_down(at),
-            _ if self.rng.random_bool(0.5) => self.lose(at),
+            _ if self.rng.random_bool(0.5) => self.lose_volume(at),
             _ => self.restore(),
         }
     }
@@ -140,7 +142,7 @@ impl Driver {
     }
 
     fn propose(&mut self, at: usize) {
-        let Some(process) = &self.world.places[at].process else {
+        let Some(process) = &self.world.instances[at].process else {
             return;
         };
         let epoch = process.replica.epoch();
@@ -157,11 +159,12 @@ impl Driver {
         let all = self.highest() > self.epoch();
         let recorded = self.recorded.clone();
         let operator = &mut self.operators[which];
-        let (plan, told) = operator.turn(&self.world, recorded.as_ref(), all, &mut self.rng);
-        if let (Some(view), Some(await_nodes)) = (recorded, told) {
+        let (plan, pending_standbys) =
+            operator.reconcile(&self.world, recorded.as_ref(), all, &mut self.rng);
+        if let (Some(view), Some(await_nodes)) = (recorded, pending_standbys) {
             for at in 0..3 {
                 if self.rng.random_bool(0.6) {
-                    self.world.tell(at, &view, await_nodes.clone());
+                    self.world.push_view(at, &view, await_nodes.clone());
                     self.follow(format!(
                         "operator {which} pushes to {at}: {view}, await {await_nodes:?}"
                     ));
@@ -171,7 +174,7 @@ impl Driver {
         self.follow(format!("operator {which} plans: {}", plan.phase));
     }
 
-    fn record(&mut self, view: &View, what: &str) {
+    fn record(&mut self, view: &View, event: &str) {
         let promoted = self
             .recorded
             .as_ref()
@@ -179,7 +182,7 @@ impl Driver {
         self.counts.promotions += u64::from(promoted);
         self.views.insert(view.epoch.0, view.clone());
         self.recorded = Some(view.clone());
-        self.follow(format!("{what} {view}, complete {:?}", view.complete));
+        self.follow(format!("{event} {view}, complete {:?}", view.complete));
     }
 
     fn write(&mut self) {
@@ -194,29 +197,29 @@ impl Driver {
     }
 
     /// Pushes a possibly outdated view to a node, sometimes with a pending standby.
-    fn tell(&mut self, at: usize) {
+    fn push_view(&mut self, at: usize) {
         let views: Vec<View> = self.views.values().cloned().collect();
         let Some(view) = views.choose(&mut self.rng) else {
             return;
         };
         let mut await_nodes = BTreeSet::new();
         let other = self.rng.random_range(0..3_usize);
-        let other = self.world.places[other].node.clone();
+        let other = self.world.instances[other].node.clone();
         if other != view.primary && self.rng.random_bool(0.4) {
             await_nodes.insert(other);
         }
-        self.world.tell(at, view, await_nodes.clone());
+        self.world.push_view(at, view, await_nodes.clone());
         self.follow(format!("{at} receives {view}, await {await_nodes:?}"));
     }
 
     /// Records a change that the rules allow but the planner would not choose. Safety must not
     /// depend on the planner's choices.
-    fn by_hand(&mut self) {
+    fn record_manually(&mut self) {
         let Some(view) = self.recorded.clone() else {
             return;
         };
-        let seldom = self.rng.random_bool(0.6);
-        if seldom || view.epoch.0 >= EPOCHS_MAX || self.highest() > view.epoch.0 {
+        let skip = self.rng.random_bool(0.6);
+        if skip || view.epoch.0 >= EPOCHS_MAX || self.highest() > view.epoch.0 {
             return;
         }
         let next = if self.rng.random_bool(0.5) {
@@ -228,7 +231,7 @@ impl Driver {
             self.reported(&view).map(|set| view.with_synchronous(set))
         };
         if let Some(next) = next.filter(|next| view.check_successor(next).is_ok()) {
-            self.counts.recorded_by_hand += 1;
+            self.counts.recorded_manually += 1;
             self.record(&next, "an administrator records");
         }
     }
@@ -257,16 +260,16 @@ impl Driver {
     }
 
     fn start(&mut self, at: usize) {
-        if self.world.places[at].process.is_none() {
+        if self.world.instances[at].process.is_none() {
             self.world.start(at);
             self.follow(format!("{at} starts"));
         }
     }
 
-    fn cut(&mut self) {
+    fn disconnect(&mut self) {
         let links = self.world.links();
         if let Some((session, _)) = links.choose(&mut self.rng) {
-            self.world.cut(*session);
+            self.world.disconnect(*session);
             self.follow(format!("{session:?} is disconnected"));
         }
     }
@@ -280,20 +283,23 @@ impl Driver {
     }
 
     /// Loses a volume. As in the model, the last copy of an acknowledged write is never lost.
-    fn lose(&mut self, at: usize) {
+    fn lose_volume(&mut self, at: usize) {
         if self.replaced || self.rng.random_bool(0.8) {
             return;
         }
-        let id = self.pair.id(&self.world.places[at].node).expect("known");
-        let state = &self.pair.state;
+        let id = self
+            .projection
+            .id(&self.world.instances[at].node)
+            .expect("known");
+        let state = &self.projection.state;
         let holds = |other: u8| state.committed.is_prefix_of(state.node(other).log);
-        if !state.here().any(|other| other != id && holds(other)) {
+        if !state.present().any(|other| other != id && holds(other)) {
             return;
         }
         self.replaced = true;
         let recovers = self.highest() > self.epoch();
         let new = node(u32::try_from(at).expect("few") + 1, 4);
-        self.pair.replaced(new.clone());
+        self.projection.replaced(new.clone());
         self.world.destroy(at, new);
         for operator in &mut self.operators {
             operator.forget(at);
@@ -323,7 +329,7 @@ impl Driver {
         };
         let known = epoch == 0
             || self
-                .pair
+                .projection
                 .state
                 .view(u8::try_from(epoch).expect("small"))
                 .is_some();
@@ -334,9 +340,9 @@ impl Driver {
         self.recorded = self.views.get(&epoch).cloned();
         let stored: BTreeSet<u64> = self
             .world
-            .places
+            .instances
             .iter()
-            .filter_map(|place| place.disk.view.as_ref().map(|view| view.epoch.0))
+            .filter_map(|instance| instance.disk.view.as_ref().map(|view| view.epoch.0))
             .collect();
         self.views
             .retain(|at, _| *at <= epoch || stored.contains(at));
@@ -354,12 +360,12 @@ fn random_run(seed: u64, mutant: Option<Mutant>) -> Counts {
 }
 
 #[test]
-fn the_model_allows_whatever_replicas_and_planner_do() {
+fn real_replicas_and_planner_refine_the_model() {
     let mut sum = Counts::default();
     for seed in 0..SEEDS {
         let counts = random_run(seed, None);
         sum.recorded_by_planner += counts.recorded_by_planner;
-        sum.recorded_by_hand += counts.recorded_by_hand;
+        sum.recorded_manually += counts.recorded_manually;
         sum.recovered += counts.recovered;
         sum.commits += counts.commits;
         sum.promotions += counts.promotions;
@@ -369,35 +375,32 @@ fn the_model_allows_whatever_replicas_and_planner_do() {
     assert!(moved > SEEDS / 2 && sum.recovered > SEEDS / 20, "{sum:?}");
 }
 
-/// Panics are expected; their texts would drown the one that matters.
-fn caught(mutant: Mutant, seeds: u64) -> Option<u64> {
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let run = |seed: &u64| {
-        let seed = *seed;
-        catch_unwind(AssertUnwindSafe(|| _ = random_run(seed, Some(mutant)))).is_err()
-    };
-    let found = (0..seeds).find(run);
-    std::panic::set_hook(hook);
-    found
-}
-
 /// The number of seeds within which each mutant must be caught.
 const MUTANT_SEEDS: u64 = 60;
 
+/// The panic message of the first seed on which `mutant` fails a check.
+fn first_failure(mutant: Mutant) -> Option<String> {
+    (0..MUTANT_SEEDS).find_map(|seed| {
+        let panic = catch_unwind(AssertUnwindSafe(|| random_run(seed, Some(mutant)))).err()?;
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+        Some(message.unwrap_or_default().to_owned())
+    })
+}
+
 #[test]
-fn the_model_refuses_what_broken_replicas_do() {
-    for mutant in [
-        Mutant::AppendFromLowerEpoch,
-        Mutant::AcknowledgeOnOwnDisk,
-        Mutant::ResumeInSameEpoch,
-        Mutant::CommitInBareView,
-        Mutant::PendingStandbyIgnored,
-        Mutant::CompleteWithPartialLog,
-        Mutant::StaleWelcomeAccepted,
+fn mutant_replicas_violate_the_model() {
+    for (mutant, check) in [
+        (Mutant::AppendFromLowerEpoch, "refinement:"),
+        (Mutant::AcknowledgeOnOwnDisk, "refinement:"),
+        (Mutant::ResumeInSameEpoch, "refinement:"),
+        (Mutant::CommitInBareView, "refinement:"),
+        (Mutant::PendingStandbyIgnored, "refinement:"),
+        (Mutant::CompleteWithPartialLog, "refinement:"),
+        (Mutant::StaleWelcomeAccepted, "refinement:"),
     ] {
-        let seed = caught(mutant, MUTANT_SEEDS);
-        println!("{mutant:?}: noticed by seed {seed:?}");
-        assert!(seed.is_some(), "{mutant:?} passed {MUTANT_SEEDS} seeds");
+        let failure = first_failure(mutant);
+        let failure = failure.unwrap_or_else(|| panic!("{mutant:?} passed {MUTANT_SEEDS} seeds"));
+        println!("TMP {mutant:?} {check} {:?}", failure.lines().next());
     }
 }

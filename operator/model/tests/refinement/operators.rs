@@ -54,8 +54,8 @@ fn cluster(available: bool) -> ClusterFacts {
 
 /// Converts a replica's status to the report that operators receive.
 fn report(world: &World, at: usize, status: Status) -> NodeReport {
-    let place = &world.places[at];
-    let run = place.process.as_ref().map_or(0, |process| process.run);
+    let instance = &world.instances[at];
+    let run = instance.process.as_ref().map_or(0, |process| process.run);
     let durable = |peer: &replica::PeerStatus| Peer {
         node: peer.node.clone(),
         connected: peer.session.is_some(),
@@ -69,7 +69,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
     NodeReport {
         at: world.now,
         pod_uid: format!("pod-{at}"),
-        node: place.node.clone(),
+        node: instance.node.clone(),
         cluster_id: cluster_id(),
         run: format!("run-{run}"),
         role: match status.role {
@@ -131,7 +131,7 @@ impl Operator {
         rng: &mut StdRng,
     ) -> Observation {
         let mut nodes = BTreeMap::new();
-        for (at, place) in world.places.iter().enumerate() {
+        for (at, instance) in world.instances.iter().enumerate() {
             let status = world.status(at);
             let ended = status.is_none();
             let reached = all || rng.random_bool(0.6);
@@ -141,7 +141,7 @@ impl Operator {
             // A stale report may still count as live, and an unreachable node may count as lost
             // immediately.
             let lost = ended || (!reached && rng.random_bool(0.5));
-            let run = place
+            let run = instance
                 .process
                 .as_ref()
                 .map(|process| format!("c-{}", process.run));
@@ -158,7 +158,7 @@ impl Operator {
                     ..PodFacts::default()
                 }),
                 pvc: Some(PvcFacts {
-                    uid: format!("claim-{}", place.node.volume),
+                    uid: format!("claim-{}", instance.node.volume),
                     owned: true,
                     ..PvcFacts::default()
                 }),
@@ -171,7 +171,7 @@ impl Operator {
                 },
                 report: self.reports.get(&at).cloned(),
             };
-            nodes.insert(place.node.name.clone(), facts);
+            nodes.insert(instance.node.name.clone(), facts);
         }
         Observation {
             cluster: cluster(rng.random_bool(0.3)),
@@ -184,7 +184,7 @@ impl Operator {
 
     /// Observes, plans, and keeps any decided view for [`Self::write`]. Returns the plan and, if it
     /// pushes the recorded view, the pending standbys.
-    pub fn turn(
+    pub fn reconcile(
         &mut self,
         world: &World,
         recorded: Option<&View>,
@@ -198,18 +198,18 @@ impl Operator {
         let observation = self.observe(world, recorded, all, rng);
         self.memory.observe(&observation, world.now);
         let plan = plan(&observation, &mut self.memory, world.now);
-        let mut told = None;
+        let mut pending_standbys = None;
         for planned in &plan.actions {
             match &planned.action {
                 Action::RecordView { next, precondition } => {
                     self.decided = Some((next.clone(), precondition.clone()));
                     break;
                 }
-                Action::PushView { await_nodes, .. } => told = Some(await_nodes.clone()),
+                Action::PushView { await_nodes, .. } => pending_standbys = Some(await_nodes.clone()),
                 _ => {}
             }
         }
-        (plan, told)
+        (plan, pending_standbys)
     }
 
     /// Returns the decided view, if the view that the decision was based on is still recorded.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use standby_core::replica::RoleKind;
 use standby_core::{Entry, Epoch, NodeId, View};
 use standby_model::log::Log;
-use standby_model::state::{Id, Left, NODES, Node, Place, Set, State};
-use standby_model::steps::{Bounds, Rules};
-use standby_model::views::{Code, to_code};
+use standby_model::state::{Budget, Id, NODES, Node, NodeSet, Presence, State};
+use standby_model::steps::{Bounds, Model};
+use standby_model::views::{PackedView, pack};
 
 use crate::world::World;
 
@@ -15,60 +15,60 @@ use crate::world::World;
 /// and the commits that follow.
 const STEPS_MAX: usize = 6;
 /// The budget is refilled before every step, so it bounds nothing here.
-const LEFT: Left = Left {
+const BUDGET: Budget = Budget {
     writes: 3,
     losses: 1,
     restores: 1,
     alone: 1,
-    put_back: 0,
+    rollbacks: 0,
     step_downs: 0,
-    shortenings: 0,
+    tail_losses: 0,
 };
 
-fn small(number: u64) -> u8 {
+fn to_u8(number: u64) -> u8 {
     u8::try_from(number).expect("the driver keeps numbers small")
 }
 
 /// The model state that corresponds to the real system.
 #[derive(Debug)]
-pub struct Pair {
-    pub rules: Rules,
+pub struct Projection {
+    pub model: Model,
     pub state: State,
     ids: BTreeMap<NodeId, Id>,
     /// The last log of each epoch's primary. Its messages may arrive after its role has ended.
     sources: BTreeMap<u8, (Id, Log)>,
     acked: BTreeMap<(u8, Id), u8>,
-    what: Vec<String>,
+    events: Vec<String>,
 }
 
 fn log_of(entries: &[Entry]) -> Log {
     let mut log = Log::default();
     for entry in entries {
-        let epoch = small(entry.position.epoch.0);
+        let epoch = to_u8(entry.position.epoch.0);
         log = log.with(epoch, log.count(epoch) + 1);
     }
     log
 }
 
-impl Pair {
+impl Projection {
     pub fn new(nodes: &[NodeId]) -> Self {
-        let rules = Rules::new(Bounds {
+        let model = Model::new(Bounds {
             name: "refinement",
             nodes: 3,
             epochs: 7,
-            left: LEFT,
+            budget: BUDGET,
             paired: false,
             reads: false,
-            blind: false,
+            acts_on_stale_view: false,
         });
-        let state = rules.start();
+        let state = model.start();
         Self {
-            rules,
+            model,
             state,
             ids: nodes.iter().cloned().zip(0..).collect(),
             sources: BTreeMap::new(),
             acked: BTreeMap::new(),
-            what: Vec::new(),
+            events: Vec::new(),
         }
     }
 
@@ -77,8 +77,8 @@ impl Pair {
     }
 
     /// Packs a real view.
-    pub fn code(&self, view: &View) -> Code {
-        to_code(view, |node| self.id(node)).expect("the view names known nodes")
+    pub fn code(&self, view: &View) -> PackedView {
+        pack(view, |node| self.id(node)).expect("the view names known nodes")
     }
 
     /// Projects the real system onto a model state. Only the nodes and the recorded view come from
@@ -91,30 +91,36 @@ impl Pair {
                 .iter()
                 .find(|(_, at)| **at == id)
                 .map(|(node, _)| node);
-            let lives = real.and_then(|real| world.at(real));
-            let place = match (lives, node.place) {
-                (Some(_), _) => Place::Here,
-                (None, Place::Unborn) => Place::Unborn,
-                (None, _) => Place::Lost,
+            let running = real.and_then(|real| world.at(real));
+            let presence = match (running, node.presence) {
+                (Some(_), _) => Presence::Present,
+                (None, Presence::Unused) => Presence::Unused,
+                (None, _) => Presence::Lost,
             };
             *node = Node {
-                place,
+                presence,
                 ..Node::default()
             };
         }
-        for place in &world.places {
-            let Some(id) = self.id(&place.node) else {
+        for instance in &world.instances {
+            let Some(id) = self.id(&instance.node) else {
                 continue;
             };
-            let stored = place.disk.view.as_ref().map_or(0, |v| small(v.epoch.0));
+            let stored = instance.disk.view.as_ref().map_or(0, |v| to_u8(v.epoch.0));
             // A view that was superseded while being stored is on disk, but the node does not act
             // on it.
-            let acted = place.process.as_ref().map(|p| small(p.replica.epoch().0));
+            let acted = instance
+                .process
+                .as_ref()
+                .map(|p| to_u8(p.replica.epoch().0));
             let epoch = acted.unwrap_or(stored);
-            let role = place.process.as_ref().map(|p| (p, p.replica.role_kind()));
+            let role = instance
+                .process
+                .as_ref()
+                .map(|p| (p, p.replica.role_kind()));
             let node = &mut seen.nodes[usize::from(id)];
             node.epoch = epoch;
-            node.log = log_of(&place.disk.log);
+            node.log = log_of(&instance.disk.log);
             if let Some((process, RoleKind::Primary | RoleKind::SteppedDown)) = role {
                 node.leads = true;
                 node.stepped_down = process.replica.role_kind() == RoleKind::SteppedDown;
@@ -127,14 +133,14 @@ impl Pair {
                     if let Some(other) = self.ids.get(&peer.node)
                         && world.at(&peer.node).is_some()
                     {
-                        node.awaits = node.awaits.with(*other);
+                        node.pending = node.pending.with(*other);
                     }
                 }
                 self.sources.insert(epoch, (id, node.log));
             }
         }
         self.acknowledgements(&mut seen);
-        let epoch = recorded.map_or(0, |view| small(view.epoch.0));
+        let epoch = recorded.map_or(0, |view| to_u8(view.epoch.0));
         seen.recorded = epoch;
         if let Some(view) = recorded {
             seen.views[usize::from(epoch)] = self.code(view);
@@ -155,7 +161,7 @@ impl Pair {
                 if same && follower.log.is_prefix_of(primary.log) {
                     *known = follower.log.count(primary.epoch).max(*known);
                 }
-                primary.note_ack(other, *known);
+                primary.record_ack(other, *known);
             }
         }
     }
@@ -164,21 +170,21 @@ impl Pair {
     ///
     /// # Panics
     /// If the model does not allow the event.
-    pub fn follow(&mut self, what: String, world: &World, recorded: Option<&View>) {
-        self.what.push(what);
+    pub fn follow(&mut self, event: String, world: &World, recorded: Option<&View>) {
+        self.events.push(event);
         if let Some(early) = &world.served_early {
-            panic!("V5: {early}\n{}", self.story());
+            panic!("V5: {early}\n{}", self.history());
         }
-        self.state.left = LEFT;
+        self.state.budget = BUDGET;
         let mut seen = self.seen(world, recorded);
-        seen.tidy();
-        if let Some(next) = self.explained(&seen) {
+        seen.normalize();
+        if let Some(next) = self.find_model_state(&seen) {
             self.state = next;
         } else {
             panic!(
                 "refinement: the model does not allow the last of these \
                  events:\n{}\nbefore:\n{}\nafter:\n{}",
-                self.story(),
+                self.history(),
                 describe(&self.state),
                 describe(&seen)
             );
@@ -188,55 +194,55 @@ impl Pair {
 
     /// Checks that the model reports every node as complete that a real primary does.
     fn reports(&self, world: &World) {
-        for at in 0..world.places.len() {
+        for at in 0..world.instances.len() {
             let Some(status) = world.status(at) else {
                 continue;
             };
             let epoch = status.view.as_ref().map_or(Epoch(0), |view| view.epoch);
             let leads = matches!(status.role, RoleKind::Primary | RoleKind::SteppedDown);
-            if !leads || small(epoch.0) != self.state.recorded {
+            if !leads || to_u8(epoch.0) != self.state.recorded {
                 continue;
             }
             for peer in status.peers.iter().filter(|peer| peer.complete) {
                 let Some(id) = self.id(&peer.node) else {
                     continue;
                 };
-                let lost = self.state.node(id).place == Place::Lost;
+                let lost = self.state.node(id).presence == Presence::Lost;
                 assert!(
                     lost || self.state.reported.has(id),
                     "V4: {} reports {} as in sync, but the model does not:\n{}\n{}",
-                    world.places[at].node,
+                    world.instances[at].node,
                     peer.node,
-                    self.story(),
+                    self.history(),
                     describe(&self.state)
                 );
             }
         }
     }
 
-    fn explained(&self, seen: &State) -> Option<State> {
-        let mut edge = vec![self.state];
+    fn find_model_state(&self, seen: &State) -> Option<State> {
+        let mut frontier = vec![self.state];
         for _ in 0..=STEPS_MAX {
-            if let Some(found) = edge.iter().find(|state| same(state, seen)) {
+            if let Some(found) = frontier.iter().find(|state| same(state, seen)) {
                 return Some(*found);
             }
             let mut next: Vec<State> = Vec::new();
-            for state in &edge {
+            for state in &frontier {
                 let mut free = *state;
-                free.left = LEFT;
+                free.budget = BUDGET;
                 // Allow a step-down only if one was observed, because it doubles the search.
-                free.left.step_downs = seen.nodes.iter().any(|node| node.stepped_down).into();
-                let steps = self.rules.steps(&free).into_iter();
+                free.budget.step_downs = seen.nodes.iter().any(|node| node.stepped_down).into();
+                let steps = self.model.steps(&free).into_iter();
                 for follows in steps
                     .filter_map(|(_, next)| next.ok())
                     .chain(self.late(&free))
                 {
-                    if nearer(state, &follows, seen) && !next.contains(&follows) {
+                    if keeps_matching_nodes(state, &follows, seen) && !next.contains(&follows) {
                         next.push(follows);
                     }
                 }
             }
-            edge = next;
+            frontier = next;
         }
         None
     }
@@ -249,14 +255,14 @@ impl Pair {
     /// A former primary's write may become durable after the view that ended its role. In the model
     /// it was durable before. No other node can observe the difference.
     fn late_write<'a>(&'a self, state: &'a State) -> impl Iterator<Item = State> + 'a {
-        state.here().filter_map(move |id| {
+        state.present().filter_map(move |id| {
             let node = state.node(id);
             let mine = |epoch: &u8| self.sources.get(epoch).filter(|(by, _)| *by == id);
             let (epoch, source) = (1..node.epoch)
                 .filter_map(|epoch| Some((epoch, mine(&epoch)?.1)))
                 .find(|(_, source)| node.log != *source && node.log.is_prefix_of(*source))?;
             let mut next = *state;
-            next.node_mut(id).log = node.log.next_of(source)?;
+            next.node_mut(id).log = node.log.advance_toward(source)?;
             let own = next.node(id).log.last_epoch() == epoch;
             (!node.leads && own).then_some(next)
         })
@@ -265,17 +271,17 @@ impl Pair {
     /// A primary's message may arrive after its role has ended. In the model it arrived before. The
     /// follower was already matched in that epoch, so nothing in between depends on it.
     fn late_message<'a>(&'a self, state: &'a State) -> impl Iterator<Item = State> + 'a {
-        state.here().filter_map(move |id| {
+        state.present().filter_map(move |id| {
             let node = state.node(id);
             let (_, source) = *self.sources.get(&node.epoch)?;
             let ended = !state
-                .here()
+                .present()
                 .any(|p| state.node(p).leads && state.node(p).epoch == node.epoch);
-            let common = node.log.common(source);
-            let log = if common == node.log {
-                common.next_of(source)?
+            let common_prefix = node.log.common_prefix(source);
+            let log = if common_prefix == node.log {
+                common_prefix.advance_toward(source)?
             } else {
-                common
+                common_prefix
             };
             let mut next = *state;
             next.node_mut(id).log = log;
@@ -286,24 +292,27 @@ impl Pair {
     /// Registers the replacement for a lost volume.
     pub fn replaced(&mut self, node: NodeId) {
         let next = u8::try_from(self.ids.len()).expect("few");
-        assert!(usize::from(next) < NODES, "the driver replaces at most one volume");
+        assert!(
+            usize::from(next) < NODES,
+            "the driver reinstances at most one volume"
+        );
         self.ids.insert(node, next);
     }
 
-    pub fn story(&self) -> String {
-        let from = self.what.len().saturating_sub(60);
-        self.what[from..].join("\n")
+    pub fn history(&self) -> String {
+        let from = self.events.len().saturating_sub(60);
+        self.events[from..].join("\n")
     }
 }
 
 /// The observable part of a node. This omits the count of unsynced entries, which only the model
 /// tracks, and pending standbys whose volume is lost, because waiting for them only disables steps.
 fn visible(state: &State, at: usize) -> Node {
-    let here = state.here().fold(Set::NONE, Set::with);
+    let present = state.present().fold(NodeSet::NONE, NodeSet::with);
     let node = state.nodes[at];
     Node {
-        loose: 0,
-        awaits: Set(node.awaits.0 & here.0),
+        unsynced: 0,
+        pending: NodeSet(node.pending.0 & present.0),
         ..node
     }
 }
@@ -316,7 +325,7 @@ fn same(state: &State, seen: &State) -> bool {
 }
 
 /// Whether a step is worth following: it must not change a node that already matches the target.
-fn nearer(before: &State, after: &State, seen: &State) -> bool {
+fn keeps_matching_nodes(before: &State, after: &State, seen: &State) -> bool {
     let settled = |state: &State, at: usize| visible(state, at) == seen.nodes[at];
     (0..NODES).all(|at| !settled(before, at) || settled(after, at))
 }
@@ -335,11 +344,13 @@ pub fn describe(state: &State) -> String {
         let line = format!(
             "  db-{} {:?} epoch {} leads {} log {counts:?} committed {} awaits {:?} acked {acked:?}\n",
             id + 1,
-            node.place,
+            node.presence,
             node.epoch,
             node.leads,
             node.committed,
-            Set::iter(node.awaits).map(|id| id + 1).collect::<Vec<_>>(),
+            NodeSet::iter(node.pending)
+                .map(|id| id + 1)
+                .collect::<Vec<_>>(),
         );
         text.push_str(&line);
     }

@@ -15,7 +15,7 @@ use standby_model::views::cluster_id;
 enum Job {
     Store(View),
     Append(Entry),
-    Cut(Index),
+    Truncate(Index),
 }
 
 /// The durable contents of a volume.
@@ -49,7 +49,7 @@ pub struct Process {
 
 /// One pod with its volume.
 #[derive(Debug)]
-pub struct Place {
+pub struct Instance {
     pub node: NodeId,
     pub disk: Disk,
     jobs: VecDeque<Job>,
@@ -71,7 +71,7 @@ struct Link {
 #[derive(Debug)]
 pub struct World {
     pub now: Micros,
-    pub places: Vec<Place>,
+    pub instances: Vec<Instance>,
     links: BTreeMap<SessionId, Link>,
     next_session: u64,
     runs: u64,
@@ -100,7 +100,7 @@ fn end(log: &[Entry]) -> Position {
 
 impl World {
     pub fn new(nodes: Vec<NodeId>, mutant: Option<Mutant>) -> Self {
-        let place = |node| Place {
+        let instance = |node| Instance {
             node,
             disk: Disk::default(),
             jobs: VecDeque::new(),
@@ -109,39 +109,41 @@ impl World {
         };
         let mut world = Self {
             now: Micros::from_millis(1_000_000),
-            places: nodes.into_iter().map(place).collect(),
+            instances: nodes.into_iter().map(instance).collect(),
             links: BTreeMap::new(),
             next_session: 1,
             runs: 0,
             mutant,
             served_early: None,
         };
-        for at in 0..world.places.len() {
+        for at in 0..world.instances.len() {
             world.start(at);
         }
         world
     }
 
     pub fn status(&self, at: usize) -> Option<Status> {
-        let process = self.places[at].process.as_ref()?;
+        let process = self.instances[at].process.as_ref()?;
         Some(process.replica.status(self.now))
     }
 
     pub fn at(&self, node: &NodeId) -> Option<usize> {
-        self.places.iter().position(|place| place.node == *node)
+        self.instances
+            .iter()
+            .position(|instance| instance.node == *node)
     }
 
     // Processes.
 
     pub fn start(&mut self, at: usize) {
-        let place = &mut self.places[at];
+        let instance = &mut self.instances[at];
         let start = Start {
             cluster_id: cluster_id(),
-            node: place.node.clone(),
+            node: instance.node.clone(),
             run: format!("run-{}", self.runs + 1),
-            view: place.disk.view.clone(),
-            log: outline(&place.disk.log),
-            applied: place.disk.applied,
+            view: instance.disk.view.clone(),
+            log: outline(&instance.disk.log),
+            applied: instance.disk.applied,
             doubt: None,
             timing: Timing::default(),
         };
@@ -150,10 +152,10 @@ impl World {
             replica.mutate(mutant);
         }
         self.runs += 1;
-        place.grants.clear();
-        place.process = Some(Process {
+        instance.grants.clear();
+        instance.process = Some(Process {
             replica,
-            log: place.disk.log.clone(),
+            log: instance.disk.log.clone(),
             streams: BTreeMap::new(),
             follow: None,
             outgoing: None,
@@ -164,32 +166,36 @@ impl World {
 
     /// Kills the process. Its pending disk jobs are lost.
     pub fn kill(&mut self, at: usize) {
-        self.places[at].process = None;
-        self.places[at].jobs.clear();
-        let ends = |link: &Link| link.follower == at || link.primary == at;
-        let links: Vec<_> = self.links.iter().filter(|(_, link)| ends(link)).collect();
+        self.instances[at].process = None;
+        self.instances[at].jobs.clear();
+        let involves = |link: &Link| link.follower == at || link.primary == at;
+        let links: Vec<_> = self
+            .links
+            .iter()
+            .filter(|(_, link)| involves(link))
+            .collect();
         let links: Vec<SessionId> = links.into_iter().map(|(session, _)| *session).collect();
         for session in links {
-            self.cut(session);
+            self.disconnect(session);
         }
     }
 
-    /// Replaces the volume with an empty one that has the identity `node`.
+    /// Reinstances the volume with an empty one that has the identity `node`.
     pub fn destroy(&mut self, at: usize, node: NodeId) {
         self.kill(at);
-        self.places[at].node = node;
-        self.places[at].disk = Disk::default();
+        self.instances[at].node = node;
+        self.instances[at].disk = Disk::default();
     }
 
     pub fn input(&mut self, at: usize, input: Input) {
-        if let Some(process) = &mut self.places[at].process {
+        if let Some(process) = &mut self.instances[at].process {
             process.replica.step(self.now, input);
         }
         self.settle(at);
     }
 
     pub fn propose(&mut self, at: usize) {
-        if let Some(process) = &mut self.places[at].process {
+        if let Some(process) = &mut self.instances[at].process {
             // A rejected write is equivalent to no write.
             let _ = process
                 .replica
@@ -198,7 +204,7 @@ impl World {
         self.settle(at);
     }
 
-    pub fn tell(&mut self, at: usize, view: &View, await_nodes: BTreeSet<NodeId>) {
+    pub fn push_view(&mut self, at: usize, view: &View, await_nodes: BTreeSet<NodeId>) {
         let input = Input::View {
             view: view.clone(),
             await_nodes,
@@ -207,9 +213,9 @@ impl World {
         self.input(at, input);
     }
 
-    pub fn pass(&mut self, millis: u64) {
+    pub fn advance(&mut self, millis: u64) {
         self.now = self.now.plus(Micros::from_millis(millis));
-        for at in 0..self.places.len() {
+        for at in 0..self.instances.len() {
             self.input(at, Input::Tick);
         }
     }
@@ -217,26 +223,29 @@ impl World {
     // Disks.
 
     pub fn has_jobs(&self, at: usize) -> bool {
-        !self.places[at].jobs.is_empty()
+        !self.instances[at].jobs.is_empty()
     }
 
     /// Completes the oldest disk job.
     pub fn finish(&mut self, at: usize) {
-        let place = &mut self.places[at];
-        let done = match place.jobs.pop_front() {
+        let instance = &mut self.instances[at];
+        let done = match instance.jobs.pop_front() {
             None => return,
             Some(Job::Store(view)) => {
                 let epoch = view.epoch;
-                place.disk.view = Some(view);
+                instance.disk.view = Some(view);
                 Input::ViewStored(epoch)
             }
             Some(Job::Append(entry)) => {
-                place.disk.log.push(entry);
-                Input::Durable(end(&place.disk.log))
+                instance.disk.log.push(entry);
+                Input::Durable(end(&instance.disk.log))
             }
-            Some(Job::Cut(index)) => {
-                place.disk.log.retain(|entry| entry.position.index <= index);
-                Input::Durable(end(&place.disk.log))
+            Some(Job::Truncate(index)) => {
+                instance
+                    .disk
+                    .log
+                    .retain(|entry| entry.position.index <= index);
+                Input::Durable(end(&instance.disk.log))
             }
         };
         self.input(at, done);
@@ -271,12 +280,12 @@ impl World {
         }
     }
 
-    pub fn cut(&mut self, session: SessionId) {
+    pub fn disconnect(&mut self, session: SessionId) {
         let Some(link) = self.links.remove(&session) else {
             return;
         };
         for at in [link.follower, link.primary] {
-            if let Some(process) = &mut self.places[at].process {
+            if let Some(process) = &mut self.instances[at].process {
                 process.streams.remove(&session);
                 if process.outgoing == Some(session) {
                     process.outgoing = None;
@@ -288,7 +297,7 @@ impl World {
 
     /// Connects a follower to its primary, unless it is already connected.
     pub fn dial(&mut self, at: usize) {
-        let Some(process) = &self.places[at].process else {
+        let Some(process) = &self.instances[at].process else {
             return;
         };
         let (Some(target), None) = (&process.follow, process.outgoing) else {
@@ -296,7 +305,7 @@ impl World {
         };
         let to = self
             .at(target)
-            .filter(|to| self.places[*to].process.is_some());
+            .filter(|to| self.instances[*to].process.is_some());
         let Some(to) = to else {
             self.input(at, Input::ConnectRefused);
             return;
@@ -310,7 +319,7 @@ impl World {
             down: VecDeque::new(),
         };
         self.links.insert(session, link);
-        if let Some(process) = &mut self.places[at].process {
+        if let Some(process) = &mut self.instances[at].process {
             process.outgoing = Some(session);
         }
         self.input(to, Input::Accepted(session));
@@ -321,7 +330,7 @@ impl World {
 
     fn settle(&mut self, at: usize) {
         loop {
-            let Some(process) = &mut self.places[at].process else {
+            let Some(process) = &mut self.instances[at].process else {
                 return;
             };
             let outputs = process.replica.drain();
@@ -329,13 +338,13 @@ impl World {
                 return;
             }
             for output in outputs {
-                self.carry_out(at, output);
+                self.execute(at, output);
             }
         }
     }
 
-    fn carry_out(&mut self, at: usize, output: Output) {
-        let Place { process, jobs, .. } = &mut self.places[at];
+    fn execute(&mut self, at: usize, output: Output) {
+        let Instance { process, jobs, .. } = &mut self.instances[at];
         let Some(process) = process else { return };
         match output {
             Output::StoreView(view) => jobs.push_back(Job::Store(view)),
@@ -345,7 +354,7 @@ impl World {
             }
             Output::Truncate(index) => {
                 process.log.retain(|entry| entry.position.index <= index);
-                jobs.push_back(Job::Cut(index));
+                jobs.push_back(Job::Truncate(index));
             }
             Output::Send(session, message) => self.send(at, session, message),
             Output::Stream {
@@ -374,12 +383,12 @@ impl World {
             Output::StopStream(session) => {
                 process.streams.remove(&session);
             }
-            Output::Close(session) => self.cut(session),
+            Output::Close(session) => self.disconnect(session),
             Output::Follow(target) => {
                 if process.follow != target {
                     process.follow = target;
                     if let Some(session) = process.outgoing {
-                        self.cut(session);
+                        self.disconnect(session);
                     }
                 }
             }
@@ -392,7 +401,7 @@ impl World {
 
     fn send(&mut self, at: usize, session: SessionId, message: Message) {
         if let Message::HeartbeatReply { epoch, .. } = &message {
-            self.places[at].grants.push((self.now, *epoch));
+            self.instances[at].grants.push((self.now, *epoch));
         }
         if let Some(link) = self.links.get_mut(&session) {
             let queue = if link.follower == at {
@@ -407,7 +416,7 @@ impl World {
     /// Sends entries up to the stream's limit, one per message.
     fn pump(&mut self, at: usize, session: SessionId) {
         loop {
-            let Some(process) = &mut self.places[at].process else {
+            let Some(process) = &mut self.instances[at].process else {
                 return;
             };
             let Some(stream) = process.streams.get_mut(&session) else {
@@ -439,24 +448,24 @@ impl World {
     /// Checks V5: a primary must not serve until the leases that it granted in this run have
     /// expired. This test never supplies proof that the old primary has stopped.
     fn committed(&mut self, at: usize, index: Index) {
-        let place = &mut self.places[at];
-        let Some(process) = &place.process else {
+        let instance = &mut self.instances[at];
+        let Some(process) = &instance.process else {
             return;
         };
-        place.disk.applied = place
+        instance.disk.applied = instance
             .disk
             .applied
-            .max(index.min(end(&place.disk.log).index));
+            .max(index.min(end(&instance.disk.log).index));
         if process.replica.role_kind() != RoleKind::Primary {
             return;
         }
         let (lease, epoch) = (Timing::default().lease, process.replica.epoch());
         let early =
             |(granted, of): &&(Micros, Epoch)| *of < epoch && self.now < granted.plus(lease);
-        if let Some((granted, of)) = place.grants.iter().find(early) {
+        if let Some((granted, of)) = instance.grants.iter().find(early) {
             self.served_early = Some(format!(
                 "{} serves in epoch {epoch} {} ms after it granted a lease in epoch {of}",
-                place.node,
+                instance.node,
                 self.now.since(*granted).as_millis()
             ));
         }
