@@ -1,10 +1,10 @@
-//! What people read in each situation.
+//! The status that users see in each situation.
 
 use jiff::Timestamp;
 use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
 use standby_operator_core::detect::Loss;
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
 use standby_operator_core::status::{Moment, differs, status};
@@ -14,19 +14,19 @@ use crate::support::{ObservationExt, healthy_view, id, manual_sections, observed
 fn moment(seconds: i64) -> Moment {
     Moment {
         now: Micros::from_millis(seconds.unsigned_abs() * 1_000),
-        wall: Timestamp::from_second(1_800_000_000 + seconds).expect("a time"),
+        wall: Timestamp::from_second(1_800_000_000 + seconds).expect("valid timestamp"),
     }
 }
 
-fn seen(
+fn status_of(
     observation: &Observation,
-    memory: &mut Tracker,
+    tracker: &mut Tracker,
     before: Option<&StandbyClusterStatus>,
     at: Moment,
 ) -> StandbyClusterStatus {
-    memory.observe(observation, at.now);
-    let plan = plan(observation, memory, at.now);
-    status(observation, &plan, memory, None, before, at)
+    tracker.observe(observation, at.now);
+    let plan = plan(observation, tracker, at.now);
+    status(observation, &plan, tracker, None, before, at)
 }
 
 fn conditions(status: &StandbyClusterStatus) -> Vec<String> {
@@ -38,10 +38,10 @@ fn conditions(status: &StandbyClusterStatus) -> Vec<String> {
 }
 
 #[test]
-fn a_state_at_its_quota_is_said_and_nothing_is_being_changed() {
+fn exhausted_quota_makes_the_cluster_unavailable() {
     let mut observation = observed(Some(healthy_view()));
-    observation.said(1).quota_reached = true;
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    observation.report_of(1).quota_reached = true;
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(
         conditions(&status),
         [
@@ -58,36 +58,36 @@ fn a_state_at_its_quota_is_said_and_nothing_is_being_changed() {
 }
 
 #[test]
-fn a_wrong_specification_stalls_once_and_is_no_reason_to_write_again() {
+fn invalid_spec_stalls_without_repeated_status_writes() {
     let observation = observed(Some(healthy_view()));
-    let mut memory = Tracker::default();
-    memory.observe(&observation, moment(1).now);
-    let plan = plan(&observation, &mut memory, moment(1).now);
-    let look = |before, at| {
-        let complaint = Some("no such time zone");
-        status(&observation, &plan, &memory, complaint, before, moment(at))
+    let mut tracker = Tracker::default();
+    tracker.observe(&observation, moment(1).now);
+    let plan = plan(&observation, &mut tracker, moment(1).now);
+    let status_at = |before, at| {
+        let error = Some("no such time zone");
+        status(&observation, &plan, &tracker, error, before, moment(at))
     };
-    let first = look(None, 1);
+    let first = status_at(None, 1);
     assert_eq!(conditions(&first)[4], "Stalled=True Invalid");
     assert_eq!(first.conditions[4].message, "no such time zone");
-    assert_eq!(look(Some(&first), 2).conditions, first.conditions);
-    assert!(!differs(&first, &look(Some(&first), 2)));
+    assert_eq!(status_at(Some(&first), 2).conditions, first.conditions);
+    assert!(!differs(&first, &status_at(Some(&first), 2)));
 }
 
 #[test]
-fn writes_that_wait_for_a_node_which_refuses_need_a_person() {
+fn writes_blocked_by_a_refusing_node_need_manual_intervention() {
     let mut observation = observed(Some(healthy_view().promote(id(1))));
     observation.lose(2);
-    observation.said(1).peers.clear();
-    observation.knows_more(3);
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    observation.report_of(1).peers.clear();
+    observation.refuse_primary(3);
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[4], "Stalled=True PrimaryLacksCommitted");
     assert_eq!(status.options[0].action, "add");
 }
 
 #[test]
-fn a_healthy_cluster_is_ready_available_and_safe() {
-    let status = seen(
+fn healthy_cluster_is_ready_available_and_safe() {
+    let status = status_of(
         &observed(Some(healthy_view())),
         &mut Tracker::default(),
         None,
@@ -108,35 +108,35 @@ fn a_healthy_cluster_is_ready_available_and_safe() {
 }
 
 #[test]
-fn a_cluster_that_lacks_a_replica_says_for_whom_it_waits() {
+fn missing_replica_is_named_in_the_phase() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Waiting for db-3"));
     assert_eq!(conditions(&status)[0], "Ready=False NodesNotHealthy");
     assert_eq!(status.nodes_ready.as_deref(), Some("2/3"));
 }
 
 #[test]
-fn why_kubernetes_does_not_start_a_node_says_more_than_a_refused_connection() {
+fn pod_waiting_reason_takes_precedence_over_a_refused_connection() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
     let pod = observation.pod_of(3);
     pod.container.running = None;
     pod.waiting_reason = "ErrImagePull: no such image".into();
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     let row = &status.nodes[2];
     assert_eq!(row.reason, "ErrImagePull: no such image");
     assert_eq!(row.promotable_reason, "ErrImagePull: no such image");
 }
 
 #[test]
-fn a_failover_that_is_blocked_says_so_in_every_condition() {
+fn blocked_failover_shows_in_every_condition() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
     observation.pod_of(1).container.exited = true;
-    let status = seen(&observation, &mut Tracker::default(), None, moment(100));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(100));
     assert_eq!(
         conditions(&status),
         [
@@ -150,47 +150,47 @@ fn a_failover_that_is_blocked_says_so_in_every_condition() {
 }
 
 #[test]
-fn a_primary_that_only_the_operator_lost_leaves_availability_unknown() {
+fn primary_lost_only_by_the_operator_leaves_availability_unknown() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.conditions[1].status, "Unknown");
     assert!(status.conditions[1].message.contains("that is no failure"));
 }
 
 #[test]
-fn an_unchanged_status_keeps_its_times_and_progress_of_indexes_is_no_difference() {
+fn unchanged_status_keeps_its_timestamps_and_ignores_index_progress() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Tracker::default();
-    let first = seen(&observation, &mut memory, None, moment(1));
-    let second = seen(&observation, &mut memory, Some(&first), moment(60));
+    let mut tracker = Tracker::default();
+    let first = status_of(&observation, &mut tracker, None, moment(1));
+    let second = status_of(&observation, &mut tracker, Some(&first), moment(60));
     assert_eq!(first, second);
-    observation.said(1).applied.0 += 1;
-    let third = seen(&observation, &mut memory, Some(&second), moment(61));
+    observation.report_of(1).applied.0 += 1;
+    let third = status_of(&observation, &mut tracker, Some(&second), moment(61));
     assert_ne!(second, third);
     assert!(!differs(&second, &third));
 }
 
 #[test]
-fn a_failover_is_kept_with_the_times_of_its_steps() {
-    let mut memory = Tracker::default();
+fn failover_is_listed_with_the_times_of_its_steps() {
+    let mut tracker = Tracker::default();
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.pod_of(1).container.exited = true;
     let noticed = Micros::from_millis(10_000);
-    let _ = plan(&observation, &mut memory, noticed);
+    let _ = plan(&observation, &mut tracker, noticed);
     let promoted = healthy_view().promote(id(2));
-    memory.view_recorded(&promoted, Micros::from_millis(10_012));
-    memory.endpoint_published("db-2", Micros::from_millis(10_020));
+    tracker.view_recorded(&promoted, Micros::from_millis(10_012));
+    tracker.endpoint_published("db-2", Micros::from_millis(10_020));
     let done = promoted.with_synchronous([id(3)].into());
-    memory.view_recorded(&done, Micros::from_millis(10_030));
+    tracker.view_recorded(&done, Micros::from_millis(10_030));
     let mut after = observed(Some(done));
     after.lose(1);
     let at = Moment {
         now: Micros::from_millis(10_040),
         ..moment(10)
     };
-    let status = seen(&after, &mut memory, None, at);
+    let status = status_of(&after, &mut tracker, None, at);
     let row = &status.failovers[0];
     assert_eq!(
         (row.epoch, row.from.as_str(), row.to.as_str()),
@@ -203,7 +203,7 @@ fn a_failover_is_kept_with_the_times_of_its_steps() {
 }
 
 #[test]
-fn a_cluster_that_sleeps_is_neither_ready_nor_stalled() {
+fn hibernated_cluster_is_neither_ready_nor_stalled() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.hibernated = true;
     for facts in observation.nodes.values_mut() {
@@ -211,7 +211,7 @@ fn a_cluster_that_sleeps_is_neither_ready_nor_stalled() {
         facts.report = None;
         facts.stream = standby_operator_core::observe::Stream::None;
     }
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Hibernated"));
     assert_eq!(
         conditions(&status),
@@ -226,10 +226,10 @@ fn a_cluster_that_sleeps_is_neither_ready_nor_stalled() {
 }
 
 #[test]
-fn a_rolling_change_is_said_and_is_no_failure() {
+fn rolling_update_is_reported_as_progress() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.desired.built_from = "1-bb".into();
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(
         status.phase.as_deref(),
         Some("Rolling change: db-3 is next, 3 pods left")
@@ -249,16 +249,16 @@ fn a_rolling_change_is_said_and_is_no_failure() {
 }
 
 #[test]
-fn a_paused_cluster_says_so_and_what_would_be_done() {
+fn paused_cluster_lists_the_withheld_actions() {
     let mut observation = observed(Some(healthy_view()));
-    observation.order(names::ANNOTATION_PAUSED, "true");
+    observation.annotate(names::ANNOTATION_PAUSED, "true");
     observation.lose(1);
     observation.pod_of(1).container.exited = true;
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Paused"));
-    let said = conditions(&status);
-    assert_eq!(said[0], "Ready=False Paused");
-    assert_eq!(said[3], "Reconciling=False Paused");
+    let printed = conditions(&status);
+    assert_eq!(printed[0], "Ready=False Paused");
+    assert_eq!(printed[3], "Reconciling=False Paused");
     assert!(
         status.conditions[0]
             .message
@@ -272,25 +272,25 @@ fn a_paused_cluster_says_so_and_what_would_be_done() {
 }
 
 #[test]
-fn an_order_keeps_its_outcome_and_time_until_something_changes() {
+fn request_keeps_its_outcome_and_time_until_it_changes() {
     let mut observation = observed(Some(healthy_view()));
-    observation.order(names::ANNOTATION_SWITCHOVER, "db-9@2");
-    let mut memory = Tracker::default();
-    let first = seen(&observation, &mut memory, None, moment(1));
+    observation.annotate(names::ANNOTATION_SWITCHOVER, "db-9@2");
+    let mut tracker = Tracker::default();
+    let first = status_of(&observation, &mut tracker, None, moment(1));
     assert_eq!(first.orders[0].outcome, OrderOutcome::Refused);
     assert_eq!(first.orders[0].reason, "there is no node db-9");
-    let again = seen(&observation, &mut memory, Some(&first), moment(9));
+    let again = status_of(&observation, &mut tracker, Some(&first), moment(9));
     assert_eq!(again.orders, first.orders);
-    // Taken back, it stays in the list; another one comes first.
-    observation.order(names::ANNOTATION_SWITCHOVER, "db-2@2");
-    let other = seen(&observation, &mut memory, Some(&again), moment(10));
-    let told: Vec<_> = other
+    // A withdrawn request stays in the list, after the new one.
+    observation.annotate(names::ANNOTATION_SWITCHOVER, "db-2@2");
+    let other = status_of(&observation, &mut tracker, Some(&again), moment(10));
+    let outcomes: Vec<_> = other
         .orders
         .iter()
         .map(|o| (o.value.as_str(), o.outcome))
         .collect();
     assert_eq!(
-        told,
+        outcomes,
         [
             ("db-2@2", OrderOutcome::Accepted),
             ("db-9@2", OrderOutcome::Refused)
@@ -299,21 +299,21 @@ fn an_order_keeps_its_outcome_and_time_until_something_changes() {
 }
 
 #[test]
-fn a_restart_whose_pods_are_gone_is_done_and_one_that_came_too_late_is_void() {
+fn restart_request_is_done_once_its_pods_are_gone_and_void_if_late() {
     let mut observation = observed(Some(healthy_view()));
-    observation.order(names::ANNOTATION_RESTART, "db-3@pod-3");
-    let mut memory = Tracker::default();
-    let first = seen(&observation, &mut memory, None, moment(1));
+    observation.annotate(names::ANNOTATION_RESTART, "db-3@pod-3");
+    let mut tracker = Tracker::default();
+    let first = status_of(&observation, &mut tracker, None, moment(1));
     assert_eq!(first.orders[0].outcome, OrderOutcome::Accepted);
     observation.pod_of(3).uid = "another".into();
-    let after = seen(&observation, &mut memory, Some(&first), moment(2));
+    let after = status_of(&observation, &mut tracker, Some(&first), moment(2));
     assert_eq!(after.orders[0].outcome, OrderOutcome::Done);
-    let late = seen(&observation, &mut memory, None, moment(3));
+    let late = status_of(&observation, &mut tracker, None, moment(3));
     assert_eq!(late.orders[0].outcome, OrderOutcome::Void);
 }
 
 #[test]
-fn what_was_lost_by_consent_is_told_for_ever() {
+fn approved_data_loss_stays_in_the_status() {
     let mut observation = observed(Some(healthy_view()));
     let lost = DataLoss {
         epoch: 2,
@@ -325,20 +325,20 @@ fn what_was_lost_by_consent_is_told_for_ever() {
         time: k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(moment(0).wall),
     };
     observation.losses = vec![lost.clone()];
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.data_loss, [lost]);
 }
 
 #[test]
-fn a_silence_that_goes_on_is_no_difference_though_the_words_tell_how_long() {
+fn growing_silence_does_not_cause_a_status_write() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Tracker::default();
+    let mut tracker = Tracker::default();
     let mut silent_for = |seconds: i64, before: Option<&StandbyClusterStatus>| {
-        observation.facts(3).stream = Stream::Lost(Loss::Silent {
+        observation.node(3).stream = Stream::Lost(Loss::Silent {
             silence: Micros::from_millis(seconds.unsigned_abs() * 1_000),
             phi: f64::INFINITY,
         });
-        seen(&observation, &mut memory, before, moment(seconds))
+        status_of(&observation, &mut tracker, before, moment(seconds))
     };
     let first = silent_for(60, None);
     let second = silent_for(61, Some(&first));
@@ -347,38 +347,38 @@ fn a_silence_that_goes_on_is_no_difference_though_the_words_tell_how_long() {
 }
 
 #[test]
-fn the_epoch_of_a_view_that_was_lost_is_still_told() {
+fn epoch_is_kept_when_the_view_is_lost() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Tracker::default();
-    let before = seen(&observation, &mut memory, None, moment(1));
+    let mut tracker = Tracker::default();
+    let before = status_of(&observation, &mut tracker, None, moment(1));
     for recorded in [Recorded::Unknown, Recorded::Absent] {
         observation.recorded = recorded;
-        let after = seen(&observation, &mut memory, Some(&before), moment(2));
+        let after = status_of(&observation, &mut tracker, Some(&before), moment(2));
         assert_eq!((after.epoch, after.primary), (Some(2), None));
     }
 }
 
 #[test]
-fn a_failed_primary_that_waits_for_a_person_is_not_available_and_may_be_restarted() {
+fn failed_primary_in_manual_mode_is_unavailable_and_offers_a_restart() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.automatic = false;
-    observation.said(1).stall = Some(standby_operator_core::observe::WriteStall {
+    observation.report_of(1).stall = Some(standby_operator_core::observe::WriteStall {
         waiting: Micros::from_millis(3_000),
         local_disk: true,
         nodes: Vec::new(),
     });
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False AwaitingPerson");
     assert!(status.options.iter().any(|one| one.action == "restart"));
 }
 
 #[test]
-fn a_disk_that_hangs_is_told_also_where_nothing_is_failed_over() {
+fn hung_disk_is_reported_even_without_a_failover() {
     let mut observation = observed(Some(healthy_view().go_alone()));
     for serial in [1, 3] {
-        observation.said(serial).syncing = Micros::from_millis(3_000);
+        observation.report_of(serial).syncing = Micros::from_millis(3_000);
     }
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False DiskHangs");
     assert_eq!(status.nodes[2].reason, "its disk hangs");
     assert!(!standby_operator_core::readers::may_read(
@@ -388,30 +388,30 @@ fn a_disk_that_hangs_is_told_also_where_nothing_is_failed_over() {
 }
 
 #[test]
-fn the_only_copy_that_is_damaged_has_a_way_out() {
+fn damaged_only_copy_points_to_the_manual() {
     let mut observation = observed(Some(healthy_view().go_alone()));
     observation.nodes.retain(|name, _| name == "db-1");
-    observation.said(1).refusal = "its log is damaged".into();
-    let status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    observation.report_of(1).refusal = "its log is damaged".into();
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     let section = "The only copy is damaged";
     assert!(status.options[0].cost.contains(section));
     assert!(!manual_sections(&[section]).is_empty());
 }
 
 #[test]
-fn what_may_be_lost_outlives_the_operators_that_heard_of_it() {
+fn possible_loss_survives_operator_restarts() {
     let mut observation = observed(Some(healthy_view()));
-    observation.said(1).commit.0 = 500;
-    let mut status = seen(&observation, &mut Tracker::default(), None, moment(1));
+    observation.report_of(1).commit.0 = 500;
+    let mut status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.facts(serial).report = None;
+        observation.node(serial).report = None;
         observation.pod_of(serial).finished = true;
     }
     for second in [100, 200] {
-        let mut memory = Tracker::default();
-        memory.restore_from_status(&status, moment(second));
-        status = seen(&observation, &mut memory, Some(&status), moment(second));
+        let mut tracker = Tracker::default();
+        tracker.restore_from_status(&status, moment(second));
+        status = status_of(&observation, &mut tracker, Some(&status), moment(second));
         let offer = status.options.last().expect("the last resort");
         assert_eq!(offer.loses_up_to, Some(500));
         assert!(offer.cost.contains("PERHAPS MORE"), "{}", offer.cost);

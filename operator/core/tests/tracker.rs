@@ -1,10 +1,10 @@
-//! What is remembered of primaries, and what it proves of them (V5).
+//! What the tracker remembers about primaries, and when that proves one has stopped (V5).
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use standby_api::{FailoverStatus, FailoverSteps};
 use standby_core::{Micros, View};
 use standby_operator_core::judge::FailureReason;
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{NodeRole, Observation};
 use standby_operator_core::status::Moment;
 
@@ -13,47 +13,47 @@ use crate::support::{ObservationExt, healthy_view, id, observed};
 const NOW: Micros = Micros::from_millis(100_000);
 const LATER: Micros = Micros::from_millis(200_000);
 
-/// `db-1` was seen serving for long.
-fn remembered() -> Tracker {
-    let mut memory = Tracker::default();
+/// A tracker that has seen `db-1` serving for a long time.
+fn tracker_with_serving_primary() -> Tracker {
+    let mut tracker = Tracker::default();
     let observation = observed(Some(healthy_view()));
-    memory.observe(&observation, NOW);
-    memory.observe(&observation, LATER);
-    memory
+    tracker.observe(&observation, NOW);
+    tracker.observe(&observation, LATER);
+    tracker
 }
 
-/// `db-1` is not heard any more and `view` is recorded.
+/// `view` is recorded, and `db-1` is unreachable.
 fn lost(view: &View) -> Observation {
     let mut observation = observed(Some(view.clone()));
-    observation.said(1).view = Some(healthy_view());
-    observation.said(1).role = NodeRole::Primary;
-    observation.said(2).role = NodeRole::Follower;
+    observation.report_of(1).view = Some(healthy_view());
+    observation.report_of(1).role = NodeRole::Primary;
+    observation.report_of(2).role = NodeRole::Follower;
     observation.lose(1);
     observation
 }
 
 fn restarted(observation: &mut Observation) {
-    let said = observation.said(1);
-    (said.run, said.role) = ("run-2".into(), NodeRole::Restarted);
+    let report = observation.report_of(1);
+    (report.run, report.role) = ("run-2".into(), NodeRole::Restarted);
 }
 
 #[test]
-fn another_process_in_its_pod_proves_that_a_primary_has_stopped() {
+fn new_process_in_the_same_pod_proves_that_the_primary_stopped() {
     let next = healthy_view().promote(id(2));
-    assert!(!is_spared_after(&[&next], |_| {}));
-    assert!(is_spared_after(&[&next], restarted));
-    assert!(!is_spared_after(&[&next], |seen| {
-        restarted(seen);
-        seen.said(1).pod_uid = "another".into();
+    assert!(!skips_lease_wait(&[&next], |_| {}));
+    assert!(skips_lease_wait(&[&next], restarted));
+    assert!(!skips_lease_wait(&[&next], |observation| {
+        restarted(observation);
+        observation.report_of(1).pod_uid = "another".into();
     }));
 }
 
 #[test]
-fn a_terminated_container_proves_nothing_since_it_may_be_an_earlier_one() {
-    assert!(!is_spared_after(
+fn terminated_container_proves_nothing_because_it_may_be_an_earlier_one() {
+    assert!(!skips_lease_wait(
         &[&healthy_view().promote(id(2))],
-        |seen| {
-            let container = &mut seen.pod_of(1).container;
+        |observation| {
+            let container = &mut observation.pod_of(1).container;
             (container.running, container.exited) = (None, true);
             container.terminated = ["c-1".to_owned()].into();
         }
@@ -61,23 +61,23 @@ fn a_terminated_container_proves_nothing_since_it_may_be_an_earlier_one() {
 }
 
 #[test]
-fn nothing_is_proven_after_views_that_somebody_else_recorded() {
-    let mut memory = remembered();
+fn nothing_is_proven_after_views_recorded_by_another_operator() {
+    let mut tracker = tracker_with_serving_primary();
     let others = healthy_view()
         .promote(id(2))
         .with_synchronous([id(3)].into())
         .promote(id(3));
     let mut observation = lost(&others);
-    observation.said(1).role = NodeRole::Follower;
-    memory.observe(&observation, LATER);
-    assert!(!memory.previous_stopped(&observation, &others));
+    observation.report_of(1).role = NodeRole::Follower;
+    tracker.observe(&observation, LATER);
+    assert!(!tracker.previous_stopped(&observation, &others));
 }
 
 #[test]
-fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status() {
+fn failovers_on_suspicion_are_restored_from_the_status() {
     let moment = Moment {
         now: NOW,
-        wall: "2026-03-01T12:00:00Z".parse().expect("a time"),
+        wall: "2026-03-01T12:00:00Z".parse().expect("valid timestamp"),
     };
     let row = |fault: FailureReason, time: &str| FailoverStatus {
         epoch: 3,
@@ -85,11 +85,11 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
         reason: String::new(),
         from: "db-1".into(),
         to: "db-2".into(),
-        time: MicroTime(time.parse().expect("a time")),
+        time: MicroTime(time.parse().expect("valid timestamp")),
         steps: FailoverSteps::default(),
         total_ms: None,
     };
-    let mut memory = Tracker::default();
+    let mut tracker = Tracker::default();
     let rows = [
         row(FailureReason::WritePathStuck, "2026-03-01T11:59:59Z"),
         row(FailureReason::Unreachable, "2026-03-01T11:59:00Z"),
@@ -100,52 +100,53 @@ fn failovers_on_suspicion_of_an_earlier_operator_are_taken_over_from_the_status(
         failovers: rows.into(),
         ..Default::default()
     };
-    memory.restore_from_status(&status, moment);
+    tracker.restore_from_status(&status, moment);
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.policy.limit.within = Micros::from_millis(61_000);
-    assert_eq!(memory.recent_suspicion_failovers(&observation, NOW), 2);
+    assert_eq!(tracker.recent_suspicion_failovers(&observation, NOW), 2);
     let later = NOW.plus(Micros::from_millis(2_000));
-    assert_eq!(memory.recent_suspicion_failovers(&observation, later), 1);
+    assert_eq!(tracker.recent_suspicion_failovers(&observation, later), 1);
 }
 
-/// Whether the primary of the last of these views would be spared its wait, when each is seen so.
-fn is_spared_after(views: &[&View], seen: impl Fn(&mut Observation)) -> bool {
-    let mut memory = remembered();
-    let mut spared = false;
+/// Whether the primary of the last view may skip its lease wait. `change` is applied to the
+/// observation of each view.
+fn skips_lease_wait(views: &[&View], change: impl Fn(&mut Observation)) -> bool {
+    let mut tracker = tracker_with_serving_primary();
+    let mut skips = false;
     for view in views {
         let mut observation = lost(view);
-        seen(&mut observation);
-        memory.observe(&observation, LATER);
-        spared = memory.previous_stopped(&observation, view);
+        change(&mut observation);
+        tracker.observe(&observation, LATER);
+        skips = tracker.previous_stopped(&observation, view);
     }
-    spared
+    skips
 }
 
 #[test]
-fn a_step_down_proves_nothing_of_a_later_epoch_that_the_same_run_leads() {
-    let stepped_down = |seen: &mut Observation| seen.said(1).role = NodeRole::SteppedDown;
-    assert!(is_spared_after(
+fn step_down_proves_nothing_about_a_later_epoch_of_the_same_run() {
+    let stepped_down = |observation: &mut Observation| observation.report_of(1).role = NodeRole::SteppedDown;
+    assert!(skips_lease_wait(
         &[&healthy_view().promote(id(2))],
         stepped_down
     ));
-    // Its write was slow, and landed after the step-down.
+    // A slow view write landed after the step-down.
     let again = healthy_view().with_synchronous([id(3)].into());
-    assert!(!is_spared_after(
+    assert!(!skips_lease_wait(
         &[&again, &again.promote(id(3))],
         stepped_down
     ));
 }
 
 #[test]
-fn nothing_is_proven_after_a_primary_that_may_have_served_unseen() {
+fn nothing_is_proven_after_a_primary_that_may_have_served_unobserved() {
     let bare = healthy_view().promote(id(2));
     let paired = bare.with_synchronous([id(3)].into());
-    let both_lost = |seen: &mut Observation| {
-        restarted(seen);
-        seen.lose(2);
+    let both_lost = |observation: &mut Observation| {
+        restarted(observation);
+        observation.lose(2);
     };
-    assert!(is_spared_after(&[&bare], both_lost));
-    assert!(!is_spared_after(
+    assert!(skips_lease_wait(&[&bare], both_lost));
+    assert!(!skips_lease_wait(
         &[&bare, &paired, &paired.promote(id(3))],
         both_lost
     ));

@@ -1,42 +1,42 @@
-//! What a person can do when the operator cannot go on, and consent to loss.
+//! The options offered when failover is blocked, and data-loss approvals.
 
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, Position, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{
     HostFacts, LinkState, Observation, PodFacts, Recorded, Stream,
 };
 use standby_operator_core::orders::Requests;
 use standby_operator_core::plan::{Outcome, Phase, Plan, Precondition, plan};
 
-use super::switchover::{NOW, order, planned};
+use super::{Change, has_action, steady_plan, request_outcome, LATE};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
-/// Everybody with every acknowledged write is gone; `db-3` is left and ends earlier.
+/// Both complete nodes have failed. Only `db-3` is left, and its log is shorter.
 fn only_a_lagging_replica_left() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     for serial in [1, 2] {
-        observation.said(serial).last = Position::new(Epoch(2), Index(120));
-        observation.said(serial).commit = Index(118);
+        observation.report_of(serial).last = Position::new(Epoch(2), Index(120));
+        observation.report_of(serial).commit = Index(118);
         observation.lose(serial);
         observation.pod_of(serial).container.exited = true;
     }
-    observation.said(3).last = Position::new(Epoch(2), Index(90));
+    observation.report_of(3).last = Position::new(Epoch(2), Index(90));
     observation
 }
 
-fn consent(losing: u64) -> String {
+fn approval(losing: u64) -> String {
     format!(
         r#"{{"cluster":"shop/db","epoch":2,"node":"db-3","losesUpTo":{losing},"by":"ann","why":"both disks burned"}}"#
     )
 }
 
 #[test]
-fn what_can_be_done_and_what_it_costs_is_told_when_nobody_can_be_promoted() {
-    let plan = planned(&only_a_lagging_replica_left());
+fn blocked_failover_lists_the_options_and_their_costs() {
+    let plan = steady_plan(&only_a_lagging_replica_left());
     assert_eq!(plan.phase, Phase::FailoverBlocked);
-    let told: Vec<String> = plan
+    let options: Vec<String> = plan
         .options
         .iter()
         .map(|c| {
@@ -49,7 +49,7 @@ fn what_can_be_done_and_what_it_costs_is_told_when_nobody_can_be_promoted() {
         })
         .collect();
     assert_eq!(
-        told,
+        options,
         [
             "restart db-1: bring db-1 back: loses nothing, if its volume is intact; writes wait \
              until it is back",
@@ -64,20 +64,20 @@ fn what_can_be_done_and_what_it_costs_is_told_when_nobody_can_be_promoted() {
 }
 
 #[test]
-fn a_node_that_lacks_writes_is_promoted_only_with_consent_that_covers_what_may_be_lost() {
+fn forced_promotion_needs_an_approval_that_covers_the_loss() {
     let mut observation = only_a_lagging_replica_left();
-    observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(119));
-    let refused = planned(&observation);
+    observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(119));
+    let refused = steady_plan(&observation);
     assert_eq!(refused.view_to_record(), None);
     assert_eq!(
-        order(&refused),
+        request_outcome(&refused),
         (
             Outcome::Refused,
             "losesUpTo must be at least 120, the highest entry that may be lost, was 119"
         )
     );
-    observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(120));
-    let accepted = planned(&observation);
+    observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(120));
+    let accepted = steady_plan(&observation);
     let (next, precondition) = accepted.view_to_record().expect("a view");
     assert_eq!((&next.primary, next.epoch), (&id(3), Epoch(3)));
     assert_eq!(next.complete, [id(3)].into());
@@ -97,16 +97,16 @@ fn a_node_that_lacks_writes_is_promoted_only_with_consent_that_covers_what_may_b
 }
 
 #[test]
-fn consent_to_loss_is_refused_for_another_cluster_epoch_or_a_node_that_loses_nothing() {
-    let refused = |change: (&str, &str), words: &str| {
+fn approval_is_refused_for_the_wrong_cluster_epoch_or_node() {
+    let refused = |change: (&str, &str), fragment: &str| {
         let mut observation = only_a_lagging_replica_left();
-        let text = consent(120).replace(change.0, change.1);
-        observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &text);
-        let plan = planned(&observation);
+        let text = approval(120).replace(change.0, change.1);
+        observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &text);
+        let plan = steady_plan(&observation);
         assert_eq!(plan.view_to_record(), None);
-        let (outcome, reason) = order(&plan);
+        let (outcome, reason) = request_outcome(&plan);
         assert_ne!(outcome, Outcome::Accepted);
-        assert!(reason.contains(words), "{reason}");
+        assert!(reason.contains(fragment), "{reason}");
     };
     refused(("shop/db", "other/db"), "cluster must be \"shop/db\"");
     refused(("\"epoch\":2", "\"epoch\":1"), "epoch 1 is past");
@@ -117,27 +117,27 @@ fn consent_to_loss_is_refused_for_another_cluster_epoch_or_a_node_that_loses_not
     refused(("db-3", "db-2"), "db-2 has every acknowledged write");
     refused(("db-3", "db-9"), "there is no node db-9");
     refused(("120", "9000000000"), "losesUpTo must be at most");
-    // While the primary works nothing is promoted with a loss.
+    // While the primary works, an approval promotes no node.
     let mut healthy = observed(Some(healthy_view()));
-    healthy.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(120));
-    let plan = planned(&healthy);
+    healthy.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(120));
+    let plan = steady_plan(&healthy);
     assert_eq!(plan.view_to_record(), None);
-    assert!(order(&plan).1.contains("nothing needs it now"), "{plan}");
+    assert!(request_outcome(&plan).1.contains("nothing needs it now"), "{plan}");
 }
 
 #[test]
-fn in_manual_mode_a_person_may_choose_to_lose_what_a_node_lacks() {
+fn manual_mode_allows_forced_promotion_of_a_lagging_node() {
     let mut observation = only_a_lagging_replica_left();
     observation.cluster.automatic = false;
-    observation.facts(2).stream = Stream::Alive;
+    observation.node(2).stream = Stream::Alive;
     observation.pod_of(2).container.exited = false;
-    let waits = planned(&observation);
+    let waits = steady_plan(&observation);
     assert_eq!(waits.phase, Phase::AwaitingManualFailover);
     let actions: Vec<&str> = waits.options.iter().map(|choice| choice.action).collect();
     assert_eq!(actions, ["promote", "restart", "acceptDataLoss"]);
-    observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(120));
+    observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(120));
     assert_eq!(
-        planned(&observation)
+        steady_plan(&observation)
             .view_to_record()
             .expect("a view")
             .0
@@ -147,46 +147,46 @@ fn in_manual_mode_a_person_may_choose_to_lose_what_a_node_lacks() {
 }
 
 #[test]
-fn a_lone_primary_that_only_the_operator_has_lost_can_be_given_up_with_consent() {
+fn lone_primary_can_be_abandoned_only_when_no_follower_reaches_it() {
     let view = View::first(cluster_id(), id(1)).go_alone();
     let mut observation = observed(Some(view));
     observation.lose(1);
-    observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(10));
+    observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(10));
     let offered = |plan: &Plan| plan.options.iter().any(|it| it.action == "acceptDataLoss");
-    let heard = planned(&observation);
-    assert_eq!(heard.phase, Phase::Suspected);
-    assert!(heard.why.contains("db-2: hears it"), "{}", heard.why);
-    assert_eq!(heard.view_to_record(), None, "it goes on acknowledging");
-    assert!(!offered(&heard));
-    observation.link(2, LinkState::Silent);
-    observation.link(3, LinkState::Silent);
+    let suspected = steady_plan(&observation);
+    assert_eq!(suspected.phase, Phase::Suspected);
+    assert!(suspected.why.contains("db-2: hears it"), "{}", suspected.why);
+    assert_eq!(suspected.view_to_record(), None, "the primary still acknowledges writes");
+    assert!(!offered(&suspected));
+    observation.set_link(2, LinkState::Silent);
+    observation.set_link(3, LinkState::Silent);
     observation.cluster.requests = Requests::default();
-    assert!(offered(&planned(&observation)));
-    observation.order(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent(10));
-    let accepted = planned(&observation);
+    assert!(offered(&steady_plan(&observation)));
+    observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(10));
+    let accepted = steady_plan(&observation);
     assert_eq!(accepted.view_to_record().expect("a view").0.primary, id(3));
 }
 
 #[test]
-fn a_lost_view_is_continued_without_everybody_only_with_consent_and_far_above() {
+fn partial_recovery_needs_approval_and_skips_ahead_in_epochs() {
     let mut observation = observed(Some(healthy_view()));
     observation.recorded = Recorded::Absent;
     observation.lose(3);
     let text = r#"{"cluster":"shop/db","epoch":2,"by":"ann","why":"db-3 burned"}"#;
-    observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
-    let plan = planned(&observation);
+    observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, text);
+    let plan = steady_plan(&observation);
     let (next, precondition) = plan.view_to_record().expect("a view");
     assert_eq!(next.primary, id(1));
     assert_eq!(next.epoch, Epoch(2 + limits::RECOVERY_EPOCH_MARGIN));
     assert_eq!(precondition.loss().expect("kept").by, "ann");
-    observation.order(
+    observation.annotate(
         names::ANNOTATION_ACCEPT_RECOVERY,
         &text.replace("\"epoch\":2", "\"epoch\":1"),
     );
-    let refused = planned(&observation);
+    let refused = steady_plan(&observation);
     assert_eq!(refused.view_to_record(), None);
     assert_eq!(
-        order(&refused),
+        request_outcome(&refused),
         (
             Outcome::Refused,
             "epoch must be 2, the highest that nodes report, was 1"
@@ -195,49 +195,49 @@ fn a_lost_view_is_continued_without_everybody_only_with_consent_and_far_above() 
 }
 
 #[test]
-fn a_lost_view_is_continued_by_a_node_that_lacks_writes_only_if_that_loss_is_named() {
+fn recovery_onto_a_lagging_node_needs_an_approval_that_names_the_loss() {
     let mut observation = observed(Some(healthy_view()));
     observation.recorded = Recorded::Absent;
     observation.lose(1);
     observation.lose(2);
-    let consent = |loss: &str| {
+    let approval = |loss: &str| {
         format!(r#"{{"cluster":"shop/db","epoch":2,{loss}"by":"ann","why":"both burned"}}"#)
     };
-    let blocked = planned(&observation);
+    let blocked = steady_plan(&observation);
     let offered = blocked
         .options
         .iter()
         .find(|it| it.action == "acceptRecovery");
-    let offered = offered.expect("it is offered");
+    let offered = offered.expect("the option is offered");
     assert!(offered.cost.starts_with("LOSES up to "), "{}", offered.cost);
-    let at_risk = offered.loses_up_to.expect("it is told");
+    let at_risk = offered.loses_up_to.expect("the option states the loss");
     let too_little = format!(r#""losesUpTo":{},"#, at_risk - 1);
     for loss in ["", &too_little] {
-        observation.order(names::ANNOTATION_ACCEPT_RECOVERY, &consent(loss));
-        let refused = planned(&observation);
+        observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, &approval(loss));
+        let refused = steady_plan(&observation);
         assert_eq!(refused.view_to_record(), None, "{refused}");
-        let (outcome, why) = order(&refused);
+        let (outcome, why) = request_outcome(&refused);
         assert_eq!(outcome, Outcome::Refused);
         assert!(why.starts_with("losesUpTo must be at least"), "{why}");
     }
     let enough = format!(r#""losesUpTo":{at_risk},"#);
-    observation.order(names::ANNOTATION_ACCEPT_RECOVERY, &consent(&enough));
-    let accepted = planned(&observation);
+    observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, &approval(&enough));
+    let accepted = steady_plan(&observation);
     let (next, precondition) = accepted.view_to_record().expect("a view");
     assert_eq!(next.primary, id(3));
     assert!(precondition.loss().is_some());
 }
 
 #[test]
-fn who_could_say_how_a_lost_primary_is_and_what_ending_it_costs_is_told_when_nobody_is_heard() {
+fn unreachable_primary_and_standby_yield_wait_and_restart_options() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
-    // The synchronous node hears the primary: nobody has to do anything.
-    assert_eq!(planned(&observation).options, []);
+    // The standby still reaches the primary, so no intervention is needed.
+    assert_eq!(steady_plan(&observation).options, []);
     observation.lose(2);
-    let plan = planned(&observation);
+    let plan = steady_plan(&observation);
     assert_eq!(plan.phase, Phase::Suspected, "{plan}");
-    let told: Vec<(&str, Option<&str>, &str)> = plan
+    let options: Vec<(&str, Option<&str>, &str)> = plan
         .options
         .iter()
         .map(|choice| {
@@ -246,7 +246,7 @@ fn who_could_say_how_a_lost_primary_is_and_what_ending_it_costs_is_told_when_nob
         })
         .collect();
     assert_eq!(
-        told,
+        options,
         [
             (
                 "wait",
@@ -271,84 +271,84 @@ fn who_could_say_how_a_lost_primary_is_and_what_ending_it_costs_is_told_when_nob
     );
     let command = plan.options[2].command.as_deref();
     assert_eq!(command, Some("kubectl delete pod db-1 -n shop"));
-    // Then it is told.
-    observation.facts(1).pod = None;
-    tells_the_costs(&observation);
+    // Once the pod is gone, the cost of a forced promotion is shown.
+    observation.node(1).pod = None;
+    assert_offers_forced_promotion(&observation);
 }
 
 #[test]
-fn the_end_of_a_host_that_does_not_answer_is_vouched_for_by_deleting_its_object() {
+fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
     let mut observation = observed(Some(healthy_view()));
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.facts(serial).host = HostFacts::NotReady(Micros(0));
+        observation.node(serial).host = HostFacts::NotReady(Micros(0));
     }
-    let plan = planned(&observation);
-    let ends = plan
+    let plan = steady_plan(&observation);
+    let restart = plan
         .options
         .iter()
         .find(|choice| choice.action == "restart");
-    let ends = ends.expect("it is offered");
-    assert_eq!(ends.command.as_deref(), Some("kubectl delete node host-1"));
+    let restart = restart.expect("the option is offered");
+    assert_eq!(restart.command.as_deref(), Some("kubectl delete node host-1"));
     assert!(
-        ends.cost.contains("only when host host-1 is really off"),
+        restart.cost.contains("only when host host-1 is really off"),
         "{}",
-        ends.cost
+        restart.cost
     );
-    observation.facts(1).pod = None;
-    let blocked = planned(&observation);
+    observation.node(1).pod = None;
+    let blocked = steady_plan(&observation);
     let waits = blocked
         .options
         .iter()
         .find(|choice| choice.action == "wait");
-    let waits = waits.expect("it is offered");
+    let waits = waits.expect("the option is offered");
     assert_eq!(waits.command.as_deref(), Some("kubectl delete node host-2"));
     assert!(waits.cost.contains("off for good"), "{}", waits.cost);
 }
 
-/// Whether the end of the primary is taken for certain, and what going on costs is told.
-fn tells_the_costs(observation: &Observation) {
-    let blocked = planned(observation);
+/// Asserts that the primary counts as failed and that a forced promotion is offered.
+fn assert_offers_forced_promotion(observation: &Observation) {
+    let blocked = steady_plan(observation);
     assert_eq!(blocked.phase, Phase::FailoverBlocked, "{blocked}");
-    let costs = |action| blocked.options.iter().any(|choice| choice.action == action);
-    assert!(costs("acceptDataLoss"), "{blocked}");
+    let offers = |action| blocked.options.iter().any(|choice| choice.action == action);
+    assert!(offers("acceptDataLoss"), "{blocked}");
 }
 
 #[test]
-fn a_primary_whose_pod_was_ended_stays_ended_while_another_waits_by_its_name() {
+fn primary_stays_failed_while_its_replacement_pod_is_pending() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
-    observation.facts(1).host = HostFacts::NotReady(Micros(0));
-    observation.facts(2).host = HostFacts::NotReady(Micros(0));
-    assert_eq!(planned(&observation).phase, Phase::Suspected);
-    // Made anew by the operator, it cannot start: its volume is on the host that is gone.
+    observation.node(1).host = HostFacts::NotReady(Micros(0));
+    observation.node(2).host = HostFacts::NotReady(Micros(0));
+    assert_eq!(steady_plan(&observation).phase, Phase::Suspected);
+    // The operator recreated the pod, but it cannot start: its volume is on the lost host.
     *observation.pod_of(1) = PodFacts {
         uid: "pod-1b".into(),
         ..PodFacts::default()
     };
-    observation.facts(1).stream = Stream::None;
-    tells_the_costs(&observation);
-    // An operator that has just begun never heard the one before.
-    observation.facts(1).report = None;
-    tells_the_costs(&observation);
+    observation.node(1).stream = Stream::None;
+    assert_offers_forced_promotion(&observation);
+    // A new operator has no report from the previous pod.
+    observation.node(1).report = None;
+    assert_offers_forced_promotion(&observation);
 }
 
 #[test]
-fn a_primary_that_was_seen_to_lead_in_another_pod_is_ended_also_while_the_new_one_runs_unheard() {
+fn primary_stays_failed_while_its_replacement_pod_is_unreachable() {
     let mut observation = observed(Some(healthy_view()));
-    let mut memory = Tracker::default();
-    memory.observe(&observation, Micros(0));
-    let _ = plan(&observation, &mut memory, Micros(0));
-    // Another pod object is another stream: what was said over the one before is gone with it.
+    let mut tracker = Tracker::default();
+    tracker.observe(&observation, Micros(0));
+    let _ = plan(&observation, &mut tracker, Micros(0));
+    // A new pod has a new stream, and the reports of the old stream are dropped with it.
     observation.pod_of(1).uid = "pod-1b".into();
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.facts(serial).report = None;
+        observation.node(serial).report = None;
     }
-    memory.observe(&observation, NOW);
-    let blocked = plan(&observation, &mut memory, NOW);
+    tracker.observe(&observation, LATE);
+    let blocked = plan(&observation, &mut tracker, LATE);
     assert_eq!(blocked.phase, Phase::FailoverBlocked, "{blocked}");
-    let costs = |action| blocked.options.iter().any(|choice| choice.action == action);
-    assert!(costs("acceptDataLoss"), "{blocked}");
+    let offers = |action| blocked.options.iter().any(|choice| choice.action == action);
+    assert!(offers("acceptDataLoss"), "{blocked}");
 }

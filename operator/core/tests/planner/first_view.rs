@@ -1,20 +1,17 @@
-//! Before the first view: who is asked, and who goes (V10).
+//! Before the first view: which nodes must report, and which are removed (V10).
 
 use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{Container, NodeFacts, Observation, PodFacts, Stream};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 
+use super::{Change, has_action, steady_plan, request_outcome, NOW};
 use crate::support::{ObservationExt, healthy_view, observed};
 
-/// What is different.
-type Happens = fn(&mut Observation);
 
-const NOW: Micros = Micros::from_millis(100_000);
-
-fn planned(observation: &Observation, memory: &mut Tracker) -> Plan {
-    memory.observe(observation, NOW);
-    plan(observation, memory, NOW)
+fn planned(observation: &Observation, tracker: &mut Tracker) -> Plan {
+    tracker.observe(observation, NOW);
+    plan(observation, tracker, NOW)
 }
 
 fn deleted_pods(plan: &Plan) -> Vec<&str> {
@@ -27,11 +24,11 @@ fn deleted_pods(plan: &Plan) -> Vec<&str> {
         .collect()
 }
 
-/// No host has room for this pod.
-fn finds_no_host(facts: &mut NodeFacts) {
+/// Makes the node's pod unschedulable.
+fn make_unschedulable(facts: &mut NodeFacts) {
     facts.stream = Stream::None;
     facts.report = None;
-    let pod = facts.pod.as_mut().expect("it has one");
+    let pod = facts.pod.as_mut().expect("the node has a pod");
     *pod = PodFacts {
         ip: None,
         host: None,
@@ -40,17 +37,17 @@ fn finds_no_host(facts: &mut NodeFacts) {
     };
 }
 
-/// There were to be three nodes, one of them found no host, and now two are wanted.
-fn made_smaller(without_host: u32) -> Observation {
+/// A new cluster of three was scaled down to two after one pod could not be scheduled.
+fn scaled_down(without_host: u32) -> Observation {
     let mut observation = observed(None);
-    finds_no_host(observation.facts(without_host));
+    make_unschedulable(observation.node(without_host));
     observation.cluster.wanted.truncate(2);
     observation
 }
 
 #[test]
-fn a_node_that_never_ran_and_is_wanted_no_more_is_not_waited_for() {
-    let mut observation = made_smaller(3);
+fn first_view_does_not_wait_for_a_surplus_node_that_never_ran() {
+    let mut observation = scaled_down(3);
     let plan = planned(&observation, &mut Tracker::default());
     assert_eq!(plan.phase, Phase::FirstView, "{plan}");
     observation.cluster.wanted.push("db-3".into());
@@ -60,45 +57,45 @@ fn a_node_that_never_ran_and_is_wanted_no_more_is_not_waited_for() {
 }
 
 #[test]
-fn a_new_node_that_is_wanted_no_more_makes_room_for_one_that_is() {
-    let plan = planned(&made_smaller(2), &mut Tracker::default());
+fn new_surplus_pod_is_deleted_to_free_its_host() {
+    let plan = planned(&scaled_down(2), &mut Tracker::default());
     assert_eq!(plan.phase, Phase::AwaitingNodes, "{plan}");
     assert!(plan.why.ends_with("db-2 has not reported"), "{plan}");
     assert_eq!(deleted_pods(&plan), ["db-3"], "{plan}");
 }
 
 #[test]
-fn v10_a_volume_that_may_hold_data_is_asked_although_its_node_is_wanted_no_more() {
-    let cases: [(&str, Happens); 3] = [
-        ("it was taken over from an earlier cluster", |it| {
-            it.facts(3).pvc_created_for_cluster = false;
+fn v10_first_view_waits_for_a_surplus_volume_that_may_hold_data() {
+    let cases: [(&str, Change); 3] = [
+        ("the PVC was adopted from an earlier cluster", |it| {
+            it.node(3).pvc_created_for_cluster = false;
         }),
-        ("a view was recorded once", |it| it.cluster.had_view = true),
-        ("it is the volume of another cluster", |it| {
+        ("a view was recorded before", |it| it.cluster.had_view = true),
+        ("the volume belongs to another cluster", |it| {
             it.pod_of(3).container.termination_message = FOREIGN_VOLUME_MESSAGE.into();
         }),
     ];
-    for (what, is_so) in cases {
-        let mut observation = made_smaller(3);
-        is_so(&mut observation);
+    for (case, change) in cases {
+        let mut observation = scaled_down(3);
+        change(&mut observation);
         let plan = planned(&observation, &mut Tracker::default());
-        assert_eq!(plan.phase, Phase::AwaitingNodes, "{what}: {plan}");
-        assert!(deleted_pods(&plan).is_empty(), "{what}: {plan}");
+        assert_eq!(plan.phase, Phase::AwaitingNodes, "{case}: {plan}");
+        assert!(deleted_pods(&plan).is_empty(), "{case}: {plan}");
     }
-    let mut memory = Tracker::default();
-    memory.observe_recorded_view(&healthy_view());
-    let plan = planned(&made_smaller(3), &mut memory);
+    let mut tracker = Tracker::default();
+    tracker.observe_recorded_view(&healthy_view());
+    let plan = planned(&scaled_down(3), &mut tracker);
     assert_eq!(plan.phase, Phase::AwaitingNodes, "{plan}");
 }
 
 #[test]
-fn a_new_volume_that_a_person_deletes_before_the_first_view_is_let_go() {
+fn deleted_pvc_is_released_before_the_first_view_only_if_new() {
     let mut observation = observed(None);
-    finds_no_host(observation.facts(2));
-    observation.claim_of(2).deleting = true;
+    make_unschedulable(observation.node(2));
+    observation.pvc_of(2).deleting = true;
     let plan = planned(&observation, &mut Tracker::default());
     assert_eq!(deleted_pods(&plan), ["db-2"], "{plan}");
-    observation.facts(2).pvc_created_for_cluster = false;
+    observation.node(2).pvc_created_for_cluster = false;
     let plan = planned(&observation, &mut Tracker::default());
     assert!(deleted_pods(&plan).is_empty(), "it may hold data: {plan}");
 }

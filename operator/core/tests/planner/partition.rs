@@ -1,14 +1,12 @@
-//! A primary that the operator hears and no other node does.
+//! A primary that the operator can reach, but no other node can.
 
 use standby_core::{Micros, View};
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{LinkState, Observation};
 use standby_operator_core::plan::{Phase, Plan, plan};
 
+use super::{Change, has_action, steady_plan, request_outcome};
 use crate::support::{ObservationExt, healthy_view, id, observed};
-
-/// What is different.
-type Happens = fn(&mut Observation);
 
 const NOW: Micros = Micros::from_millis(400_000);
 
@@ -16,24 +14,24 @@ fn planned(observation: &Observation) -> Plan {
     observation.first_plan(NOW)
 }
 
-/// `db-1` leads with `db-2`, and for so long neither it and `db-2` nor it and `db-3` have heard each other.
-fn cut_off(view: View, silent_ms: u64) -> Observation {
+/// Primary `db-1` has been partitioned from `db-2` and `db-3` for `silent_ms`.
+fn partitioned(view: View, silent_ms: u64) -> Observation {
     let mut observation = observed(Some(view));
     let silent = Micros::from_millis(silent_ms);
     for serial in [2, 3] {
-        observation.link(serial, LinkState::Silent);
-        let link = observation.said(serial).link.as_mut().expect("just set");
+        observation.set_link(serial, LinkState::Silent);
+        let link = observation.report_of(serial).link.as_mut().expect("just set");
         (link.silent, link.phi) = (silent, 20.0);
     }
-    for peer in &mut observation.said(1).peers {
+    for peer in &mut observation.report_of(1).peers {
         (peer.connected, peer.silent) = (false, silent);
     }
     observation
 }
 
 #[test]
-fn a_primary_that_only_the_operator_hears_is_replaced_by_one_that_others_may_hear() {
-    let plan = planned(&cut_off(healthy_view(), 3_000));
+fn primary_partitioned_from_all_followers_is_failed_over() {
+    let plan = planned(&partitioned(healthy_view(), 3_000));
     assert_eq!(plan.phase, Phase::FailingOver, "{plan}");
     let why = "db-1 hears no other node, and db-2 and db-3 have lost it";
     assert_eq!(plan.why, why);
@@ -42,51 +40,51 @@ fn a_primary_that_only_the_operator_hears_is_replaced_by_one_that_others_may_hea
 }
 
 #[test]
-fn a_new_primary_that_nobody_can_connect_to_gives_the_role_back() {
+fn new_primary_that_no_follower_reaches_is_failed_back() {
     let view = healthy_view().promote(id(2)).promote(id(1));
-    let plan = planned(&cut_off(view, 3_000));
+    let plan = planned(&partitioned(view, 3_000));
     let next = plan.view_to_record().expect("a promotion").0;
     assert_eq!(next.primary, id(2), "{plan}");
 }
 
 #[test]
-fn a_primary_that_the_operator_hears_stays_while_another_could_do_no_better() {
-    let cases: [(&str, u64, Happens); 6] = [
-        ("not for long", 2_900, |_| ()),
-        ("the replica is heard", 3_000, |it| {
-            it.said(1).peers[1].connected = true;
-            it.said(1).peers[1].silent = Micros(0);
+fn partitioned_primary_stays_when_failover_would_not_help() {
+    let cases: [(&str, u64, Change); 6] = [
+        ("the partition is too short", 2_900, |_| ()),
+        ("the primary reaches the replica", 3_000, |it| {
+            it.report_of(1).peers[1].connected = true;
+            it.report_of(1).peers[1].silent = Micros(0);
         }),
-        ("the replica hears it", 3_000, |it| {
-            it.link(3, LinkState::Up);
+        ("the replica reaches the primary", 3_000, |it| {
+            it.set_link(3, LinkState::Up);
         }),
         ("there is no third node", 3_000, |it| {
             it.nodes.remove("db-3");
         }),
         ("the standby is gone too", 3_000, |it| it.lose(2)),
         (
-            "it may go on alone, and a person would have to be asked",
+            "the primary may go alone, and failover is manual",
             3_000,
             |it| {
                 (it.cluster.may_go_alone, it.cluster.automatic) = (true, false);
             },
         ),
     ];
-    for (what, silent_ms, happens) in cases {
-        let mut observation = cut_off(healthy_view(), silent_ms);
-        happens(&mut observation);
+    for (case, silent_ms, change) in cases {
+        let mut observation = partitioned(healthy_view(), silent_ms);
+        change(&mut observation);
         let plan = planned(&observation);
-        assert_eq!(plan.phase, Phase::ReplacingSynchronous, "{what}: {plan}");
+        assert_eq!(plan.phase, Phase::ReplacingSynchronous, "{case}: {plan}");
     }
 }
 
 #[test]
-fn a_new_primary_that_nobody_hears_either_goes_on_alone_if_it_may() {
-    let mut observation = cut_off(healthy_view().promote(id(2)).promote(id(1)), 3_000);
+fn partitioned_new_primary_goes_alone_if_allowed() {
+    let mut observation = partitioned(healthy_view().promote(id(2)).promote(id(1)), 3_000);
     observation.cluster.may_go_alone = true;
-    let mut memory = Tracker::default();
-    memory.observe(&observation, NOW);
-    let early = plan(&observation, &mut memory, NOW);
+    let mut tracker = Tracker::default();
+    tracker.observe(&observation, NOW);
+    let early = plan(&observation, &mut tracker, NOW);
     assert_eq!(early.view_to_record(), None, "{early}");
     let later = NOW.plus(Micros::from_millis(5_000));
     for name in ["db-1", "db-2", "db-3"] {
@@ -94,21 +92,21 @@ fn a_new_primary_that_nobody_hears_either_goes_on_alone_if_it_may() {
             .nodes
             .get_mut(name)
             .and_then(|node| node.report.as_mut());
-        report.expect("it reports").at = later;
+        report.expect("the node has a report").at = later;
     }
-    memory.observe(&observation, later);
-    let plan = plan(&observation, &mut memory, later);
-    let next = plan.view_to_record().expect("it goes on").0;
+    tracker.observe(&observation, later);
+    let plan = plan(&observation, &mut tracker, later);
+    let next = plan.view_to_record().expect("a view").0;
     assert!(next.alone && next.primary == id(1), "{next}");
 }
 
 #[test]
-fn v11_a_longer_log_that_is_cut_off_is_waited_for_like_one_that_is_away() {
-    let mut observation = cut_off(healthy_view().promote(id(1)), 3_000);
-    observation.said(1).last.index.0 += 5;
-    observation.said(2).log_unconfirmed = true;
-    // Not even for an order from before.
-    observation.order(standby_api::names::ANNOTATION_SWITCHOVER, "db-2@3");
+fn v11_failover_waits_for_a_partitioned_node_with_a_longer_log() {
+    let mut observation = partitioned(healthy_view().promote(id(1)), 3_000);
+    observation.report_of(1).last.index.0 += 5;
+    observation.report_of(2).log_unconfirmed = true;
+    // An earlier switchover request does not override the wait.
+    observation.annotate(standby_api::names::ANNOTATION_SWITCHOVER, "db-2@3");
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Starting, "{plan}");
     assert_eq!(plan.view_to_record(), None, "{plan}");

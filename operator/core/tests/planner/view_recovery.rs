@@ -1,16 +1,16 @@
-//! A view object that was put back to an older one (V10), as an operator sees it that knows more.
+//! V10: the view object was restored to an older epoch, and the operator knows of a later one.
 
 use standby_api::names;
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{HostFacts, NodeRole, Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, PlannedAction, plan};
 
-use super::switchover::NOW;
+use super::{Change, has_action, steady_plan, request_outcome, LATE};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
-/// Epoch 4: `db-3` leads with `db-2`.
+/// Epoch 6: `db-3` is primary and `db-2` is its standby.
 fn later() -> View {
     healthy_view()
         .promote(id(2))
@@ -19,60 +19,61 @@ fn later() -> View {
         .with_synchronous([id(2)].into())
 }
 
-/// Epoch 2 was put back, `db-3` and `db-2` cannot be asked, and `db-1` has slept all along.
-fn put_back() -> Observation {
+/// The view object was restored to epoch 2. `db-2` and `db-3` are unreachable, and `db-1` was down
+/// in all later epochs.
+fn restored() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     for serial in [2, 3] {
         observation.lose(serial);
-        observation.facts(serial).report = None;
+        observation.node(serial).report = None;
     }
-    observation.said(1).role = NodeRole::Restarted;
+    observation.report_of(1).role = NodeRole::Restarted;
     observation
 }
 
-fn remembers(observation: &Observation, view: &View) -> Plan {
-    let mut memory = Tracker::default();
-    memory.observe_recorded_view(view);
-    memory.observe(observation, NOW);
-    plan(observation, &mut memory, NOW)
+fn plan_after_seeing(observation: &Observation, view: &View) -> Plan {
+    let mut tracker = Tracker::default();
+    tracker.observe_recorded_view(view);
+    tracker.observe(observation, LATE);
+    plan(observation, &mut tracker, LATE)
 }
 
 #[test]
-fn an_older_view_is_not_gone_on_from_by_an_operator_that_has_seen_a_later_one() {
-    let observation = put_back();
-    let plan = remembers(&observation, &later());
+fn operator_that_saw_a_later_view_does_not_continue_a_restored_one() {
+    let observation = restored();
+    let plan = plan_after_seeing(&observation, &later());
     assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
-    let words = "the view object is at epoch 2, but epoch 6 was recorded before; going on without loss \
+    let fragment = "the view object is at epoch 2, but epoch 6 was recorded before; going on without loss \
                  needs every node";
-    assert!(plan.why.starts_with(words), "{}", plan.why);
+    assert!(plan.why.starts_with(fragment), "{}", plan.why);
     assert_eq!(plan.view_to_record(), None);
-    // Without that memory nothing tells it from a current one.
+    // Without that knowledge, the restored view is indistinguishable from a current one.
     let mut fresh = Tracker::default();
-    fresh.observe(&observation, NOW);
-    let waits = standby_operator_core::plan::plan(&observation, &mut fresh, NOW);
+    fresh.observe(&observation, LATE);
+    let waits = standby_operator_core::plan::plan(&observation, &mut fresh, LATE);
     assert_eq!(waits.view_to_record(), None, "{waits}");
-    let later = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
+    let later = LATE.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     fresh.observe(&observation, later);
-    let astray = standby_operator_core::plan::plan(&observation, &mut fresh, later);
-    let (next, _) = astray.view_to_record().expect("nobody knows better");
+    let misled = standby_operator_core::plan::plan(&observation, &mut fresh, later);
+    let (next, _) = misled.view_to_record().expect("no later epoch is known");
     assert_eq!((next.epoch, &next.primary), (Epoch(3), &id(1)));
 }
 
 #[test]
-fn a_running_operator_remembers_the_views_it_worked_with() {
-    let mut memory = Tracker::default();
-    memory.observe(&observed(Some(later())), NOW);
-    let observation = put_back();
-    memory.observe(&observation, NOW);
-    let plan = plan(&observation, &mut memory, NOW);
+fn running_operator_remembers_the_views_it_observed() {
+    let mut tracker = Tracker::default();
+    tracker.observe(&observed(Some(later())), LATE);
+    let observation = restored();
+    tracker.observe(&observation, LATE);
+    let plan = plan(&observation, &mut tracker, LATE);
     assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
 }
 
 #[test]
-fn it_goes_on_above_what_it_has_seen_once_the_nodes_that_are_ahead_report() {
+fn recovery_continues_above_the_remembered_epoch_once_nodes_report() {
     let mut observation = observed(Some(later()));
     observation.recorded = Recorded::View(healthy_view());
-    let plan = remembers(&observation, &later().promote(id(2)));
+    let plan = plan_after_seeing(&observation, &later().promote(id(2)));
     assert_eq!(plan.phase, Phase::Recovering, "{plan}");
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!(next.epoch, Epoch(8));
@@ -80,11 +81,11 @@ fn it_goes_on_above_what_it_has_seen_once_the_nodes_that_are_ahead_report() {
 }
 
 #[test]
-fn a_consent_to_going_on_without_them_names_the_remembered_epoch_and_goes_far_above_it() {
-    let mut observation = put_back();
+fn approved_recovery_names_the_remembered_epoch_and_skips_far_ahead() {
+    let mut observation = restored();
     let text = r#"{"cluster":"shop/db","epoch":6,"losesUpTo":99,"by":"ann","why":"both burned"}"#;
-    observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
-    let plan = remembers(&observation, &later());
+    observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, text);
+    let plan = plan_after_seeing(&observation, &later());
     let (next, precondition) = plan.view_to_record().expect("a view");
     assert_eq!(next.primary, id(1));
     assert_eq!(next.epoch, Epoch(6 + limits::RECOVERY_EPOCH_MARGIN));
@@ -92,103 +93,103 @@ fn a_consent_to_going_on_without_them_names_the_remembered_epoch_and_goes_far_ab
 }
 
 #[test]
-fn what_was_recorded_of_another_cluster_of_the_same_name_counts_for_nothing() {
+fn view_of_another_cluster_with_the_same_name_is_ignored() {
     let mut other = later();
     other.cluster_id = standby_core::ClusterId("0ther".into());
     assert_ne!(other.cluster_id, cluster_id());
-    let plan = remembers(&observed(Some(healthy_view())), &other);
+    let plan = plan_after_seeing(&observed(Some(healthy_view())), &other);
     assert_eq!(plan.phase, Phase::Healthy, "{plan}");
 }
 
 #[test]
-fn a_missing_view_is_continued_above_what_was_seen_recorded_too() {
+fn missing_view_is_recovered_above_the_remembered_epoch() {
     let mut observation = observed(Some(healthy_view()));
     observation.recorded = Recorded::Absent;
-    let plan = remembers(&observation, &healthy_view().promote(id(2)));
+    let plan = plan_after_seeing(&observation, &healthy_view().promote(id(2)));
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!(next.epoch, Epoch(4), "{plan}");
 }
 
 #[test]
-fn nobody_waits_for_a_node_that_never_had_a_volume() {
+fn recovery_does_not_wait_for_a_node_that_never_had_a_volume() {
     let mut observation = observed(Some(later()));
     observation.recorded = Recorded::Absent;
-    observation.facts(1).report = None;
+    observation.node(1).report = None;
     observation.lose(1);
     let pod = observation.pod_of(1);
-    (pod.host, pod.waiting_reason) = (None, "no host has room".into());
-    let claim = observation.claim_of(1);
-    claim.volume = Some("volume-1".into());
-    let blocked = remembers(&observation, &later());
+    (pod.host, pod.waiting_reason) = (None, "0/3 nodes are available".into());
+    let pvc = observation.pvc_of(1);
+    pvc.volume = Some("volume-1".into());
+    let blocked = plan_after_seeing(&observation, &later());
     assert_eq!(blocked.phase, Phase::RecoveryBlocked, "{blocked}");
-    let claim = observation.claim_of(1);
-    claim.volume = None;
-    let goes_on = remembers(&observation, &later());
-    assert_eq!(goes_on.phase, Phase::Recovering, "{goes_on}");
-    assert!(goes_on.view_to_record().is_some(), "{goes_on}");
+    let pvc = observation.pvc_of(1);
+    pvc.volume = None;
+    let proceeds = plan_after_seeing(&observation, &later());
+    assert_eq!(proceeds.phase, Phase::Recovering, "{proceeds}");
+    assert!(proceeds.view_to_record().is_some(), "{proceeds}");
 }
 
 #[test]
-fn a_view_that_was_put_back_does_not_say_whose_volume_may_go() {
+fn restored_view_does_not_justify_releasing_a_volume() {
     for (hibernated, host_away) in [(false, false), (true, false), (true, true)] {
-        let mut observation = put_back();
+        let mut observation = restored();
         observation.cluster.hibernated = hibernated;
-        observation.claim_of(3).deleting = true;
+        observation.pvc_of(3).deleting = true;
         observation.pod_of(3).container.exited = true;
         if host_away {
-            observation.facts(3).host = HostFacts::NotReady(Micros(0));
+            observation.node(3).host = HostFacts::NotReady(Micros(0));
             observation.pod_of(3).deleting_since = Some(Micros(0));
         }
-        let plan = remembers(&observation, &later());
-        let ends_it = |planned: &PlannedAction| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3");
-        assert!(!plan.actions.iter().any(ends_it), "{plan}");
+        let plan = plan_after_seeing(&observation, &later());
+        let deletes_pod = |planned: &PlannedAction| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3");
+        assert!(!plan.actions.iter().any(deletes_pod), "{plan}");
     }
 }
 
 #[test]
-fn a_recovery_that_fences_hold_up_says_so_and_offers_to_lift_one_of_them() {
+fn recovery_blocked_by_fences_offers_to_lift_one() {
     let mut observation = observed(Some(later()));
     observation.recorded = Recorded::Absent;
-    observation.said(3).role = NodeRole::SteppedDown;
-    observation.order(names::ANNOTATION_FENCE, "db-2,db-3");
-    let plan = remembers(&observation, &later());
+    observation.report_of(3).role = NodeRole::SteppedDown;
+    observation.annotate(names::ANNOTATION_FENCE, "db-2,db-3");
+    let plan = plan_after_seeing(&observation, &later());
     assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
     assert!(plan.why.contains("db-2: it is fenced"), "{plan}");
     let command = plan.options[0].command.as_deref().unwrap_or_default();
     assert!(command.ends_with("fence='db-3'"), "{command}");
-    observation.order(names::ANNOTATION_FENCE, "db-3");
-    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
+    observation.annotate(names::ANNOTATION_FENCE, "db-3");
+    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
 }
 
 #[test]
-fn a_later_view_is_remembered_when_the_node_that_told_it_has_gone() {
+fn later_view_is_remembered_after_the_reporting_node_is_gone() {
     for recorded in [Recorded::View(healthy_view()), Recorded::Absent] {
-        let mut told = put_back();
-        told.recorded = recorded;
-        let gone = told.clone();
-        told.facts(3).clone_from(observed(Some(later())).facts(3));
-        let mut memory = Tracker::default();
-        memory.observe(&told, NOW);
-        memory.observe(&gone, NOW);
-        let plan = plan(&gone, &mut memory, NOW);
+        let mut reported = restored();
+        reported.recorded = recorded;
+        let gone = reported.clone();
+        reported.node(3).clone_from(observed(Some(later())).node(3));
+        let mut tracker = Tracker::default();
+        tracker.observe(&reported, LATE);
+        tracker.observe(&gone, LATE);
+        let plan = plan(&gone, &mut tracker, LATE);
         assert!(plan.why.contains("epoch 6 was recorded before"), "{plan}");
     }
 }
 
 #[test]
-fn a_consent_without_a_loss_does_not_promote_a_restarted_node_while_the_other_may_have_more() {
+fn lossless_approval_does_not_promote_a_restarted_node_that_may_be_behind() {
     let mut observation = observed(Some(later()));
     observation.recorded = Recorded::Absent;
     observation.lose(3);
     let text = r#"{"cluster":"shop/db","epoch":6,"by":"ann","why":"a replica burned"}"#;
-    observation.order(names::ANNOTATION_ACCEPT_RECOVERY, text);
-    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
-    observation.said(2).log_unconfirmed = true;
+    observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, text);
+    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
+    observation.report_of(2).log_unconfirmed = true;
     assert_eq!(
-        remembers(&observation, &later()).phase,
+        plan_after_seeing(&observation, &later()).phase,
         Phase::RecoveryBlocked
     );
-    observation.facts(3).stream = standby_operator_core::observe::Stream::Alive;
-    observation.said(3).node = standby_core::NodeId::new("db-3", "another");
-    assert_eq!(remembers(&observation, &later()).phase, Phase::Recovering);
+    observation.node(3).stream = standby_operator_core::observe::Stream::Alive;
+    observation.report_of(3).node = standby_core::NodeId::new("db-3", "another");
+    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
 }

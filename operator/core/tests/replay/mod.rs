@@ -124,7 +124,7 @@ impl Sim {
 
     /// A resource that was just made, and so many hosts.
     fn begin(instances: u32, hosts: u32) -> Self {
-        let mut cluster = fixtures::facts();
+        let mut cluster = fixtures::cluster_facts();
         cluster.wanted = (1..=instances)
             .map(|serial| format!("db-{serial}"))
             .collect();

@@ -27,7 +27,7 @@ fn bind_volumes(sim: &mut Sim) {
 }
 
 #[test]
-fn a_new_image_reaches_replicas_first_and_the_primary_last() {
+fn rolling_update_replaces_replicas_first_and_the_primary_last() {
     let mut sim = Sim::new(3);
     sim.say("the image changes");
     sim.template("2");
@@ -37,7 +37,7 @@ fn a_new_image_reaches_replicas_first_and_the_primary_last() {
 }
 
 #[test]
-fn five_nodes_roll_one_by_one() {
+fn five_nodes_are_updated_one_by_one() {
     let mut sim = Sim::new(5);
     sim.say("the image changes");
     sim.template("2");
@@ -47,7 +47,7 @@ fn five_nodes_roll_one_by_one() {
 }
 
 #[test]
-fn two_nodes_roll_although_nobody_can_stand_in() {
+fn two_nodes_are_updated_without_a_spare_standby() {
     let mut sim = Sim::new(2);
     sim.say("the image changes");
     sim.template("2");
@@ -57,7 +57,7 @@ fn two_nodes_roll_although_nobody_can_stand_in() {
 }
 
 #[test]
-fn a_single_node_is_replaced_where_it_stands() {
+fn single_node_is_updated_in_place() {
     let mut sim = Sim::new(1);
     sim.say("the image changes");
     sim.template("2");
@@ -67,7 +67,7 @@ fn a_single_node_is_replaced_where_it_stands() {
 }
 
 #[test]
-fn a_single_node_that_was_put_back_is_given_a_new_epoch() {
+fn rolled_back_single_node_gets_a_new_epoch() {
     let mut sim = Sim::new(1);
     sim.say("the volume is put back while the node is down");
     sim.put_back("db-1");
@@ -76,7 +76,7 @@ fn a_single_node_that_was_put_back_is_given_a_new_epoch() {
 }
 
 #[test]
-fn a_standby_that_the_primary_does_not_hear_is_replaced_and_stays_a_replica() {
+fn standby_that_cannot_reach_the_primary_is_replaced_and_stays_a_replica() {
     let mut sim = Sim::new(3);
     sim.say("nothing that db-2 sends arrives at db-1 any more");
     sim.mute("db-2");
@@ -88,7 +88,7 @@ fn a_standby_that_the_primary_does_not_hear_is_replaced_and_stays_a_replica() {
 }
 
 #[test]
-fn a_standby_that_the_primary_does_not_hear_stays_if_nobody_can_take_its_place() {
+fn standby_that_cannot_reach_the_primary_stays_without_a_replacement() {
     let mut sim = Sim::new(3);
     sim.say("nothing that db-2 and db-3 send arrives at db-1 any more");
     sim.mute("db-2");
@@ -98,7 +98,7 @@ fn a_standby_that_the_primary_does_not_hear_stays_if_nobody_can_take_its_place()
 }
 
 #[test]
-fn a_new_image_that_does_not_start_stops_at_the_first_replica_and_a_better_one_goes_on() {
+fn broken_image_stops_at_the_first_replica_until_it_is_fixed() {
     let mut sim = Sim::new(3);
     sim.say("an image that cannot be pulled");
     sim.template("bad");
@@ -124,7 +124,7 @@ fn a_new_image_that_does_not_start_stops_at_the_first_replica_and_a_better_one_g
 }
 
 #[test]
-fn a_rolling_change_waits_for_its_window_and_an_ordered_restart_does_not() {
+fn rolling_update_waits_for_its_window_but_a_requested_restart_does_not() {
     let mut sim = Sim::new(3);
     sim.window(false);
     sim.say("the image changes outside a maintenance window");
@@ -143,7 +143,7 @@ fn a_rolling_change_waits_for_its_window_and_an_ordered_restart_does_not() {
 }
 
 #[test]
-fn one_node_becomes_three_and_one_again() {
+fn cluster_scales_from_one_to_three_and_back() {
     let mut sim = Sim::new(1);
     sim.say("kubectl scale --replicas=3");
     sim.scale(3);
@@ -156,7 +156,7 @@ fn one_node_becomes_three_and_one_again() {
 }
 
 #[test]
-fn a_first_start_that_does_not_fit_can_be_made_smaller() {
+fn unschedulable_new_cluster_can_be_scaled_down() {
     let mut sim = Sim::begin(3, 2);
     settled(&mut sim, Phase::AwaitingNodes);
     sim.say("kubectl scale --replicas=2");
@@ -166,7 +166,7 @@ fn a_first_start_that_does_not_fit_can_be_made_smaller() {
 }
 
 #[test]
-fn a_primary_above_the_number_asked_for_hands_over_before_it_goes() {
+fn surplus_primary_switches_over_before_it_is_removed() {
     let mut sim = Sim::new(3);
     sim.say("db-1 and db-2 are restarted until db-3 leads");
     for _ in 0..4 {
@@ -186,7 +186,7 @@ fn a_primary_above_the_number_asked_for_hands_over_before_it_goes() {
 }
 
 #[test]
-fn the_claim_of_every_node_can_be_deleted_at_once_without_loss() {
+fn all_pvcs_can_be_deleted_at_once_without_loss() {
     let mut sim = Sim::new(3);
     sim.say("kubectl delete pvc --all");
     for name in ["db-1", "db-2", "db-3"] {
@@ -198,7 +198,7 @@ fn the_claim_of_every_node_can_be_deleted_at_once_without_loss() {
 }
 
 #[test]
-fn a_lost_volume_is_replaced_by_an_empty_one_that_is_filled() {
+fn lost_volume_is_replaced_and_resynced() {
     for (which, name) in [
         ("db-3", "volume_lost_replica"),
         ("db-1", "volume_lost_primary"),
@@ -213,7 +213,7 @@ fn a_lost_volume_is_replaced_by_an_empty_one_that_is_filled() {
 }
 
 #[test]
-fn a_host_that_is_gone_with_its_volume_is_replaced_once_others_have_everything() {
+fn node_on_a_deleted_host_is_replaced_once_others_are_in_sync() {
     let mut sim = Sim::new(3);
     sim.local_volumes = true;
     bind_volumes(&mut sim);
@@ -253,7 +253,7 @@ fn heals_when_room_is_made(sim: &mut Sim, pods: &[&str]) {
 }
 
 #[test]
-fn a_node_that_nobody_needs_makes_room_for_one_that_is_wanted() {
+fn deleting_an_unneeded_pod_frees_a_host_for_a_wanted_one() {
     let mut sim = Sim::new(5);
     lose_host(&mut sim, "db-2");
     lose_host(&mut sim, "db-3");
@@ -267,7 +267,7 @@ fn a_node_that_nobody_needs_makes_room_for_one_that_is_wanted() {
 }
 
 #[test]
-fn room_is_made_also_for_the_nodes_that_have_everything() {
+fn deleting_unneeded_pods_frees_hosts_for_the_complete_nodes() {
     let mut sim = Sim::new(5);
     lose_host(&mut sim, "db-1");
     lose_host(&mut sim, "db-2");
@@ -282,7 +282,7 @@ fn room_is_made_also_for_the_nodes_that_have_everything() {
 }
 
 #[test]
-fn a_primary_that_lost_all_other_hosts_gets_the_replica_back_first_and_then_the_standby() {
+fn primary_that_lost_all_other_hosts_replaces_the_replica_before_the_standby() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
     sim.say("the hosts of standby and replica are gone, and their Node objects are deleted");
@@ -298,7 +298,7 @@ fn a_primary_that_lost_all_other_hosts_gets_the_replica_back_first_and_then_the_
 }
 
 #[test]
-fn a_primary_that_acknowledges_alone_gets_a_standby_again_when_the_other_host_is_gone() {
+fn lone_primary_gets_a_new_standby_when_the_other_host_is_gone() {
     let mut sim = Sim::new(2);
     sim.cluster.may_go_alone = true;
     bind_volumes(&mut sim);
@@ -310,7 +310,7 @@ fn a_primary_that_acknowledges_alone_gets_a_standby_again_when_the_other_host_is
 }
 
 #[test]
-fn a_node_begins_anew_also_while_the_standby_waits_to_be_let_go() {
+fn lost_node_is_replaced_while_a_surplus_standby_awaits_removal() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
     let host = sim.host_of("db-1");
@@ -328,7 +328,7 @@ fn a_node_begins_anew_also_while_the_standby_waits_to_be_let_go() {
 }
 
 #[test]
-fn pods_on_a_cordoned_host_move_when_their_volume_can() {
+fn pods_leave_a_cordoned_host_when_their_volumes_can_move() {
     let mut sim = Sim::new(3);
     let host = sim.host_of(&sim.primary());
     sim.say("kubectl cordon the host of the primary; volumes can move");
@@ -343,7 +343,7 @@ fn pods_on_a_cordoned_host_move_when_their_volume_can() {
 }
 
 #[test]
-fn the_primary_leaves_a_cordoned_host_even_when_its_volume_cannot() {
+fn primary_role_leaves_a_cordoned_host_even_when_its_volume_cannot() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
     let primary = sim.primary();
@@ -357,7 +357,7 @@ fn the_primary_leaves_a_cordoned_host_even_when_its_volume_cannot() {
 }
 
 #[test]
-fn a_drained_primary_hands_over() {
+fn drained_primary_switches_over() {
     let mut sim = Sim::new(3);
     let primary = sim.primary();
     let host = sim.host_of(&primary);
@@ -380,7 +380,7 @@ fn all_pods_can_be_deleted_at_once() {
 }
 
 #[test]
-fn a_zone_with_primary_and_standby_is_lost_and_comes_back() {
+fn cluster_recovers_when_the_zone_of_primary_and_standby_returns() {
     let mut sim = Sim::new(3);
     let (one, two) = (sim.host_of("db-1"), sim.host_of("db-2"));
     sim.say("the hosts of primary and standby are away");
@@ -395,7 +395,7 @@ fn a_zone_with_primary_and_standby_is_lost_and_comes_back() {
 }
 
 #[test]
-fn a_cluster_sleeps_and_wakes_with_everything() {
+fn cluster_hibernates_and_resumes_without_loss() {
     let mut sim = Sim::new(3);
     sim.say("spec.hibernated: true");
     sim.cluster.hibernated = true;
@@ -412,7 +412,7 @@ fn a_cluster_sleeps_and_wakes_with_everything() {
 }
 
 #[test]
-fn a_cluster_that_changes_its_mind_half_asleep_wakes() {
+fn interrupted_hibernation_resumes() {
     let mut sim = Sim::new(3);
     sim.cluster.hibernated = true;
     sim.turn();
@@ -449,26 +449,26 @@ fn adopted(instances: u32) -> Sim {
 }
 
 #[test]
-fn volumes_that_were_kept_are_adopted_by_a_new_cluster_of_the_same_name() {
+fn retained_volumes_are_adopted_by_a_new_cluster_of_the_same_name() {
     assert_transcript("adopt", &adopted(3));
 }
 
 #[test]
-fn a_smaller_cluster_asks_every_volume_that_was_kept_before_it_lets_go_of_some() {
+fn smaller_cluster_checks_every_retained_volume_before_releasing_any() {
     let sim = adopted(2);
     assert_eq!((sim.pods.len(), sim.claims.len()), (2, 3));
     assert_transcript("adopt_fewer_nodes", &sim);
 }
 
 #[test]
-fn a_larger_cluster_fills_new_volumes_beside_those_that_were_kept() {
+fn larger_cluster_adds_new_volumes_to_the_retained_ones() {
     let sim = adopted(4);
     assert_eq!(sim.copies(), 4);
     assert_transcript("adopt_more_nodes", &sim);
 }
 
 #[test]
-fn a_fenced_replica_does_not_stand_in_for_the_synchronous_node() {
+fn fenced_replica_does_not_replace_the_standby_during_an_update() {
     let mut sim = Sim::new(3);
     sim.say("db-3 is fenced, and the image changes");
     sim.cluster.requests.fenced.insert("db-3".into());
@@ -480,7 +480,7 @@ fn a_fenced_replica_does_not_stand_in_for_the_synchronous_node() {
 }
 
 #[test]
-fn a_foreign_volume_is_refused_and_kept() {
+fn foreign_volume_is_refused_and_kept() {
     let mut sim = Sim::new(3);
     sim.say("db-3 comes back with the volume of another cluster");
     sim.crash("db-3");
@@ -503,7 +503,7 @@ fn a_foreign_volume_is_refused_and_kept() {
 }
 
 #[test]
-fn claims_grow_with_the_specification() {
+fn pvcs_are_expanded_with_the_spec() {
     let mut sim = Sim::new(3);
     sim.say("storage.size: 2Gi");
     sim.cluster.desired.storage_bytes = 2 << 30;

@@ -1,5 +1,4 @@
-//! The objects of a cluster, compared with files under `golden/`: a change of what users get shows up
-//! as a change of a file. Run with `STANDBY_REWRITE_GOLDEN=1` to write them.
+//! Snapshots and properties of the generated objects, and spec validation.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -39,7 +38,7 @@ fn resource(name: &str, spec: &Value) -> StandbyCluster {
         },
         "spec": spec,
     }))
-    .expect("the resource fits the types")
+    .expect("the resource deserializes")
 }
 
 fn valid(spec: &Value) -> ValidatedCluster {
@@ -107,7 +106,7 @@ fn targets() -> [Target; 3] {
     ]
 }
 
-fn led_to(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str> {
+fn addresses(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str> {
     slice
         .endpoints
         .iter()
@@ -116,7 +115,7 @@ fn led_to(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str> {
 }
 
 #[test]
-fn the_objects_of_a_minimal_cluster() {
+fn objects_of_a_minimal_cluster() {
     let cluster = minimal();
     assert_yaml("pod", &pod::pod(&cluster, "db-1", Some(NodeRole::Primary)));
     assert_yaml("pvc", &pvc::volume_claim(&cluster, "db-1"));
@@ -138,7 +137,7 @@ fn the_objects_of_a_minimal_cluster() {
 }
 
 #[test]
-fn the_objects_of_a_cluster_with_every_field() {
+fn objects_of_a_cluster_with_every_field_set() {
     let cluster = full();
     assert_yaml("full_pod", &pod::pod(&cluster, "db-2", None));
     assert_yaml("full_pvc", &pvc::volume_claim(&cluster, "db-2"));
@@ -149,10 +148,10 @@ fn the_objects_of_a_cluster_with_every_field() {
 }
 
 #[test]
-fn the_read_write_service_leads_to_the_primary_or_nowhere() {
+fn read_write_slice_holds_the_primary_or_nothing() {
     let [_, primary, _] = targets();
     let slice = endpoint_slice::read_write(&minimal(), Family::V4, Some(&primary));
-    assert_eq!(led_to(&slice), ["10.1.2.1"]);
+    assert_eq!(addresses(&slice), ["10.1.2.1"]);
     assert!(
         endpoint_slice::read_write(&minimal(), Family::V4, None)
             .endpoints
@@ -167,16 +166,16 @@ fn the_read_write_service_leads_to_the_primary_or_nowhere() {
 
 #[test]
 #[should_panic(expected = "only the primary may be published for writes")]
-fn nothing_but_the_primary_is_ever_announced_for_writes() {
+fn read_write_slice_rejects_a_replica() {
     let [replica, _, _] = targets();
     let _ = endpoint_slice::read_write(&minimal(), Family::V4, Some(&replica));
 }
 
 #[test]
-fn readers_reach_the_synchronous_standby_only_when_asked() {
+fn read_only_slice_includes_the_standby_only_on_opt_in() {
     let read = |cluster: &ValidatedCluster, access, targets: &[Target]| {
         let slice = endpoint_slice::read(cluster, access, Family::V4, targets);
-        led_to(&slice)
+        addresses(&slice)
             .into_iter()
             .map(str::to_owned)
             .collect::<Vec<_>>()
@@ -193,20 +192,20 @@ fn readers_reach_the_synchronous_standby_only_when_asked() {
 }
 
 #[test]
-fn readers_are_led_to_the_primary_while_no_replica_can_be_read() {
+fn read_only_slice_falls_back_to_the_primary() {
     let mut all = targets();
     all[0].readable = false;
     let slice = endpoint_slice::read(&minimal(), Access::ReadOnly, Family::V4, &all);
-    assert_eq!(led_to(&slice), ["10.1.2.1"]);
+    assert_eq!(addresses(&slice), ["10.1.2.1"]);
     let slice = endpoint_slice::read(&full(), Access::ReadOnly, Family::V4, &all);
-    assert_eq!(led_to(&slice), ["10.1.2.2"]);
+    assert_eq!(addresses(&slice), ["10.1.2.2"]);
     all[1].readable = false;
     let slice = endpoint_slice::read(&minimal(), Access::ReadOnly, Family::V4, &all);
     assert!(slice.endpoints.is_empty());
 }
 
 #[test]
-fn the_order_of_targets_makes_no_difference() {
+fn slice_does_not_depend_on_target_order() {
     let mut all = targets();
     let one = endpoint_slice::read(&minimal(), Access::Read, Family::V4, &all);
     all.reverse();
@@ -217,7 +216,7 @@ fn the_order_of_targets_makes_no_difference() {
 }
 
 #[test]
-fn a_role_is_only_a_label() {
+fn role_changes_only_the_label() {
     let cluster = minimal();
     let one = pod::pod(&cluster, "db-1", Some(NodeRole::Primary));
     let other = pod::pod(&cluster, "db-1", Some(NodeRole::Replica));
@@ -230,14 +229,14 @@ fn a_role_is_only_a_label() {
     );
 }
 
-/// What a pod says it was built from.
+/// The spec hash in the pod's annotation.
 fn built_from(cluster: &ValidatedCluster) -> String {
     let annotations = pod::pod(cluster, "db-1", None).metadata.annotations;
     annotations.expect("annotations")["standby.dev/built-from"].clone()
 }
 
 #[test]
-fn another_operator_version_alone_restarts_nothing() {
+fn operator_version_does_not_change_the_pod_hash() {
     let old = minimal();
     let new = ValidatedCluster {
         version: "0.2.0".into(),
@@ -251,9 +250,8 @@ fn another_operator_version_alone_restarts_nothing() {
     assert_ne!(built_from(&old), built_from(&image));
 }
 
-/// A change of any of these reaches running pods.
 #[test]
-fn everything_that_people_set_and_a_pod_is_made_of_makes_a_difference() {
+fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
     let spec = |more: Value| {
         let mut spec = json!({ "storage": { "size": "1Gi" } });
         let object = spec.as_object_mut().expect("an object");
@@ -281,7 +279,7 @@ fn everything_that_people_set_and_a_pod_is_made_of_makes_a_difference() {
     ] {
         assert!(
             seen.insert(spec(more.clone())),
-            "{more} makes no difference"
+            "{more} does not change the hash"
         );
     }
     for more in [
@@ -298,7 +296,7 @@ fn everything_that_people_set_and_a_pod_is_made_of_makes_a_difference() {
 }
 
 #[test]
-fn the_same_amount_written_otherwise_restarts_nothing() {
+fn equivalent_quantities_give_the_same_pod_hash() {
     let limit = |memory: &str| {
         built_from(&valid(&json!({
             "storage": { "size": "1Gi" }, "resources": { "limits": { "memory": memory } },
@@ -308,10 +306,10 @@ fn the_same_amount_written_otherwise_restarts_nothing() {
     assert_ne!(limit("1Gi"), limit("1025Mi"));
 }
 
-/// If this fails, the pod that is built has changed. Decide whether running pods shall be replaced for
-/// it: then raise `pod::LAYOUT_VERSION`. Put the new hash here either way.
+/// If this fails, the generated pod has changed. Raise `pod::LAYOUT_VERSION` if running pods should
+/// be replaced, and update the hash here in either case.
 #[test]
-fn whether_a_changed_pod_restarts_every_cluster_is_a_decision() {
+fn pod_spec_is_pinned_to_the_layout_version() {
     let spec = pod::pod(&minimal(), "db-1", None).spec;
     let text = serde_json::to_vec(&spec).expect("json");
     let hash = sha2::Sha256::digest(text);
@@ -321,7 +319,7 @@ fn whether_a_changed_pod_restarts_every_cluster_is_a_decision() {
 }
 
 #[test]
-fn a_cluster_can_do_without_a_network_policy() {
+fn network_policy_can_be_disabled() {
     let open = valid(&json!({
         "storage": { "size": "1Gi" }, "networkPolicy": { "enabled": false },
     }));
@@ -329,7 +327,7 @@ fn a_cluster_can_do_without_a_network_policy() {
 }
 
 #[test]
-fn retained_volumes_have_no_owner_and_keep_their_identity() {
+fn retained_pvc_has_no_owner_and_keeps_its_cluster_id() {
     let adopted = validate(
         &resource(
             "db",
@@ -339,28 +337,28 @@ fn retained_volumes_have_no_owner_and_keep_their_identity() {
         Some(ClusterId("an-earlier-one".into())),
     )
     .expect("the resource is valid");
-    let claim = pvc::volume_claim(&adopted, "db-1");
-    assert_eq!(claim.metadata.owner_references, None);
+    let pvc = pvc::volume_claim(&adopted, "db-1");
+    assert_eq!(pvc.metadata.owner_references, None);
     assert_eq!(
-        claim.metadata.annotations.unwrap()["standby.dev/cluster-id"],
+        pvc.metadata.annotations.unwrap()["standby.dev/cluster-id"],
         "an-earlier-one"
     );
     assert_eq!(
         adopted.uid,
         meta::owner(&adopted).uid,
-        "objects still belong to the new one"
+        "objects are owned by the new resource"
     );
 }
 
 #[test]
-fn another_size_restarts_nothing() {
+fn storage_size_does_not_change_the_pod_hash() {
     let larger = valid(&json!({ "storage": { "size": "2Gi" } }));
     assert_eq!(built_from(&minimal()), built_from(&larger));
 }
 
 #[test]
-fn of_a_wrong_specification_as_much_is_taken_as_failover_needs() {
-    let mut wrong = resource(
+fn invalid_spec_is_salvaged_for_failover() {
+    let mut invalid = resource(
         "db",
         &json!({
             "instances": 99,
@@ -372,19 +370,19 @@ fn of_a_wrong_specification_as_much_is_taken_as_failover_needs() {
             },
         }),
     );
-    let taken = validate_for_failover(&wrong, &settings(), None, 3).expect("its identity is there");
-    assert_eq!(taken.failover_mode, standby_api::FailoverMode::Manual);
-    assert!(taken.instances >= 3, "nobody is let go of");
-    assert_eq!(taken.detection, minimal().detection);
-    let limits = taken.resources.limits.expect("one is right");
+    let salvaged = validate_for_failover(&invalid, &settings(), None, 3).expect("name, namespace and UID are present");
+    assert_eq!(salvaged.failover_mode, standby_api::FailoverMode::Manual);
+    assert!(salvaged.instances >= 3, "the cluster does not scale down");
+    assert_eq!(salvaged.detection, minimal().detection);
+    let limits = salvaged.resources.limits.expect("the valid limit is kept");
     let names: Vec<&String> = limits.keys().collect();
-    assert_eq!(names, ["memory"], "a pod can be made of it");
-    wrong.metadata.uid = None;
-    assert_eq!(validate_for_failover(&wrong, &settings(), None, 3), None);
+    assert_eq!(names, ["memory"], "the API server would accept the pod");
+    invalid.metadata.uid = None;
+    assert_eq!(validate_for_failover(&invalid, &settings(), None, 3), None);
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once() {
+fn validation_reports_all_errors_at_once() {
     let cluster = resource(
         "1.db",
         &json!({
@@ -396,30 +394,30 @@ fn everything_that_is_wrong_is_said_at_once() {
             },
         }),
     );
-    let wrong = validate(&cluster, &settings(), None).expect_err("it is wrong");
+    let invalid = validate(&cluster, &settings(), None).expect_err("the spec is invalid");
     let kinds: Vec<bool> = [
-        wrong
+        invalid
             .0
             .iter()
             .any(|one| matches!(one, Invalid::Name { .. })),
-        wrong
+        invalid
             .0
             .iter()
             .any(|one| matches!(one, Invalid::SingleStrict)),
-        wrong
+        invalid
             .0
             .iter()
             .any(|one| matches!(one, Invalid::Size { .. })),
-        wrong
+        invalid
             .0
             .iter()
             .any(|one| matches!(one, Invalid::Reserved { .. })),
-        wrong
+        invalid
             .0
             .iter()
             .any(|one| matches!(one, Invalid::Resources { .. })),
     ]
     .into();
-    assert_eq!(kinds, [true; 5], "{wrong}");
-    assert_eq!(wrong.0.len(), 5, "{wrong}");
+    assert_eq!(kinds, [true; 5], "{invalid}");
+    assert_eq!(invalid.0.len(), 5, "{invalid}");
 }

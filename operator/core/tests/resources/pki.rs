@@ -1,4 +1,4 @@
-//! A cluster's certificates.
+//! Certificate issuance, renewal and CA rotation.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
@@ -18,7 +18,7 @@ fn cluster() -> ValidatedCluster {
         "metadata": { "name": "db", "namespace": "shop", "uid": "u-1" },
         "spec": { "storage": { "size": "1Gi" } },
     }))
-    .expect("the resource fits the types");
+    .expect("the resource deserializes");
     let settings = Settings {
         node_image: "standby-node:0.1.0".into(),
         operator_namespace: "standby-system".into(),
@@ -28,7 +28,7 @@ fn cluster() -> ValidatedCluster {
 }
 
 fn now() -> Timestamp {
-    "2026-03-01T12:00:00Z".parse().expect("a date")
+    "2026-03-01T12:00:00Z".parse().expect("valid timestamp")
 }
 
 fn days(days: i64) -> SignedDuration {
@@ -49,19 +49,19 @@ fn der(pem: &str) -> Vec<u8> {
 }
 
 fn authority() -> Authority {
-    Authority::new("db", "shop", now()).expect("a CA is made")
+    Authority::new("db", "shop", now()).expect("generate the CA")
 }
 
-/// As if stored and read again.
-fn reread(authority: &Authority) -> Authority {
-    Authority::from_secret(&secret::authority(&cluster(), authority)).expect("it is a CA")
+/// Stores the CA in a Secret and loads it again.
+fn reloaded(authority: &Authority) -> Authority {
+    Authority::from_secret(&secret::authority(&cluster(), authority)).expect("load the CA")
 }
 
 #[test]
-fn a_node_certificate_carries_every_name_it_is_called_by() {
-    let issued = authority().issue(&NODE, now()).expect("it is issued");
+fn node_certificate_has_every_san() {
+    let issued = authority().issue(&NODE, now()).expect("issue the certificate");
     let der = der(&issued.certificate_pem);
-    let (_, certificate) = X509Certificate::from_der(&der).expect("it is a certificate");
+    let (_, certificate) = X509Certificate::from_der(&der).expect("parse the certificate");
     let names = &certificate
         .subject_alternative_name()
         .unwrap()
@@ -89,7 +89,7 @@ fn a_node_certificate_carries_every_name_it_is_called_by() {
 }
 
 #[test]
-fn only_the_operator_has_the_name_that_opens_control_ports() {
+fn only_the_operator_certificate_has_the_operator_san() {
     assert_eq!(Subject::Operator.names(), ["operator.standby.dev"]);
     assert!(
         !Subject::Client
@@ -104,12 +104,12 @@ fn only_the_operator_has_the_name_that_opens_control_ports() {
 }
 
 #[test]
-fn a_stored_ca_goes_on_issuing_certificates_that_its_own_key_signed() {
-    let stored = reread(&authority());
-    let issued = stored.issue(&NODE, now()).expect("it is issued");
+fn reloaded_ca_signs_with_its_own_key() {
+    let stored = reloaded(&authority());
+    let issued = stored.issue(&NODE, now()).expect("issue the certificate");
     let (ca, leaf) = (der(stored.certificate_pem()), der(&issued.certificate_pem));
-    let (_, ca) = X509Certificate::from_der(&ca).expect("it is a certificate");
-    let (_, leaf) = X509Certificate::from_der(&leaf).expect("it is a certificate");
+    let (_, ca) = X509Certificate::from_der(&ca).expect("parse the certificate");
+    let (_, leaf) = X509Certificate::from_der(&leaf).expect("parse the certificate");
     assert_eq!(leaf.issuer(), ca.subject());
     assert!(ca.is_ca());
     leaf.verify_signature(Some(ca.public_key()))
@@ -118,9 +118,9 @@ fn a_stored_ca_goes_on_issuing_certificates_that_its_own_key_signed() {
 }
 
 #[test]
-fn a_certificate_is_valid_for_a_year_and_renewed_when_two_thirds_have_passed() {
+fn certificate_lasts_a_year_and_is_renewed_after_two_thirds() {
     let authority = authority();
-    let issued = authority.issue(&NODE, now()).expect("it is issued");
+    let issued = authority.issue(&NODE, now()).expect("issue the certificate");
     let stored = secret::node(&cluster(), "db-1", &issued);
     let renewal = |at: Timestamp| authority.renewal(&stored, &NODE, at);
     assert_eq!(renewal(now()), None);
@@ -130,13 +130,13 @@ fn a_certificate_is_valid_for_a_year_and_renewed_when_two_thirds_have_passed() {
         Some(Renewal::Due(issued.renew_at))
     );
     let der = der(&issued.certificate_pem);
-    let (_, certificate) = X509Certificate::from_der(&der).expect("it is a certificate");
+    let (_, certificate) = X509Certificate::from_der(&der).expect("parse the certificate");
     let until = Timestamp::from_second(certificate.validity().not_after.timestamp()).unwrap();
     assert_eq!(until, now() + days(365));
 }
 
 #[test]
-fn a_certificate_of_another_ca_or_without_a_name_is_replaced() {
+fn certificate_from_another_ca_or_without_a_san_is_replaced() {
     let one = authority();
     let stored = secret::node(&cluster(), "db-1", &one.issue(&NODE, now()).unwrap());
     assert_eq!(
@@ -155,7 +155,7 @@ fn a_certificate_of_another_ca_or_without_a_name_is_replaced() {
 }
 
 #[test]
-fn a_secret_that_somebody_emptied_is_filled_again() {
+fn emptied_secret_is_reissued() {
     let empty = Secret::default();
     assert_eq!(
         authority().renewal(&empty, &Subject::Client, now()),
@@ -170,11 +170,11 @@ fn a_secret_that_somebody_emptied_is_filled_again() {
 }
 
 #[test]
-fn the_secrets_have_the_names_and_keys_that_pods_and_people_expect() {
+fn secrets_have_the_documented_names_and_keys() {
     let authority = authority();
     let issued = authority
         .issue(&Subject::Client, now())
-        .expect("it is issued");
+        .expect("issue the certificate");
     let keys = |secret: &Secret| {
         let keys = secret
             .data
@@ -206,11 +206,11 @@ fn the_secrets_have_the_names_and_keys_that_pods_and_people_expect() {
 }
 
 #[test]
-fn no_key_gets_into_a_log() {
+fn debug_output_omits_private_keys() {
     let authority = authority();
     let issued = authority
         .issue(&Subject::Client, now())
-        .expect("it is issued");
+        .expect("issue the certificate");
     let text = format!("{authority:?} {issued:?}");
     assert!(
         !text.contains("PRIVATE") && !text.contains("BEGIN"),
@@ -218,7 +218,7 @@ fn no_key_gets_into_a_log() {
     );
 }
 
-/// The Secret after a merge patch, as the API server would keep it.
+/// Applies a JSON merge patch, as the API server would.
 fn patched(secret: &Secret, patch: &Value) -> Secret {
     fn merge(into: &mut Value, patch: &Value) {
         for (key, value) in patch.as_object().expect("an object") {
@@ -241,28 +241,27 @@ fn patched(secret: &Secret, patch: &Value) -> Secret {
     serde_json::from_value(value).expect("a Secret")
 }
 
-/// Whether somebody who trusts the CAs in `bundle` lets this certificate in.
+/// Whether a CA in `bundle` signed the certificate.
 fn trusts(bundle: &str, issued: &Issued) -> bool {
     let leaf = der(&issued.certificate_pem);
-    let (_, leaf) = X509Certificate::from_der(&leaf).expect("it is a certificate");
+    let (_, leaf) = X509Certificate::from_der(&leaf).expect("parse the certificate");
     x509_parser::pem::Pem::iter_from_buffer(bundle.as_bytes()).any(|pem| {
         let pem = pem.expect("PEM");
-        let ca = pem.parse_x509().expect("it is a certificate");
+        let ca = pem.parse_x509().expect("parse the certificate");
         leaf.verify_signature(Some(ca.public_key())).is_ok()
     })
 }
 
-/// Through all of a rotation: whoever has the files of one step trusts whoever has those of the step
-/// before or after, both ways.
+/// Throughout a rotation, the files of consecutive steps must trust each other in both directions.
 #[test]
-fn while_a_ca_is_replaced_everybody_trusts_everybody() {
+fn adjacent_rotation_steps_trust_each_other() {
     let mut at = now();
     let mut stored = secret::authority(&cluster(), &authority());
     assert_eq!(ca_rotation::due(&stored, at), None);
     let annotations = stored.metadata.annotations.get_or_insert_default();
     annotations.insert("standby.dev/rotate-ca".into(), "true".into());
     let first = Authority::from_secret(&stored).expect("a CA");
-    let mut before = first.issue(&NODE, at).expect("it is issued");
+    let mut before = first.issue(&NODE, at).expect("issue the certificate");
     let mut steps = Vec::new();
     for _ in 0..20 {
         if let Some(step) = ca_rotation::due(&stored, at) {
@@ -270,7 +269,7 @@ fn while_a_ca_is_replaced_everybody_trusts_everybody() {
             stored = patched(&stored, &patch);
             steps.push(step);
             let ca = Authority::from_secret(&stored).expect("a CA");
-            let after = ca.issue(&NODE, at).expect("it is issued");
+            let after = ca.issue(&NODE, at).expect("issue the certificate");
             assert!(
                 trusts(&before.ca_pem, &after),
                 "old files, new certificate: {step:?}"
@@ -301,7 +300,7 @@ fn while_a_ca_is_replaced_everybody_trusts_everybody() {
 }
 
 #[test]
-fn a_ca_is_replaced_by_itself_when_two_thirds_of_its_time_have_passed() {
+fn ca_is_rotated_after_two_thirds_of_its_lifetime() {
     let stored = secret::authority(&cluster(), &authority());
     assert_eq!(ca_rotation::due(&stored, now() + days(2_400)), None);
     assert_eq!(
@@ -311,7 +310,7 @@ fn a_ca_is_replaced_by_itself_when_two_thirds_of_its_time_have_passed() {
 }
 
 #[test]
-fn a_ca_that_was_made_while_every_clock_was_ahead_is_replaced() {
+fn ca_generated_while_all_clocks_were_ahead_is_replaced() {
     let due = |ahead: SignedDuration| {
         let ca = Authority::new("db", "shop", now() + ahead).expect("a CA");
         let mut stored = secret::authority(&cluster(), &ca);
@@ -321,21 +320,21 @@ fn a_ca_that_was_made_while_every_clock_was_ahead_is_replaced() {
         }]);
         ca_rotation::due(&stored, now())
     };
-    assert_eq!(due(days(1)), None, "clocks differ");
+    assert_eq!(due(days(1)), None, "ordinary clock skew");
     assert_eq!(due(days(30)), Some(Step::Introduce));
-    assert_eq!(due(days(3_000)), None, "rather this clock is behind");
+    assert_eq!(due(days(3_000)), None, "the local clock is more likely behind");
 }
 
 #[test]
-fn the_overlap_of_two_cas_is_as_long_as_it_must_be_though_a_clock_was_behind() {
+fn ca_overlap_is_not_shortened_by_a_slow_clock() {
     let behind = now() - days(40);
-    let introduced = |stored: &Secret, step, at| {
+    let apply = |stored: &Secret, step, at| {
         let patch = ca_rotation::patch(stored, step, "db", "shop", at).expect("a patch");
         patched(stored, &patch)
     };
     let stored = secret::authority(&cluster(), &authority());
-    let stored = introduced(&stored, Step::Introduce, behind);
-    let mut stored = introduced(&stored, Step::Settle, behind);
+    let stored = apply(&stored, Step::Introduce, behind);
+    let mut stored = apply(&stored, Step::Settle, behind);
     stored.metadata.managed_fields = Some(vec![ManagedFieldsEntry {
         time: Some(Time(now())),
         ..ManagedFieldsEntry::default()
@@ -348,9 +347,9 @@ fn the_overlap_of_two_cas_is_as_long_as_it_must_be_though_a_clock_was_behind() {
 }
 
 #[test]
-fn what_a_clock_that_was_ahead_did_to_a_ca_is_put_right() {
+fn rotation_recovers_from_a_clock_that_was_ahead() {
     let ahead = now() + days(3_000);
-    let take = |stored: &Secret, step: Step, at: Timestamp| {
+    let apply = |stored: &Secret, step: Step, at: Timestamp| {
         let patch = ca_rotation::patch(stored, step, "db", "shop", at).expect("a patch");
         patched(stored, &patch)
     };
@@ -360,24 +359,24 @@ fn what_a_clock_that_was_ahead_did_to_a_ca_is_put_right() {
     assert_eq!(
         ca_rotation::due(&stored, now()),
         introduce,
-        "it is not valid"
+        "the CA is not valid yet"
     );
-    let stored = take(&stored, Step::Introduce, ahead);
+    let stored = apply(&stored, Step::Introduce, ahead);
     assert_eq!(
         ca_rotation::due(&stored, now()),
         introduce,
-        "nor is the next"
+        "nor is the next CA"
     );
-    let stored = take(&stored, Step::Introduce, now());
+    let stored = apply(&stored, Step::Introduce, now());
     let settle = Some(Step::Settle);
     assert_eq!(ca_rotation::due(&stored, now()), settle);
-    let stored = take(&stored, Step::Settle, ahead);
+    let stored = apply(&stored, Step::Settle, ahead);
     assert_eq!(
         ca_rotation::due(&stored, now()),
         settle,
-        "that day is to come"
+        "the timestamp is in the future"
     );
-    let stored = take(&stored, Step::Settle, now());
+    let stored = apply(&stored, Step::Settle, now());
     assert_eq!(ca_rotation::due(&stored, now()), None);
     assert_eq!(
         ca_rotation::due(&stored, now() + days(7)),
@@ -386,7 +385,7 @@ fn what_a_clock_that_was_ahead_did_to_a_ca_is_put_right() {
 }
 
 #[test]
-fn every_step_of_a_rotation_issues_every_certificate_anew() {
+fn rotation_step_reissues_certificates() {
     let stored = secret::authority(&cluster(), &authority());
     let ca = Authority::from_secret(&stored).expect("a CA");
     let leaf = secret::node(&cluster(), "db-1", &ca.issue(&NODE, now()).expect("issued"));

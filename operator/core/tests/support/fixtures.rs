@@ -1,4 +1,4 @@
-//! Observations for tests: a cluster of three, healthy unless a test changes it.
+//! Observation fixtures: a cluster of three that is healthy unless a test changes it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::memory::Tracker;
+use standby_operator_core::tracker::Tracker;
 use standby_operator_core::observe::{
     ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
     NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream,
@@ -15,7 +15,7 @@ use standby_operator_core::orders::Requests;
 use standby_operator_core::plan::{Action, Plan, plan};
 use standby_operator_core::policy::Policy;
 
-/// What pods are built from.
+/// The hash of the fixture's pod spec.
 pub const TEMPLATE: &str = "1-aa";
 
 pub fn id(serial: u32) -> NodeId {
@@ -26,7 +26,7 @@ pub fn cluster_id() -> ClusterId {
     ClusterId("c0ffee".into())
 }
 
-pub fn facts() -> ClusterFacts {
+pub fn cluster_facts() -> ClusterFacts {
     ClusterFacts {
         name: "db".into(),
         namespace: "shop".into(),
@@ -67,7 +67,7 @@ pub fn pod(serial: u32) -> PodFacts {
     }
 }
 
-pub fn claim(serial: u32) -> PvcFacts {
+pub fn pvc(serial: u32) -> PvcFacts {
     PvcFacts {
         uid: format!("claim-{serial}"),
         topology_known: true,
@@ -130,7 +130,7 @@ pub fn up() -> PrimaryLink {
     }
 }
 
-/// `db-1` primary with `db-2` in epoch 2, everybody fine.
+/// Epoch 2: `db-1` is primary and `db-2` is its standby.
 pub fn healthy_view() -> View {
     View::first(cluster_id(), id(1)).with_synchronous([id(2)].into())
 }
@@ -174,7 +174,7 @@ pub fn observed(view: Option<View>) -> Observation {
                     role_label: role.map(Into::into),
                     ..pod(serial)
                 }),
-                pvc: Some(claim(serial)),
+                pvc: Some(pvc(serial)),
                 pvc_created_for_cluster: true,
                 host: HostFacts::Ready,
                 stream: Stream::Alive,
@@ -184,7 +184,7 @@ pub fn observed(view: Option<View>) -> Observation {
     }
     let recorded = view.map_or(Recorded::Absent, Recorded::View);
     Observation {
-        cluster: facts(),
+        cluster: cluster_facts(),
         wall: Timestamp::UNIX_EPOCH,
         losses: Vec::new(),
         recorded,
@@ -193,15 +193,15 @@ pub fn observed(view: Option<View>) -> Observation {
 }
 
 /// `db-1` restarted in the recorded epoch, with a log that ends at entry 5.
-pub fn restarted_short() -> Observation {
+pub fn restarted_with_short_log() -> Observation {
     let mut observation = observed(Some(healthy_view()));
-    let said = observation.said(1);
-    said.role = NodeRole::Restarted;
-    said.run = "run-2".into();
-    said.serving = false;
-    said.peers.clear();
-    said.last.index = Index(5);
-    (said.durable, said.commit, said.applied) = (Index(5), Index(3), Index(3));
+    let report = observation.report_of(1);
+    report.role = NodeRole::Restarted;
+    report.run = "run-2".into();
+    report.serving = false;
+    report.peers.clear();
+    report.last.index = Index(5);
+    (report.durable, report.commit, report.applied) = (Index(5), Index(3), Index(3));
     observation
 }
 
@@ -212,68 +212,69 @@ pub fn deletes_pods(plan: &Plan) -> bool {
 
 /// Shortcuts for changing and planning on a fixture.
 pub trait ObservationExt {
-    /// What an operator that remembers nothing makes of it.
+    /// The plan of an operator with an empty tracker.
     fn first_plan(&self, now: Micros) -> Plan;
-    /// A person sets one annotation, and no other.
-    fn order(&mut self, annotation: &str, value: &str);
-    fn facts(&mut self, serial: u32) -> &mut NodeFacts;
-    fn said(&mut self, serial: u32) -> &mut NodeReport;
+    /// Replaces all request annotations with this one.
+    fn annotate(&mut self, annotation: &str, value: &str);
+    fn node(&mut self, serial: u32) -> &mut NodeFacts;
+    fn report_of(&mut self, serial: u32) -> &mut NodeReport;
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts;
-    fn claim_of(&mut self, serial: u32) -> &mut PvcFacts;
+    fn pvc_of(&mut self, serial: u32) -> &mut PvcFacts;
     fn lose(&mut self, serial: u32);
-    /// A node knows of commits in the healthy view that its primary lacks (V11).
-    fn knows_more(&mut self, serial: u32);
-    fn link(&mut self, serial: u32, state: LinkState);
+    /// Makes a node refuse the primary, because it knows of commits that the primary is missing
+    /// (V11).
+    fn refuse_primary(&mut self, serial: u32);
+    fn set_link(&mut self, serial: u32, state: LinkState);
 }
 
 impl ObservationExt for Observation {
     fn first_plan(&self, now: Micros) -> Plan {
-        let mut memory = Tracker::default();
-        memory.observe(self, now);
-        plan(self, &mut memory, now)
+        let mut tracker = Tracker::default();
+        tracker.observe(self, now);
+        plan(self, &mut tracker, now)
     }
 
-    fn order(&mut self, annotation: &str, value: &str) {
+    fn annotate(&mut self, annotation: &str, value: &str) {
         self.cluster.requests = Requests::read(&[(annotation.to_owned(), value.to_owned())].into());
     }
 
-    fn facts(&mut self, serial: u32) -> &mut NodeFacts {
+    fn node(&mut self, serial: u32) -> &mut NodeFacts {
         self.nodes
             .get_mut(&format!("db-{serial}"))
-            .expect("a node of the fixture")
+            .expect("the node exists")
     }
 
-    fn said(&mut self, serial: u32) -> &mut NodeReport {
-        self.facts(serial)
+    fn report_of(&mut self, serial: u32) -> &mut NodeReport {
+        self.node(serial)
             .report
             .as_mut()
-            .expect("a report of the fixture")
+            .expect("the node has a report")
     }
 
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts {
-        self.facts(serial)
+        self.node(serial)
             .pod
             .as_mut()
-            .expect("a pod of the fixture")
+            .expect("the node has a pod")
     }
 
-    fn claim_of(&mut self, serial: u32) -> &mut PvcFacts {
-        let claim = self.facts(serial).pvc.as_mut();
-        claim.expect("a claim of the fixture")
+    fn pvc_of(&mut self, serial: u32) -> &mut PvcFacts {
+        let pvc = self.node(serial).pvc.as_mut();
+        pvc.expect("the node has a PVC")
     }
 
     fn lose(&mut self, serial: u32) {
-        self.facts(serial).stream = Stream::Lost(Loss::Refused);
+        self.node(serial).stream = Stream::Lost(Loss::Refused);
     }
 
-    fn knows_more(&mut self, serial: u32) {
-        let said = self.said(serial);
-        said.last.epoch = healthy_view().epoch;
-        (said.refusal, said.refuses_view) = ("the primary's log parts from this one".into(), true);
+    fn refuse_primary(&mut self, serial: u32) {
+        let report = self.report_of(serial);
+        report.last.epoch = healthy_view().epoch;
+        (report.refusal, report.refuses_view) = ("the primary's log diverges from this one".into(), true);
     }
 
-    fn link(&mut self, serial: u32, state: LinkState) {
-        self.said(serial).link = Some(PrimaryLink {
+    fn set_link(&mut self, serial: u32, state: LinkState) {
+        self.report_of(serial).link = Some(PrimaryLink {
             state,
             ..PrimaryLink::default()
         });
