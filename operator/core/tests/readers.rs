@@ -16,7 +16,7 @@ fn follower_without_applied_entries_gets_no_reads() {
 #[test]
 fn new_operator_keeps_routing_to_a_ready_node_until_it_reports() {
     let mut observation = observed(Some(healthy_view()));
-    observation.node(3).report = None;
+    observation.node_of(3).report = None;
     assert!(may_read(&observation, "db-3"));
     observation.pod_of(3).ready = false;
     assert!(!may_read(&observation, "db-3"));

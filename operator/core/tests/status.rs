@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
 use standby_operator_core::detect::Loss;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
 use standby_operator_core::status::{Moment, differs, status};
@@ -334,7 +334,7 @@ fn growing_silence_does_not_cause_a_status_write() {
     let mut observation = observed(Some(healthy_view()));
     let mut tracker = Tracker::default();
     let mut silent_for = |seconds: i64, before: Option<&StandbyClusterStatus>| {
-        observation.node(3).stream = Stream::Lost(Loss::Silent {
+        observation.node_of(3).stream = Stream::Lost(Loss::Silent {
             silence: Micros::from_millis(seconds.unsigned_abs() * 1_000),
             phi: f64::INFINITY,
         });
@@ -405,7 +405,7 @@ fn possible_loss_survives_operator_restarts() {
     let mut status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.node(serial).report = None;
+        observation.node_of(serial).report = None;
         observation.pod_of(serial).finished = true;
     }
     for second in [100, 200] {

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use standby_api::{FailoverStatus, FailoverSteps};
 use standby_core::{Micros, View};
 use standby_operator_core::judge::FailureReason;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{NodeRole, Observation};
 use standby_operator_core::status::Moment;
 
@@ -124,7 +124,8 @@ fn skips_lease_wait(views: &[&View], change: impl Fn(&mut Observation)) -> bool 
 
 #[test]
 fn step_down_proves_nothing_about_a_later_epoch_of_the_same_run() {
-    let stepped_down = |observation: &mut Observation| observation.report_of(1).role = NodeRole::SteppedDown;
+    let stepped_down =
+        |observation: &mut Observation| observation.report_of(1).role = NodeRole::SteppedDown;
     assert!(skips_lease_wait(
         &[&healthy_view().promote(id(2))],
         stepped_down

@@ -25,7 +25,7 @@ fn first_counterexample(mutant: Mutant, bounds: Bounds) -> Counterexample {
 #[test]
 fn every_mutant_violates_the_expected_invariant() {
     for (mutant, bounds) in runs::mutants() {
-        let counterexample = first_counterexample(mutant, bounds);
+        first_counterexample(mutant, bounds);
     }
 }
 

@@ -3,14 +3,14 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, Position, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
     HostFacts, LinkState, Observation, PodFacts, Recorded, Stream,
 };
 use standby_operator_core::orders::Requests;
 use standby_operator_core::plan::{Outcome, Phase, Plan, Precondition, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, LATE};
+use super::{LATE, request_outcome, steady_plan};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
 /// Both complete nodes have failed. Only `db-3` is left, and its log is shorter.
@@ -122,14 +122,17 @@ fn approval_is_refused_for_the_wrong_cluster_epoch_or_node() {
     healthy.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(120));
     let plan = steady_plan(&healthy);
     assert_eq!(plan.view_to_record(), None);
-    assert!(request_outcome(&plan).1.contains("nothing needs it now"), "{plan}");
+    assert!(
+        request_outcome(&plan).1.contains("nothing needs it now"),
+        "{plan}"
+    );
 }
 
 #[test]
 fn manual_mode_allows_forced_promotion_of_a_lagging_node() {
     let mut observation = only_a_lagging_replica_left();
     observation.cluster.automatic = false;
-    observation.node(2).stream = Stream::Alive;
+    observation.node_of(2).stream = Stream::Alive;
     observation.pod_of(2).container.exited = false;
     let waits = steady_plan(&observation);
     assert_eq!(waits.phase, Phase::AwaitingManualFailover);
@@ -155,8 +158,16 @@ fn lone_primary_can_be_abandoned_only_when_no_follower_reaches_it() {
     let offered = |plan: &Plan| plan.options.iter().any(|it| it.action == "acceptDataLoss");
     let suspected = steady_plan(&observation);
     assert_eq!(suspected.phase, Phase::Suspected);
-    assert!(suspected.why.contains("db-2: hears it"), "{}", suspected.why);
-    assert_eq!(suspected.view_to_record(), None, "the primary still acknowledges writes");
+    assert!(
+        suspected.why.contains("db-2: hears it"),
+        "{}",
+        suspected.why
+    );
+    assert_eq!(
+        suspected.view_to_record(),
+        None,
+        "the primary still acknowledges writes"
+    );
     assert!(!offered(&suspected));
     observation.set_link(2, LinkState::Silent);
     observation.set_link(3, LinkState::Silent);
@@ -272,7 +283,7 @@ fn unreachable_primary_and_standby_yield_wait_and_restart_options() {
     let command = plan.options[2].command.as_deref();
     assert_eq!(command, Some("kubectl delete pod db-1 -n shop"));
     // Once the pod is gone, the cost of a forced promotion is shown.
-    observation.node(1).pod = None;
+    observation.node_of(1).pod = None;
     assert_offers_forced_promotion(&observation);
 }
 
@@ -281,7 +292,7 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
     let mut observation = observed(Some(healthy_view()));
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.node(serial).host = HostFacts::NotReady(Micros(0));
+        observation.node_of(serial).host = HostFacts::NotReady(Micros(0));
     }
     let plan = steady_plan(&observation);
     let restart = plan
@@ -289,13 +300,16 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
         .iter()
         .find(|choice| choice.action == "restart");
     let restart = restart.expect("the option is offered");
-    assert_eq!(restart.command.as_deref(), Some("kubectl delete node host-1"));
+    assert_eq!(
+        restart.command.as_deref(),
+        Some("kubectl delete node host-1")
+    );
     assert!(
         restart.cost.contains("only when host host-1 is really off"),
         "{}",
         restart.cost
     );
-    observation.node(1).pod = None;
+    observation.node_of(1).pod = None;
     let blocked = steady_plan(&observation);
     let waits = blocked
         .options
@@ -319,18 +333,18 @@ fn primary_stays_failed_while_its_replacement_pod_is_pending() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.lose(2);
-    observation.node(1).host = HostFacts::NotReady(Micros(0));
-    observation.node(2).host = HostFacts::NotReady(Micros(0));
+    observation.node_of(1).host = HostFacts::NotReady(Micros(0));
+    observation.node_of(2).host = HostFacts::NotReady(Micros(0));
     assert_eq!(steady_plan(&observation).phase, Phase::Suspected);
     // The operator recreated the pod, but it cannot start: its volume is on the lost host.
     *observation.pod_of(1) = PodFacts {
         uid: "pod-1b".into(),
         ..PodFacts::default()
     };
-    observation.node(1).stream = Stream::None;
+    observation.node_of(1).stream = Stream::None;
     assert_offers_forced_promotion(&observation);
     // A new operator has no report from the previous pod.
-    observation.node(1).report = None;
+    observation.node_of(1).report = None;
     assert_offers_forced_promotion(&observation);
 }
 
@@ -344,7 +358,7 @@ fn primary_stays_failed_while_its_replacement_pod_is_unreachable() {
     observation.pod_of(1).uid = "pod-1b".into();
     for serial in [1, 2] {
         observation.lose(serial);
-        observation.node(serial).report = None;
+        observation.node_of(serial).report = None;
     }
     tracker.observe(&observation, LATE);
     let blocked = plan(&observation, &mut tracker, LATE);

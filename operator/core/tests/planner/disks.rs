@@ -1,12 +1,11 @@
 //! Nodes whose disks are hung or full while their processes keep reporting.
 
 use standby_core::Micros;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::plan::{Phase, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW};
+use super::NOW;
 use crate::support::{ObservationExt, deletes_pods, healthy_view, id, observed};
-
 
 #[test]
 fn full_standby_is_replaced_only_by_a_replica_with_free_space() {
@@ -44,7 +43,7 @@ fn surplus_node_gets_volume_expansion_and_certificates_while_needed() {
     observation.cluster.desired.storage_bytes = 2;
     let pvc = observation.pvc_of(2);
     (pvc.requested_bytes, pvc.expandable) = (1, Some(true));
-    observation.node(3).pod = None;
+    observation.node_of(3).pod = None;
     let plan = observation.first_plan(NOW).to_string();
     assert!(plan.contains("storage.size is 2 bytes"), "{plan}");
     assert_eq!(observation.wanted_or_running(), ["db-1", "db-2"]);
@@ -59,7 +58,8 @@ fn full_follower_remounts_its_expanded_volume_while_there_is_no_standby() {
         observation.report_of(2).disk_full = true;
         observation.pod_of(2).created_at = Some(long_ago - jiff::SignedDuration::from_hours(1));
         let mut tracker = Tracker::default();
-        for (minutes, expanded, deleted) in [(0, true, false), (10, false, false), (10, true, true)] {
+        for (minutes, expanded, deleted) in [(0, true, false), (10, false, false), (10, true, true)]
+        {
             let now = NOW.plus(Micros::from_millis(minutes * 60_000));
             observation.pvc_of(2).resize_pending_since = expanded.then_some(long_ago);
             tracker.observe(&observation, now);

@@ -1,13 +1,12 @@
 //! Before the first view: which nodes must report, and which are removed (V10).
 
-use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
-use standby_operator_core::tracker::Tracker;
+use standby_core::FOREIGN_VOLUME_MESSAGE;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Container, NodeFacts, Observation, PodFacts, Stream};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW};
+use super::{Change, NOW};
 use crate::support::{ObservationExt, healthy_view, observed};
-
 
 fn planned(observation: &Observation, tracker: &mut Tracker) -> Plan {
     tracker.observe(observation, NOW);
@@ -40,7 +39,7 @@ fn make_unschedulable(facts: &mut NodeFacts) {
 /// A new cluster of three was scaled down to two after one pod could not be scheduled.
 fn scaled_down(without_host: u32) -> Observation {
     let mut observation = observed(None);
-    make_unschedulable(observation.node(without_host));
+    make_unschedulable(observation.node_of(without_host));
     observation.cluster.wanted.truncate(2);
     observation
 }
@@ -68,9 +67,11 @@ fn new_surplus_pod_is_deleted_to_free_its_host() {
 fn v10_first_view_waits_for_a_surplus_volume_that_may_hold_data() {
     let cases: [(&str, Change); 3] = [
         ("the PVC was adopted from an earlier cluster", |it| {
-            it.node(3).pvc_created_for_cluster = false;
+            it.node_of(3).pvc_created_for_cluster = false;
         }),
-        ("a view was recorded before", |it| it.cluster.had_view = true),
+        ("a view was recorded before", |it| {
+            it.cluster.had_view = true;
+        }),
         ("the volume belongs to another cluster", |it| {
             it.pod_of(3).container.termination_message = FOREIGN_VOLUME_MESSAGE.into();
         }),
@@ -91,11 +92,11 @@ fn v10_first_view_waits_for_a_surplus_volume_that_may_hold_data() {
 #[test]
 fn deleted_pvc_is_released_before_the_first_view_only_if_new() {
     let mut observation = observed(None);
-    make_unschedulable(observation.node(2));
+    make_unschedulable(observation.node_of(2));
     observation.pvc_of(2).deleting = true;
     let plan = planned(&observation, &mut Tracker::default());
     assert_eq!(deleted_pods(&plan), ["db-2"], "{plan}");
-    observation.node(2).pvc_created_for_cluster = false;
+    observation.node_of(2).pvc_created_for_cluster = false;
     let plan = planned(&observation, &mut Tracker::default());
     assert!(deleted_pods(&plan).is_empty(), "it may hold data: {plan}");
 }

@@ -4,15 +4,13 @@ use jiff::{Timestamp, ToSpan};
 use standby_api::names;
 use standby_core::{Micros, View};
 use standby_operator_core::limits::{FILE_SYSTEM_RESIZE_MS, POD_STUCK_MS};
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{Container, HostFacts, LinkState, Observation, Stream};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 use standby_operator_core::policy::Window;
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
+use super::{NOW, planned};
 use crate::support::{ObservationExt, TEMPLATE, cluster_id, healthy_view, id, observed, peer};
-
-
 
 /// The pod and PVC deletions in the plan, as printed.
 pub(super) fn deleted(observation: &Observation) -> Vec<String> {
@@ -44,8 +42,12 @@ fn at(minutes: i64) -> Timestamp {
 fn expanded(minutes: i64) -> Observation {
     let mut observation = observed(Some(healthy_view()));
     observation.wall = at(10 + minutes);
-    let facts = observation.node(3);
-    facts.pvc.as_mut().expect("the fixture has it").resize_pending_since = Some(at(10));
+    let facts = observation.node_of(3);
+    facts
+        .pvc
+        .as_mut()
+        .expect("the fixture has it")
+        .resize_pending_since = Some(at(10));
     facts.pod.as_mut().expect("the fixture has it").created_at = Some(at(0));
     observation
 }
@@ -61,11 +63,14 @@ fn pod_is_replaced_for_a_file_system_resize_only_after_a_timeout() {
 fn pod_that_remounted_an_expanded_volume_is_not_replaced_again() {
     let mut observation = expanded(60);
     observation.pod_of(3).created_at = Some(at(20));
-    assert!(deleted(&observation).is_empty(), "the pod has remounted the volume");
+    assert!(
+        deleted(&observation).is_empty(),
+        "the pod has remounted the volume"
+    );
     // The new pod is not running yet, and only a mount clears the PVC's condition.
     observation.pod_of(3).container = Container::default();
-    observation.node(3).stream = Stream::None;
-    observation.node(3).report = None;
+    observation.node_of(3).stream = Stream::None;
+    observation.node_of(3).report = None;
     assert!(deleted(&observation).is_empty(), "the pod is starting");
     observation.pod_of(3).created_at = Some(at(0));
     assert!(
@@ -78,7 +83,7 @@ fn pod_that_remounted_an_expanded_volume_is_not_replaced_again() {
 fn pod_moves_from_a_lost_host_to_the_only_other_host_of_its_volume() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(3);
-    let facts = observation.node(3);
+    let facts = observation.node_of(3);
     facts.host = HostFacts::Gone(Micros(0));
     let pvc = facts.pvc.as_mut().expect("the fixture has it");
     pvc.bound_to_host = Some("another".into());
@@ -89,8 +94,12 @@ fn pod_moves_from_a_lost_host_to_the_only_other_host_of_its_volume() {
 #[test]
 fn outdated_pod_stays_on_a_cordoned_host_that_its_volume_cannot_leave() {
     let mut observation = observed(Some(healthy_view()));
-    let facts = observation.node(3);
-    facts.pvc.as_mut().expect("the fixture has it").bound_to_host = Some("host-3".into());
+    let facts = observation.node_of(3);
+    facts
+        .pvc
+        .as_mut()
+        .expect("the fixture has it")
+        .bound_to_host = Some("host-3".into());
     observation.pod_of(3).built_from = Some("earlier".into());
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
     observation.pod_of(3).cordoned = true;
@@ -115,7 +124,10 @@ fn single_container_exit_does_not_bypass_the_maintenance_window() {
     assert!(deleted(&observation).is_empty(), "the window is closed");
     observation.lose(3);
     observation.pod_of(3).container.exited = true;
-    assert!(deleted(&observation).is_empty(), "the container restarts immediately");
+    assert!(
+        deleted(&observation).is_empty(),
+        "the container restarts immediately"
+    );
     observation.pod_of(3).waiting_reason = "CrashLoopBackOff: back-off 10s".into();
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
 }
@@ -137,14 +149,14 @@ fn only_creating_a_pod_for_an_existing_pvc_restarts_a_node() {
     let node = || "db-3".to_owned();
     assert!(Action::CreatePod { node: node() }.restarts_existing_node(&observation));
     assert!(!Action::OwnPvc { node: node() }.restarts_existing_node(&observation));
-    observation.node(3).pvc = None;
+    observation.node_of(3).pvc = None;
     assert!(!Action::CreatePod { node: node() }.restarts_existing_node(&observation));
 }
 
 #[test]
 fn standby_role_skips_a_node_that_is_also_being_drained() {
     let mut observation = observed(Some(healthy_view()));
-    let mut fourth = observation.node(3).clone();
+    let mut fourth = observation.node_of(3).clone();
     let report = fourth.report.as_mut().expect("the node has a report");
     (report.node, report.pod_uid) = (id(4), "pod-4".into());
     let pod = fourth.pod.as_mut().expect("the fixture has it");
@@ -174,7 +186,8 @@ fn corrected_spec_reaches_a_needed_pod_that_stays_unreachable() {
     observation.lose(2);
     observation.pod_of(2).since = NOW;
     let mut tracker = Tracker::default();
-    let mut after = |observation: &Observation, millis| deleted_after(observation, &mut tracker, millis);
+    let mut after =
+        |observation: &Observation, millis| deleted_after(observation, &mut tracker, millis);
     assert!(after(&observation, 0).is_empty());
     let same = after(&observation, POD_STUCK_MS);
     assert!(same.is_empty(), "a new pod would be identical");
@@ -198,17 +211,28 @@ fn corrected_spec_reaches_a_standby_that_reports_but_cannot_follow() {
     observation.report_of(2).at = NOW;
     observation.pod_of(2).built_from = Some("earlier".into());
     let mut tracker = Tracker::default();
-    let mut after = |observation: &Observation, millis| deleted_after(observation, &mut tracker, millis);
-    assert!(after(&observation, 0).is_empty(), "the standby may still connect");
+    let mut after =
+        |observation: &Observation, millis| deleted_after(observation, &mut tracker, millis);
+    assert!(
+        after(&observation, 0).is_empty(),
+        "the standby may still connect"
+    );
     let late = after(&observation, POD_STUCK_MS);
     assert_eq!(late, ["delete pod db-2"]);
     let peer = &mut observation.report_of(1).peers[0];
     (peer.connected, peer.in_snapshot, peer.silent) = (true, true, Micros(u64::MAX));
-    assert!(after(&observation, POD_STUCK_MS).is_empty(), "the standby is resyncing");
+    assert!(
+        after(&observation, POD_STUCK_MS).is_empty(),
+        "the standby is resyncing"
+    );
     observation.report_of(1).peers[0].connected = false;
     observation.annotate(names::ANNOTATION_RESTART, "db-2@pod-2");
     let requested = after(&observation, POD_STUCK_MS + 1);
-    assert_eq!(requested, ["delete pod db-2"], "a requested restart does not wait for the failed node");
+    assert_eq!(
+        requested,
+        ["delete pod db-2"],
+        "a requested restart does not wait for the failed node"
+    );
 }
 
 #[test]
@@ -223,8 +247,8 @@ fn corrected_spec_reaches_a_needed_surplus_pod() {
     let pod = observation.pod_of(3);
     pod.container = Container::default();
     pod.waiting_reason = "ImagePullBackOff".into();
-    observation.node(3).stream = Stream::None;
-    observation.node(3).report = None;
+    observation.node_of(3).stream = Stream::None;
+    observation.node_of(3).report = None;
     assert!(
         deleted(&observation).is_empty(),
         "a new pod would be identical"
@@ -236,8 +260,12 @@ fn corrected_spec_reaches_a_needed_surplus_pod() {
 #[test]
 fn drain_proceeds_when_two_pods_are_pinned_to_one_host() {
     let mut observation = observed(Some(healthy_view()));
-    let mut fourth = observation.node(3).clone();
-    fourth.pvc.as_mut().expect("the fixture has it").bound_to_host = Some("host-3".into());
+    let mut fourth = observation.node_of(3).clone();
+    fourth
+        .pvc
+        .as_mut()
+        .expect("the fixture has it")
+        .bound_to_host = Some("host-3".into());
     fourth.stream = Stream::None;
     fourth.report = None;
     let pod = fourth.pod.as_mut().expect("the fixture has it");
@@ -302,7 +330,10 @@ fn unschedulable_pod_that_predates_its_volume_is_recreated() {
     observation.pvc_of(3).volume = Some("pv-3".into());
     let pod = observation.pod_of(3);
     (pod.host, pod.container) = (None, Container::default());
-    assert!(deleted(&observation).is_empty(), "the scheduler has not decided yet");
+    assert!(
+        deleted(&observation).is_empty(),
+        "the scheduler has not decided yet"
+    );
     observation.pod_of(3).waiting_reason = "Unschedulable".into();
     assert_eq!(deleted(&observation), ["delete pod db-3"]);
     observation.pod_of(3).pinned_volume = Some("pv-3".into());
@@ -319,7 +350,7 @@ fn unschedulable_pod_that_predates_its_volume_is_recreated() {
 pub(super) fn on_unresponsive_host(serial: u32) -> Observation {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(serial);
-    observation.node(serial).host = HostFacts::NotReady(Micros(0));
+    observation.node_of(serial).host = HostFacts::NotReady(Micros(0));
     for peer in &mut observation.report_of(1).peers {
         peer.connected &= peer.node != id(serial);
     }
@@ -328,16 +359,22 @@ pub(super) fn on_unresponsive_host(serial: u32) -> Observation {
 
 #[test]
 fn pod_that_may_still_acknowledge_is_not_force_deleted() {
-    assert_eq!(deleted(&on_unresponsive_host(3)), ["delete pod db-3 by force"]);
+    assert_eq!(
+        deleted(&on_unresponsive_host(3)),
+        ["delete pod db-3 by force"]
+    );
     let mut connected = on_unresponsive_host(3);
     connected.report_of(1).peers[1].connected = true;
-    assert!(deleted(&connected).is_empty(), "the primary is still connected to it");
+    assert!(
+        deleted(&connected).is_empty(),
+        "the primary is still connected to it"
+    );
     let mut standby = on_unresponsive_host(2);
     assert!(
         deleted(&standby).is_empty(),
         "the standby may reconnect to the primary"
     );
-    standby.node(2).host = HostFacts::Gone(Micros(0));
+    standby.node_of(2).host = HostFacts::Gone(Micros(0));
     assert_eq!(deleted(&standby), ["delete pod db-2 by force"]);
 }
 
@@ -369,20 +406,15 @@ fn crashed_pod_is_kept_on_a_cordoned_host_that_holds_its_volume() {
     }
 }
 
-
-
 #[test]
 fn working_primary_on_an_unresponsive_host_is_not_force_deleted() {
     let mut observation = observed(Some(View::first(cluster_id(), id(1)).go_alone()));
-    observation.node(1).host = HostFacts::NotReady(Micros(0));
+    observation.node_of(1).host = HostFacts::NotReady(Micros(0));
     observation.pod_of(1).deleting_since = Some(Micros(0));
     assert!(deleted(&observation).is_empty());
-    observation.node(1).host = HostFacts::Gone(Micros(0));
+    observation.node_of(1).host = HostFacts::Gone(Micros(0));
     assert_eq!(deleted(&observation), ["delete pod db-1 by force"]);
 }
-
-
-
 
 #[test]
 fn refusing_replica_that_blocks_writes_is_never_discarded_automatically() {
@@ -450,4 +482,3 @@ fn damaged_primary_counts_as_lost_and_the_last_copy_keeps_its_pod() {
     };
     assert!(deleted(&observation).is_empty());
 }
-

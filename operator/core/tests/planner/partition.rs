@@ -1,11 +1,11 @@
 //! A primary that the operator can reach, but no other node can.
 
 use standby_core::{Micros, View};
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, Observation};
 use standby_operator_core::plan::{Phase, Plan, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome};
+use super::Change;
 use crate::support::{ObservationExt, healthy_view, id, observed};
 
 const NOW: Micros = Micros::from_millis(400_000);
@@ -20,7 +20,11 @@ fn partitioned(view: View, silent_ms: u64) -> Observation {
     let silent = Micros::from_millis(silent_ms);
     for serial in [2, 3] {
         observation.set_link(serial, LinkState::Silent);
-        let link = observation.report_of(serial).link.as_mut().expect("just set");
+        let link = observation
+            .report_of(serial)
+            .link
+            .as_mut()
+            .expect("just set");
         (link.silent, link.phi) = (silent, 20.0);
     }
     for peer in &mut observation.report_of(1).peers {

@@ -2,16 +2,14 @@
 
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View, VolumeId};
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    HostFacts, LinkState, NodeRole, Observation, Peer, PvcFacts, Recorded, Stream, WriteStall,
+    HostFacts, LinkState, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
 };
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
-use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, peer};
-
-
+use super::{NOW, planned};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
 /// The printed plan, without the candidates.
 pub(super) fn text(observation: &Observation) -> String {
@@ -152,7 +150,12 @@ fn short_link_silence_does_not_confirm_a_failure() {
     link.silent = Micros::from_millis(1_400);
     link.phi = 9.0;
     assert_eq!(planned(&observation).phase, Phase::Suspected);
-    observation.report_of(2).link.as_mut().expect("just set").silent = Micros::from_millis(1_600);
+    observation
+        .report_of(2)
+        .link
+        .as_mut()
+        .expect("just set")
+        .silent = Micros::from_millis(1_600);
     assert_eq!(planned(&observation).phase, Phase::FailingOver);
 }
 
@@ -248,13 +251,6 @@ fn endpoint_is_withdrawn_only_after_failover_stays_blocked() {
     )));
 }
 
-
-
-
-
-
-
-
 #[test]
 fn switchover_steps_down_first_and_promotes_when_drained() {
     let mut observation = observed(Some(healthy_view()));
@@ -346,7 +342,7 @@ fn surplus_node_runs_while_the_view_needs_it() {
     observation.cluster.wanted.truncate(2);
     // The volume of db-1 was lost, and the pod of db-3 was lost with its host.
     observation.report_of(1).node.volume = VolumeId("00000000000000aa".into());
-    let gone = observation.node(3);
+    let gone = observation.node_of(3);
     (gone.pod, gone.report) = (None, None);
     gone.stream = Stream::None;
     let text = text(&observation);
@@ -362,7 +358,7 @@ fn pvc_of_a_complete_node_is_kept_when_its_host_is_gone() {
         // Only the operator has lost the standby, so the phase stays Healthy.
         observation.lose(serial);
         observation.report_of(1).peers[1].connected = false;
-        let facts = observation.node(serial);
+        let facts = observation.node_of(serial);
         facts.host = HostFacts::Gone(Micros(0));
         facts.pvc = Some(PvcFacts {
             owned: true,
@@ -378,7 +374,3 @@ fn pvc_of_a_complete_node_is_kept_when_its_host_is_gone() {
         assert_eq!(deleted, deletes, "db-{serial}: {plan}");
     }
 }
-
-
-
-

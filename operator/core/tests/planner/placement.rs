@@ -1,16 +1,15 @@
 //! Preferred placement of the primary and the standby.
 
-use standby_api::names;
-use standby_core::{Epoch, Index, Micros, View};
+use standby_core::{Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
-use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Action, Outcome, Phase, Plan, plan};
+use standby_operator_core::memory::Tracker;
+use standby_operator_core::observe::Observation;
+use standby_operator_core::plan::{Phase, plan};
 use standby_operator_core::policy::{Policy, Window};
 
-use super::{Change, has_action, steady_plan, request_outcome, LATE};
-use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 use super::switchover::{requested, steps_down};
+use super::{LATE, steady_plan};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
 fn preferring(node: &str) -> Observation {
     let mut observation = observed(Some(healthy_view()));
@@ -28,7 +27,7 @@ fn primary_moves_to_a_preferred_node_after_a_healthy_period() {
     tracker.observe(&observation, LATE);
     let early = plan(&observation, &mut tracker, LATE);
     assert!(!steps_down(&early));
-    assert_eq!(early.deferred[0].case, "switch over to db-2");
+    assert_eq!(early.deferred[0].what, "switch over to db-2");
     let later = LATE.plus(Micros::from_millis(limits::PREFERRED_AFTER_MS));
     assert!(steps_down(&plan(&observation, &mut tracker, later)));
     // A preferred replica is made synchronous first.

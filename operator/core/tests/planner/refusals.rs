@@ -1,21 +1,14 @@
 //! Nodes that refuse their primary (V11) or their own view (V3).
 
-use standby_api::names;
-use standby_core::{Epoch, Index, Micros, View};
-use standby_operator_core::detect::Loss;
-use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
-use standby_operator_core::observe::{
-    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
-};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_core::{Epoch, View};
+use standby_operator_core::memory::Tracker;
+use standby_operator_core::observe::{NodeRole, Observation};
+use standby_operator_core::plan::Phase;
 use standby_operator_core::status::{Moment, status};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
-use crate::support::{
-    ObservationExt, pvc, cluster_id, healthy_view, id, observed, restarted_with_short_log, up,
-};
 use super::safety::{deletes_pod, with_instances};
+use super::{NOW, planned};
+use crate::support::{ObservationExt, healthy_view, id, observed, up};
 
 /// `db-1` was promoted with a rolled-back volume, and `db-2` has noticed.
 fn rolled_back() -> Observation {

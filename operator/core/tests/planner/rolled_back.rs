@@ -2,14 +2,12 @@
 
 use standby_api::names;
 use standby_core::{Index, Micros};
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Phase, Plan, Precondition, plan};
+use standby_operator_core::plan::{Phase, Precondition, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
+use super::{NOW, planned};
 use crate::support::{ObservationExt, healthy_view, id, observed, restarted_with_short_log};
-
-
 
 #[test]
 fn v11_restarted_primary_missing_committed_entries_does_not_resume() {
@@ -146,7 +144,7 @@ fn v11_first_node_back_after_a_full_restart_waits_for_the_other() {
         observation.set_link(2, LinkState::Refused);
         observation.report_of(3).commit = Index(3);
         observation.lose(other);
-        observation.node(other).report = None;
+        observation.node_of(other).report = None;
         observation.pod_of(other).finished = true;
         observation.report_of(first).log_unconfirmed = true;
         let mut tracker = Tracker::default();
@@ -320,7 +318,7 @@ fn v11_log_confirmed_by_a_deposed_primary_does_not_lead_immediately() {
     let view = healthy_view().promote(id(2));
     let mut observation = observed(Some(view.with_synchronous([id(3)].into())));
     observation.lose(2);
-    observation.node(2).report = None;
+    observation.node_of(2).report = None;
     observation.pod_of(2).finished = true;
     observation.pod_of(2).container.exited = true;
     assert_eq!(planned(&observation).phase, Phase::FailingOver);

@@ -2,22 +2,16 @@
 //! otherwise deadlock.
 
 use standby_api::names;
-use standby_core::{Epoch, Index, Micros, View};
-use standby_operator_core::detect::Loss;
+use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
-    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
+    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, WriteStall,
 };
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
-use standby_operator_core::status::{Moment, status};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
-use crate::support::{
-    ObservationExt, pvc, cluster_id, healthy_view, id, observed, restarted_with_short_log, up,
-};
-
-
+use super::{NOW, has_action, planned};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, pvc};
 
 pub(super) fn deletes_pod(plan: &Plan, name: &str) -> bool {
     has_action(
@@ -43,7 +37,7 @@ pub(super) fn with_instances(mut observation: Observation, instances: usize) -> 
 fn surplus_pod_and_pvc_are_deleted_when_no_view_needs_them() {
     let mut observation = with_instances(observed(Some(healthy_view())), 2);
     assert!(deletes_pod(&planned(&observation), "db-3"));
-    observation.node(3).pod = None;
+    observation.node_of(3).pod = None;
     assert!(deletes_pvc(&planned(&observation), "db-3"));
 }
 
@@ -53,7 +47,7 @@ fn nothing_is_deleted_while_nodes_are_ahead_of_the_recorded_view() {
     let newer = healthy_view().with_synchronous([id(3)].into());
     observation.recorded = Recorded::View(healthy_view());
     observation.report_of(1).view = Some(newer);
-    observation.node(3).pod = None;
+    observation.node_of(3).pod = None;
     observation.lose(3);
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
@@ -67,7 +61,7 @@ fn nothing_is_deleted_while_nodes_are_ahead_of_the_recorded_view() {
 #[test]
 fn surplus_pvc_is_kept_until_the_primary_confirms_the_view() {
     let mut observation = with_instances(observed(Some(healthy_view())), 2);
-    observation.node(3).pod = None;
+    observation.node_of(3).pod = None;
     observation.lose(1);
     assert!(!deletes_pvc(&planned(&observation), "db-3"));
 }
@@ -114,7 +108,10 @@ fn endpoint_of_a_working_primary_stays_while_recovery_is_blocked() {
     observation.lose(3);
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::RecoveryBlocked);
-    assert!(!has_action(&plan, |a| *a == Action::WithdrawEndpoint), "{plan}");
+    assert!(
+        !has_action(&plan, |a| *a == Action::WithdrawEndpoint),
+        "{plan}"
+    );
 }
 
 #[test]
@@ -131,7 +128,7 @@ fn pod_of_a_complete_node_stays_while_its_pvc_is_being_deleted() {
             deleting: true,
             ..pvc(1)
         };
-        observation.node(1).pvc = Some(deleting);
+        observation.node_of(1).pvc = Some(deleting);
         let plan = planned(&observation);
         assert!(!deletes_pod(&plan, "db-1"), "{plan}");
         assert!(plan.notices.iter().any(|n| n.reason == "VolumeEnding"));
@@ -199,20 +196,6 @@ fn surplus_primary_switches_over_before_the_cluster_goes_alone() {
     let plan = planned(&observation);
     assert_eq!(plan.view_to_record(), None, "{plan}");
 }
-
-
-
-
-
-
-
-
-
-
-
-
-
-
 
 #[test]
 fn failed_pending_standby_is_dropped_while_the_standby_is_being_replaced() {

@@ -1,17 +1,13 @@
 //! Surplus nodes after `spec.instances` is lowered.
 
-use jiff::{Timestamp, ToSpan};
-use standby_api::names;
 use standby_core::{Micros, View};
-use standby_operator_core::limits::{FILE_SYSTEM_RESIZE_MS, POD_STUCK_MS};
-use standby_operator_core::tracker::Tracker;
-use standby_operator_core::observe::{Container, HostFacts, LinkState, Observation, Stream};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
-use standby_operator_core::policy::Window;
+use standby_operator_core::limits::POD_STUCK_MS;
+use standby_operator_core::observe::{Container, HostFacts, Observation};
+use standby_operator_core::plan::Action;
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
-use crate::support::{ObservationExt, TEMPLATE, cluster_id, healthy_view, id, observed, peer};
 use super::maintenance::{deleted, deleted_by, on_unresponsive_host};
+use super::{NOW, planned};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
 #[test]
 fn scale_down_keeps_other_copies_while_the_primary_pvc_is_being_deleted() {
@@ -65,7 +61,10 @@ fn surplus_node_becomes_standby_until_another_can() {
     let mut observation = observed(Some(healthy_view().promote(id(2))));
     observation.cluster.wanted = vec!["db-2".into(), "db-3".into()];
     observation.lose(3);
-    observation.report_of(2).peers.retain(|peer| peer.node == id(1));
+    observation
+        .report_of(2)
+        .peers
+        .retain(|peer| peer.node == id(1));
     let awaited = |observation: &Observation| {
         let actions = planned(observation).actions;
         let pushed = actions
@@ -101,7 +100,10 @@ fn only_a_useless_node_is_offered_for_deletion_to_free_a_host() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.wanted.truncate(2);
     observation.lose(2);
-    observation.report_of(1).peers.retain(|peer| peer.node != id(2));
+    observation
+        .report_of(1)
+        .peers
+        .retain(|peer| peer.node != id(2));
     let pod = observation.pod_of(2);
     (pod.host, pod.container, pod.since) = (None, Container::default(), NOW);
     let offered_after = |observation: &Observation, millis| {

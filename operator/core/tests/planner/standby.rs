@@ -1,16 +1,12 @@
 //! Choosing, replacing and dropping synchronous standbys.
 
-use standby_api::names;
-use standby_core::{Epoch, Index, Micros, View, VolumeId};
-use standby_operator_core::tracker::Tracker;
-use standby_operator_core::observe::{
-    HostFacts, LinkState, NodeRole, Observation, Peer, PvcFacts, Recorded, Stream, WriteStall,
-};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_core::{Epoch, Micros};
+use standby_operator_core::observe::{LinkState, Observation, Peer};
+use standby_operator_core::plan::{Action, Phase};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
-use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, peer};
-use super::phases::{text};
+use super::phases::text;
+use super::planned;
+use crate::support::{ObservationExt, healthy_view, id, observed, peer};
 
 #[test]
 fn promotion_immediately_adds_a_pending_standby() {
@@ -189,7 +185,11 @@ fn silent_standby_is_replaced_only_by_a_working_replica() {
 
 #[test]
 fn report_of_a_continuing_silence_is_significant() {
-    let report = |silent_ms| silent_standby(silent_ms, 1.0, &peer(3)).report_of(1).clone();
+    let report = |silent_ms| {
+        silent_standby(silent_ms, 1.0, &peer(3))
+            .report_of(1)
+            .clone()
+    };
     assert!(!report(400).differs_significantly(&report(300)));
     assert!(report(600).differs_significantly(&report(550)));
 }

@@ -3,14 +3,12 @@
 use standby_api::names;
 use standby_core::{Epoch, Index, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
 use standby_operator_core::plan::{Action, Outcome, Phase, Plan, plan};
-use standby_operator_core::policy::{Policy, Window};
 
-use super::{Change, has_action, steady_plan, request_outcome, LATE};
+use super::{LATE, has_action, request_outcome, steady_plan};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
-
 
 pub(super) fn steps_down(plan: &Plan) -> bool {
     has_action(plan, |action| matches!(action, Action::StepDown { .. }))
@@ -159,7 +157,10 @@ fn unsafe_switchover_is_refused_with_a_reason() {
         assert!(!steps_down(&plan), "{plan}");
         let (outcome, reason) = request_outcome(&plan);
         assert_eq!(outcome, Outcome::Refused, "{plan}");
-        assert!(reason.contains(fragment), "{reason:?} does not contain {fragment:?}");
+        assert!(
+            reason.contains(fragment),
+            "{reason:?} does not contain {fragment:?}"
+        );
         assert!(plan.notices.iter().any(|n| n.reason == "OrderRefused"));
     };
     refused(&requested("db-1@2"), "db-1 is primary already");
@@ -223,7 +224,10 @@ fn client_of_the_primary_can_request_a_switchover() {
     observation.report_of(1).wants_switchover_to = Some("db-2".into());
     assert!(steps_down(&steady_plan(&observation)));
     observation.report_of(1).wants_switchover_to = Some("db-3".into());
-    assert!(!steps_down(&steady_plan(&observation)), "db-3 is not synchronous");
+    assert!(
+        !steps_down(&steady_plan(&observation)),
+        "db-3 is not synchronous"
+    );
 }
 
 #[test]
@@ -288,14 +292,6 @@ fn switchover_to_a_fenced_node_is_refused() {
     assert_eq!(plan.phase, Phase::Healthy);
 }
 
-
-
-
-
-
-
-
-
 #[test]
 fn restart_request_switches_the_primary_over_last() {
     let mut observation = observed(Some(healthy_view()));
@@ -340,7 +336,7 @@ fn only_failovers_on_suspicion_back_off() {
     observation.set_link(2, LinkState::Refused);
     let held = plan(&observation, &mut tracker, LATE);
     assert_eq!(held.phase, Phase::FailoverThrottled, "{held}");
-    assert_eq!(held.deferred[0].case, "promote db-2");
+    assert_eq!(held.deferred[0].what, "promote db-2");
     let doubled = LATE.plus(Micros(2 * observation.cluster.thresholds.silence_max.0));
     assert_eq!(
         plan(&observation, &mut tracker, doubled).phase,
@@ -360,8 +356,7 @@ fn only_failovers_on_suspicion_back_off() {
 }
 
 #[test]
-fn new_operator_waits_for_reports_before_failing_over_an_unconfirmed_view()
- {
+fn new_operator_waits_for_reports_before_failing_over_an_unconfirmed_view() {
     let mut observation = observed(Some(healthy_view()));
     observation.pod_of(1).container.exited = true;
     observation.lose(1);
@@ -374,7 +369,7 @@ fn new_operator_waits_for_reports_before_failing_over_an_unconfirmed_view()
     );
     // The standby has an older view, and another node has not reported yet.
     observation.report_of(2).view = Some(View::first(cluster_id(), id(1)));
-    observation.node(3).report = None;
+    observation.node_of(3).report = None;
     let mut tracker = Tracker::default();
     tracker.observe(&observation, LATE);
     let waits = plan(&observation, &mut tracker, LATE);
@@ -384,7 +379,7 @@ fn new_operator_waits_for_reports_before_failing_over_an_unconfirmed_view()
         plan(&observation, &mut tracker, limit).phase,
         Phase::FailingOver
     );
-    observation.node(3).report = observed(Some(healthy_view())).node(3).report.clone();
+    observation.node_of(3).report = observed(Some(healthy_view())).node_of(3).report.clone();
     assert_eq!(
         plan(&observation, &mut tracker, LATE).phase,
         Phase::FailingOver
@@ -395,7 +390,8 @@ fn new_operator_waits_for_reports_before_failing_over_an_unconfirmed_view()
 fn refusing_pending_standby_is_dropped_immediately() {
     let mut observation = observed(Some(healthy_view()));
     observation.report_of(1).peers[1].awaited = true;
-    observation.report_of(3).refusal = "the log ends before what this volume once acknowledged".into();
+    observation.report_of(3).refusal =
+        "the log ends before what this volume once acknowledged".into();
     let plan = steady_plan(&observation);
     assert_eq!(plan.phase, Phase::DroppingPendingStandby, "{plan}");
 }

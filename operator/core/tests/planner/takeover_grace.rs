@@ -1,19 +1,16 @@
 //! V10: a new operator waits for node reports before it trusts the recorded view.
 
 use standby_api::names;
-use standby_core::{Epoch, Index, Micros, View};
+use standby_core::{Index, Micros, View};
 use standby_operator_core::detect::Loss;
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
-use standby_operator_core::observe::{
-    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
-};
+use standby_operator_core::memory::Tracker;
+use standby_operator_core::observe::{NodeRole, Stream, WriteStall};
 use standby_operator_core::plan::{Action, Phase, Plan, plan};
-use standby_operator_core::status::{Moment, status};
 
-use super::{Change, has_action, steady_plan, request_outcome, NOW, planned};
+use super::{NOW, has_action};
 use crate::support::{
-    ObservationExt, pvc, cluster_id, healthy_view, id, observed, restarted_with_short_log, up,
+    ObservationExt, cluster_id, healthy_view, id, observed, restarted_with_short_log,
 };
 
 #[test]
@@ -22,8 +19,8 @@ fn unconfirmed_view_is_not_pushed_so_it_cannot_confirm_itself() {
     // recorded view.
     let mut observation = observed(Some(healthy_view()));
     observation.report_of(2).view = Some(View::first(cluster_id(), id(1)));
-    observation.node(1).report = None;
-    observation.node(3).report = None;
+    observation.node_of(1).report = None;
+    observation.node_of(3).report = None;
     let mut tracker = Tracker::default();
     tracker.observe(&observation, NOW);
     let pushes = |plan: &Plan| has_action(plan, |a| matches!(a, Action::PushView { .. }));
@@ -57,8 +54,8 @@ fn v10_partitioned_primary_of_a_restored_view_keeps_its_standby_until_all_report
     let peer = peer.expect("db-3 is a peer");
     (peer.awaited, peer.complete) = (true, true);
     observation.lose(2);
-    observation.node(2).stream = Stream::None;
-    observation.node(2).report = None;
+    observation.node_of(2).stream = Stream::None;
+    observation.node_of(2).report = None;
     let mut tracker = Tracker::default();
     tracker.observe(&observation, NOW);
     let waits = plan(&observation, &mut tracker, NOW);
@@ -84,8 +81,8 @@ fn v10_step_down_in_a_restored_view_promotes_no_node_until_all_report() {
     observation.report_of(1).role = NodeRole::SteppedDown;
     observation.report_of(1).drained = true;
     observation.lose(2);
-    observation.node(2).report = None;
-    observation.node(3).report = None;
+    observation.node_of(2).report = None;
+    observation.node_of(3).report = None;
     observation.annotate(
         names::ANNOTATION_ACCEPT_DATA_LOSS,
         r#"{"cluster":"shop/db","epoch":2,"node":"db-1","losesUpTo":99,"by":"ann","why":"put back too"}"#,
@@ -110,8 +107,8 @@ fn v10_returning_node_does_not_confirm_a_restored_view_before_others_report() {
     let mut observation = restarted_with_short_log();
     let later = healthy_view().promote(id(2)).go_alone();
     observation.report_of(1).last.index = Index(10);
-    observation.node(2).report = None;
-    observation.node(3).report = None;
+    observation.node_of(2).report = None;
+    observation.node_of(3).report = None;
     let mut tracker = Tracker::default();
     tracker.observe(&observation, NOW);
     let waits = plan(&observation, &mut tracker, NOW);
@@ -126,14 +123,19 @@ fn v10_returning_node_does_not_confirm_a_restored_view_before_others_report() {
     );
     // db-2 reports a moment later.
     let report = observed(Some(later.clone())).report_of(2).clone();
-    observation.node(2).report = Some(report);
+    observation.node_of(2).report = Some(report);
     tracker.observe(&observation, NOW);
     let blocked = plan(&observation, &mut tracker, NOW);
     assert_eq!(
-        blocked.view_to_record().map(|(next, _)| next.primary.clone()),
+        blocked
+            .view_to_record()
+            .map(|(next, _)| next.primary.clone()),
         None
     );
-    assert!(blocked.why.contains("nodes have adopted epoch 4"), "{blocked}");
+    assert!(
+        blocked.why.contains("nodes have adopted epoch 4"),
+        "{blocked}"
+    );
 }
 
 #[test]
@@ -142,7 +144,7 @@ fn v10_container_reported_as_terminated_may_still_report() {
     let mut observation = restarted_with_short_log();
     observation.report_of(1).last.index = Index(10);
     for serial in [2, 3] {
-        let facts = observation.node(serial);
+        let facts = observation.node_of(serial);
         facts.report = None;
         let pod = facts.pod.as_mut().expect("the node has a pod");
         pod.container.exited = true;
@@ -154,7 +156,7 @@ fn v10_container_reported_as_terminated_may_still_report() {
     assert_eq!(waits.view_to_record(), None, "{waits}");
     // The connection may be refused because the process reads its log before it opens its ports.
     for serial in [2, 3] {
-        observation.node(serial).stream = Stream::Lost(Loss::Refused);
+        observation.node_of(serial).stream = Stream::Lost(Loss::Refused);
     }
     tracker.observe(&observation, NOW);
     let waits = plan(&observation, &mut tracker, NOW);

@@ -3,11 +3,11 @@
 use standby_api::names;
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{HostFacts, NodeRole, Observation, Recorded};
 use standby_operator_core::plan::{Action, Phase, Plan, PlannedAction, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome, LATE};
+use super::LATE;
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 
 /// Epoch 6: `db-3` is primary and `db-2` is its standby.
@@ -25,7 +25,7 @@ fn restored() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     for serial in [2, 3] {
         observation.lose(serial);
-        observation.node(serial).report = None;
+        observation.node_of(serial).report = None;
     }
     observation.report_of(1).role = NodeRole::Restarted;
     observation
@@ -114,7 +114,7 @@ fn missing_view_is_recovered_above_the_remembered_epoch() {
 fn recovery_does_not_wait_for_a_node_that_never_had_a_volume() {
     let mut observation = observed(Some(later()));
     observation.recorded = Recorded::Absent;
-    observation.node(1).report = None;
+    observation.node_of(1).report = None;
     observation.lose(1);
     let pod = observation.pod_of(1);
     (pod.host, pod.waiting_reason) = (None, "0/3 nodes are available".into());
@@ -137,7 +137,7 @@ fn restored_view_does_not_justify_releasing_a_volume() {
         observation.pvc_of(3).deleting = true;
         observation.pod_of(3).container.exited = true;
         if host_away {
-            observation.node(3).host = HostFacts::NotReady(Micros(0));
+            observation.node_of(3).host = HostFacts::NotReady(Micros(0));
             observation.pod_of(3).deleting_since = Some(Micros(0));
         }
         let plan = plan_after_seeing(&observation, &later());
@@ -158,7 +158,10 @@ fn recovery_blocked_by_fences_offers_to_lift_one() {
     let command = plan.options[0].command.as_deref().unwrap_or_default();
     assert!(command.ends_with("fence='db-3'"), "{command}");
     observation.annotate(names::ANNOTATION_FENCE, "db-3");
-    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
+    assert_eq!(
+        plan_after_seeing(&observation, &later()).phase,
+        Phase::Recovering
+    );
 }
 
 #[test]
@@ -167,7 +170,9 @@ fn later_view_is_remembered_after_the_reporting_node_is_gone() {
         let mut reported = restored();
         reported.recorded = recorded;
         let gone = reported.clone();
-        reported.node(3).clone_from(observed(Some(later())).node(3));
+        reported
+            .node_of(3)
+            .clone_from(observed(Some(later())).node_of(3));
         let mut tracker = Tracker::default();
         tracker.observe(&reported, LATE);
         tracker.observe(&gone, LATE);
@@ -183,13 +188,19 @@ fn lossless_approval_does_not_promote_a_restarted_node_that_may_be_behind() {
     observation.lose(3);
     let text = r#"{"cluster":"shop/db","epoch":6,"by":"ann","why":"a replica burned"}"#;
     observation.annotate(names::ANNOTATION_ACCEPT_RECOVERY, text);
-    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
+    assert_eq!(
+        plan_after_seeing(&observation, &later()).phase,
+        Phase::Recovering
+    );
     observation.report_of(2).log_unconfirmed = true;
     assert_eq!(
         plan_after_seeing(&observation, &later()).phase,
         Phase::RecoveryBlocked
     );
-    observation.node(3).stream = standby_operator_core::observe::Stream::Alive;
+    observation.node_of(3).stream = standby_operator_core::observe::Stream::Alive;
     observation.report_of(3).node = standby_core::NodeId::new("db-3", "another");
-    assert_eq!(plan_after_seeing(&observation, &later()).phase, Phase::Recovering);
+    assert_eq!(
+        plan_after_seeing(&observation, &later()).phase,
+        Phase::Recovering
+    );
 }

@@ -2,11 +2,11 @@
 
 use standby_core::{Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{HostFacts, Observation, WriteStall};
 use standby_operator_core::plan::{Action, Notice, Phase, Plan, plan};
 
-use super::{Change, has_action, steady_plan, request_outcome};
+use super::Change;
 use crate::support::{ObservationExt, cluster_id, deletes_pods, healthy_view, id, observed};
 
 const NOW: Micros = Micros::from_millis(400_000);
@@ -28,7 +28,7 @@ fn discarded(plan: &Plan) -> Vec<&str> {
 
 fn set_hosts(observation: &mut Observation, serials: &[u32], host: HostFacts) {
     for serial in serials {
-        let facts = observation.node(*serial);
+        let facts = observation.node_of(*serial);
         facts.host = host;
         let pvc = facts.pvc.as_mut().expect("the fixture has it");
         pvc.volume_host = host;
@@ -40,7 +40,7 @@ fn without_hosts(view: View, serials: &[u32]) -> Observation {
     let mut observation = observed(Some(view));
     for serial in serials {
         observation.lose(*serial);
-        let pvc = observation.node(*serial).pvc.as_mut();
+        let pvc = observation.node_of(*serial).pvc.as_mut();
         pvc.expect("the fixture has it").bound_to_host = Some(format!("host-{serial}"));
         let peers = observation.report_of(1).peers.iter_mut();
         for peer in peers.filter(|peer| peer.node == id(*serial)) {
@@ -93,7 +93,7 @@ fn no_volume_is_discarded_while_it_may_be_needed() {
             it.report_of(3).view = Some(healthy_view().promote(id(2)));
         }),
         ("V10: a node may still report a later view", |it| {
-            it.node(2).report = None;
+            it.node_of(2).report = None;
         }),
         ("V11: a node is ahead of the primary", |it| {
             it.report_of(3).refuses_view = true;
@@ -119,7 +119,11 @@ fn no_volume_is_discarded_while_it_may_be_needed() {
 #[test]
 fn pod_pending_on_a_lost_host_does_not_extend_the_timeout() {
     let mut observation = without_hosts(healthy_view(), &[3]);
-    let pod = observation.node(3).pod.as_mut().expect("the fixture has it");
+    let pod = observation
+        .node_of(3)
+        .pod
+        .as_mut()
+        .expect("the fixture has it");
     (pod.host, pod.since) = (None, NOW);
     assert_eq!(discarded(&planned(&observation)), ["db-3"]);
 }
@@ -129,7 +133,11 @@ fn pod_that_a_ready_host_does_not_start_emits_an_event_and_keeps_its_volume() {
     for (since_ms, expected) in [(0, true), (200_000, false)] {
         let mut observation = without_hosts(healthy_view(), &[3]);
         set_hosts(&mut observation, &[3], HostFacts::Ready);
-        let pod = observation.node(3).pod.as_mut().expect("the fixture has it");
+        let pod = observation
+            .node_of(3)
+            .pod
+            .as_mut()
+            .expect("the fixture has it");
         pod.sandbox_pending_since = Some(Micros::from_millis(since_ms));
         let plan = planned(&observation);
         assert!(discarded(&plan).is_empty(), "{plan}");
@@ -147,13 +155,13 @@ fn volumes_are_discarded_one_at_a_time() {
     assert_eq!(plan.phase, Phase::Alone, "{plan}");
     assert_eq!(discarded(&plan), ["db-2"], "{plan}");
     // The PVC is being deleted, then it is gone, then a new pod starts.
-    let facts = observation.node(2);
+    let facts = observation.node_of(2);
     facts.pod = None;
     facts.pvc.as_mut().expect("the fixture has it").deleting = true;
     assert!(discarded(&planned(&observation)).is_empty());
     observation.nodes.remove("db-2");
     assert!(discarded(&planned(&observation)).is_empty());
-    let new = observed(None).node(2).clone();
+    let new = observed(None).node_of(2).clone();
     observation.nodes.insert("db-2".into(), new);
     observation.pod_of(2).since = NOW;
     assert!(discarded(&planned(&observation)).is_empty());
@@ -174,7 +182,7 @@ fn pvc_of_a_lost_volume_is_deleted_although_the_standby_is_gone() {
 #[test]
 fn refusal_protects_a_volume_after_its_pod_is_gone() {
     let mut observation = without_hosts(healthy_view(), &[2, 3]);
-    let report = observation.node(3).report.take();
+    let report = observation.node_of(3).report.take();
     let mut live = without_hosts(healthy_view(), &[2]);
     live.report_of(3).refuses_view = true;
     let mut tracker = Tracker::default();
@@ -188,7 +196,7 @@ fn refusal_protects_a_volume_after_its_pod_is_gone() {
     // The protection ends when the node stops refusing.
     live.report_of(3).refuses_view = false;
     tracker.observe(&live, NOW);
-    observation.node(3).report = report;
+    observation.node_of(3).report = report;
     tracker.observe(&observation, NOW);
     let planned = plan(&observation, &mut tracker, NOW);
     assert_eq!(discarded(&planned), ["db-3"], "{planned}");

@@ -1,4 +1,4 @@
-//! What people and fate do to the simulated cluster.
+//! User actions and faults that tests apply to the simulated cluster.
 
 use standby_core::Micros;
 use standby_operator_core::policy::Window;
@@ -6,8 +6,8 @@ use standby_operator_core::policy::Window;
 use super::{Host, Sim};
 
 impl Sim {
-    pub(super) fn template(&mut self, word: &str) {
-        word.clone_into(&mut self.cluster.desired.built_from);
+    pub(super) fn set_spec_hash(&mut self, hash: &str) {
+        hash.clone_into(&mut self.cluster.desired.built_from);
     }
 
     pub(super) fn scale(&mut self, instances: u32) {
@@ -17,15 +17,15 @@ impl Sim {
         self.cluster.may_go_alone = instances == 1;
     }
 
-    /// Planned moves may happen now, or not for long.
-    pub(super) fn window(&mut self, open: bool) {
-        let never = Window::new("0 0 29 2 *", "UTC", 1).expect("a window");
+    /// Opens or closes the maintenance window.
+    pub(super) fn set_window(&mut self, open: bool) {
+        let never = Window::new("0 0 29 2 *", "UTC", 1).expect("valid window");
         self.cluster.policy.windows = if open { Vec::new() } else { vec![never] };
     }
 
-    pub(super) fn order_restart(&mut self, names: &[&str]) {
-        let order = |name: &&str| ((*name).to_owned(), self.pods[*name].uid.clone());
-        self.cluster.requests.restart = names.iter().map(order).collect();
+    pub(super) fn request_restart(&mut self, names: &[&str]) {
+        let request = |name: &&str| ((*name).to_owned(), self.pods[*name].uid.clone());
+        self.cluster.requests.restart = names.iter().map(request).collect();
     }
 
     pub(super) fn delete_pod(&mut self, name: &str) {
@@ -35,16 +35,16 @@ impl Sim {
         }
     }
 
-    pub(super) fn delete_claim(&mut self, name: &str) {
-        if let Some(claim) = self.claims.get_mut(name) {
-            claim.deleting = true;
+    pub(super) fn delete_pvc(&mut self, name: &str) {
+        if let Some(pvc) = self.pvcs.get_mut(name) {
+            pvc.deleting = true;
         }
     }
 
-    /// The volume of a node is no more; whoever still uses it does not notice.
+    /// Marks a node's PVC as lost. A process that still uses the volume does not notice.
     pub(super) fn lose_volume(&mut self, name: &str) {
-        if let Some(claim) = self.claims.get_mut(name) {
-            claim.lost = true;
+        if let Some(pvc) = self.pvcs.get_mut(name) {
+            pvc.lost = true;
         }
     }
 
@@ -54,23 +54,29 @@ impl Sim {
         }
     }
 
-    /// The volume is put back to what it was before it had stored any view, while the process is down.
-    pub(super) fn put_back(&mut self, name: &str) {
-        self.crash(name);
-        let volume = self.claims.get(name).and_then(|claim| claim.volume.clone());
-        let volume = volume.and_then(|volume| self.volumes.get_mut(&volume));
-        volume.expect("it has one").adopted = None;
+    pub(super) fn set_exit_unreported(&mut self, name: &str, unreported: bool) {
+        if let Some(pod) = self.pods.get_mut(name) {
+            pod.exit_unreported = unreported;
+        }
     }
 
-    /// What this node sends does not arrive at the primary any more.
+    /// Crashes the node and rolls its volume back to before it stored any view.
+    pub(super) fn roll_back(&mut self, name: &str) {
+        self.crash(name);
+        let volume = self.pvcs.get(name).and_then(|pvc| pvc.volume.clone());
+        let volume = volume.and_then(|volume| self.volumes.get_mut(&volume));
+        volume.expect("the node has a volume").adopted = None;
+    }
+
+    /// Drops everything that this node sends to the primary.
     pub(super) fn mute(&mut self, name: &str) {
-        self.unheard.insert(name.to_owned(), self.now);
+        self.muted.insert(name.to_owned(), self.now);
     }
 
     pub(super) fn host(&mut self, name: &str, state: fn(Micros) -> Host) {
         let now = self.now;
         let state = state(now);
-        if matches!(state, Host::Away(_) | Host::Gone(_)) {
+        if matches!(state, Host::Down(_) | Host::Gone(_)) {
             for pod in self.pods.values_mut() {
                 if pod.host.as_deref() == Some(name) {
                     pod.process = None;
@@ -80,15 +86,15 @@ impl Sim {
         self.hosts.insert(name.to_owned(), state);
     }
 
-    /// The host a node's pod is on.
+    /// The host that runs a node's pod.
     pub(super) fn host_of(&self, name: &str) -> String {
-        self.pods[name].host.clone().expect("it runs")
+        self.pods[name].host.clone().expect("the pod is scheduled")
     }
 
     pub(super) fn primary(&self) -> String {
         self.recorded
             .as_ref()
-            .expect("it has a view")
+            .expect("a view is recorded")
             .primary
             .name
             .clone()

@@ -1,135 +1,27 @@
-//! The simulated Kubernetes, and the nodes in it: what comes of the operator's orders.
+//! The simulated API server, scheduler and kubelets.
 
 use std::collections::BTreeSet;
 
-use standby_core::{Epoch, NodeId};
+use standby_core::Micros;
 use standby_operator_core::observe::NodeRole;
 use standby_operator_core::plan::Action;
 
-use super::{Claim, HANDOVER_TURNS, Host, Pod, Process, Sim, TURN, Volume};
+use super::{Host, Pod, Process, Pvc, STEP, SWITCHOVER_STEPS, Sim, Volume};
 
 impl Sim {
-    pub(super) fn id(&self, name: &str) -> Option<NodeId> {
-        let volume = self.claims.get(name)?.volume.clone()?;
-        Some(NodeId::new(name, volume))
-    }
-
-    /// The node's disk, if a process uses it.
-    pub(super) fn disk(&self, name: &str) -> Option<&Volume> {
-        self.process(name)?;
-        self.volumes.get(self.claims.get(name)?.volume.as_ref()?)
-    }
-
-    pub(super) fn process(&self, name: &str) -> Option<&Process> {
-        let pod = self.pods.get(name)?;
-        let away = pod
-            .host
-            .as_ref()
-            .is_none_or(|host| matches!(self.hosts[host], Host::Away(_) | Host::Gone(_)));
-        pod.process.as_ref().filter(|_| !away)
-    }
-
-    pub(super) fn role(&self, name: &str) -> NodeRole {
-        let (Some(process), Some(disk)) = (self.process(name), self.disk(name)) else {
-            return NodeRole::Unassigned;
-        };
-        match &disk.adopted {
-            None => NodeRole::Unassigned,
-            Some(view) if Some(&view.primary) != self.id(name).as_ref() => NodeRole::Follower,
-            Some(_) if !process.adopted_by_this_run => NodeRole::Restarted,
-            Some(_) if process.stepped_down => NodeRole::SteppedDown,
-            Some(_) => NodeRole::Primary,
-        }
-    }
-
-    /// A follower hears its primary: both run, in the same view.
-    pub(super) fn linked(&self, primary: &NodeId, follower: &NodeId) -> bool {
-        let is = |node: &NodeId| self.id(&node.name).as_ref() == Some(node);
-        let (Some(p), Some(f)) = (self.disk(&primary.name), self.disk(&follower.name)) else {
-            return false;
-        };
-        is(primary) && is(follower) && p.adopted.is_some() && p.adopted == f.adopted
-    }
-
-    pub(super) fn follows_or_leads(&self, name: &str) -> bool {
-        let Some(id) = self.id(name) else {
-            return false;
-        };
-        match self.role(name) {
-            NodeRole::Primary => true,
-            NodeRole::Follower => self
-                .disk(name)
-                .and_then(|disk| disk.adopted.as_ref())
-                .is_some_and(|view| self.linked(&view.primary, &id)),
-            _ => false,
-        }
-    }
-
-    pub(super) fn push(&mut self, await_nodes: &BTreeSet<NodeId>) {
-        let Some(recorded) = self.recorded.clone() else {
-            return;
-        };
-        let names: Vec<String> = self.pods.keys().cloned().collect();
-        for name in names {
-            let Some(disk) = self.disk(&name) else {
-                continue;
-            };
-            let newer = disk
-                .adopted
-                .as_ref()
-                .is_none_or(|view| view.epoch < recorded.epoch);
-            let ours = disk.cluster == recorded.cluster_id.0;
-            let disk_view = disk.adopted.clone();
-            let volume = self.claims[&name].volume.clone().expect("it runs");
-            let id = self.id(&name);
-            if newer && ours {
-                self.volumes.get_mut(&volume).expect("known").adopted = Some(recorded.clone());
-                // What may have been written in an epoch is not written again (V3).
-                let comes_from_before = disk_view.is_some_and(|view| {
-                    view.primary == recorded.primary && view.epoch.next() == recorded.epoch
-                });
-                let to_lead = id.as_ref() == Some(&recorded.primary) && recorded.can_acknowledge();
-                let process = self.running(&name);
-                let leads = process.adopted_by_this_run && comes_from_before;
-                process.adopted_by_this_run = leads || !to_lead;
-                process.stepped_down = false;
-                process.awaited.clear();
-                process.completed.clear();
-            }
-            let adopted = self.volumes[&volume].adopted.as_ref() == Some(&recorded);
-            if adopted && id.as_ref() == Some(&recorded.primary) {
-                self.running(&name)
-                    .awaited
-                    .extend(await_nodes.iter().cloned());
-            }
-        }
-    }
-
-    fn running(&mut self, name: &str) -> &mut Process {
-        let pod = self.pods.get_mut(name).expect("it runs");
-        pod.process.as_mut().expect("it runs")
-    }
-
-    pub(super) fn step_down(&mut self, name: &str, epoch: Epoch) {
-        let adopted = self.disk(name).and_then(|disk| disk.adopted.as_ref());
-        if adopted.is_some_and(|view| view.epoch == epoch) {
-            self.running(name).stepped_down = true;
-        }
-    }
-
-    /// Carries out what is about pods and claims; whether anything changed.
+    /// Executes an action on pods or PVCs. Returns whether anything changed.
     pub(super) fn apply(&mut self, action: &Action) -> bool {
         let number = self.next_number();
         match action {
             Action::CreatePvc { node } => {
-                let claim = Claim {
+                let pvc = Pvc {
                     uid: format!("claim-{number}"),
                     owned: !self.cluster.retain_volumes,
                     bytes: self.cluster.desired.storage_bytes,
-                    resource: self.resource,
-                    ..Claim::default()
+                    incarnation: self.incarnation,
+                    ..Pvc::default()
                 };
-                self.claims.entry(node.clone()).or_insert(claim);
+                self.pvcs.entry(node.clone()).or_insert(pvc);
             }
             Action::CreatePod { node } => {
                 let pod = Pod {
@@ -138,9 +30,10 @@ impl Sim {
                     built_from: self.cluster.desired.built_from.clone(),
                     since: self.now,
                     deleting: None,
-                    terminating_turns: 0,
+                    terminating_steps: 0,
                     last_run: None,
                     process: None,
+                    exit_unreported: false,
                 };
                 self.pods.entry(node.clone()).or_insert(pod);
             }
@@ -155,66 +48,74 @@ impl Sim {
                 }
             }
             Action::DeletePvc { node, uid } => {
-                if let Some(claim) = self.claims.get_mut(node).filter(|claim| claim.uid == *uid) {
-                    claim.deleting = true;
+                if let Some(pvc) = self.pvcs.get_mut(node).filter(|pvc| pvc.uid == *uid) {
+                    pvc.deleting = true;
                 }
             }
             Action::ExpandPvc { node, bytes } => {
-                self.claims.get_mut(node).expect("it was seen").bytes = *bytes;
+                self.pvcs
+                    .get_mut(node)
+                    .expect("the planner observed this PVC")
+                    .bytes = *bytes;
             }
             Action::OwnPvc { node } => {
-                self.claims.get_mut(node).expect("it was seen").owned = true;
+                self.pvcs
+                    .get_mut(node)
+                    .expect("the planner observed this PVC")
+                    .owned = true;
             }
             Action::RetainPvcs { nodes } => {
                 let mut changed = false;
                 for node in nodes {
-                    let claim = self.claims.get_mut(node).expect("it was seen");
-                    changed |= std::mem::take(&mut claim.owned);
+                    let pvc = self
+                        .pvcs
+                        .get_mut(node)
+                        .expect("the planner observed this PVC");
+                    changed |= std::mem::take(&mut pvc.owned);
                 }
                 return changed;
             }
             Action::LabelPod { .. } | Action::Release => return false,
-            hot => unreachable!("{hot} is hot"),
+            other => unreachable!("{other} is executed by the caller"),
         }
         true
     }
 
-    /// Time passes for kubelets, the scheduler and the nodes; whether pods came or went.
-    pub(super) fn live(&mut self) -> bool {
-        let ended = self.end_pods();
+    /// Lets the scheduler and kubelets act once. Returns whether any pod or PVC changed.
+    pub(super) fn run_kubelets(&mut self) -> bool {
+        let terminated = self.terminate_pods();
         let gone: Vec<String> = self
-            .claims
+            .pvcs
             .iter()
-            .filter(|(name, claim)| claim.deleting && !self.pods.contains_key(*name))
+            .filter(|(name, pvc)| pvc.deleting && !self.pods.contains_key(*name))
             .map(|(name, _)| name.clone())
             .collect();
         for name in &gone {
-            if let Some(volume) = self.claims.remove(name).and_then(|claim| claim.volume) {
+            if let Some(volume) = self.pvcs.remove(name).and_then(|pvc| pvc.volume) {
                 self.volumes.remove(&volume);
             }
         }
         let started = self.start_pods();
-        self.write();
-        ended || started || !gone.is_empty()
+        terminated || started || !gone.is_empty()
     }
 
-    fn end_pods(&mut self) -> bool {
+    fn terminate_pods(&mut self) -> bool {
         let names: Vec<String> = self.pods.keys().cloned().collect();
         let mut changed = false;
         for name in names {
             let leads = matches!(self.role(&name), NodeRole::Primary | NodeRole::SteppedDown);
-            let away = self.pods[&name]
+            let down = self.pods[&name]
                 .host
                 .as_ref()
-                .is_some_and(|host| matches!(self.hosts[host], Host::Away(_) | Host::Gone(_)));
-            let pod = self.pods.get_mut(&name).expect("just listed");
-            if pod.deleting.is_none() || away {
+                .is_some_and(|host| matches!(self.hosts[host], Host::Down(_) | Host::Gone(_)));
+            let pod = self.pods.get_mut(&name).expect("the pod exists");
+            if pod.deleting.is_none() || down {
                 continue;
             }
-            pod.terminating_turns += 1;
+            pod.terminating_steps += 1;
             changed = true;
-            // A primary waits for its successor.
-            if !leads || pod.terminating_turns > HANDOVER_TURNS {
+            // A terminating primary waits for its successor.
+            if !leads || pod.terminating_steps > SWITCHOVER_STEPS {
                 self.pods.remove(&name);
             }
         }
@@ -225,37 +126,44 @@ impl Sim {
         let names: Vec<String> = self.pods.keys().cloned().collect();
         let mut changed = false;
         for name in names {
-            let pod = &self.pods[&name];
-            let startable = pod.deleting.is_none()
-                && pod.process.is_none()
-                && !self.refuses_to_start(&name)
-                && !self.broken.contains(&pod.built_from);
-            let claim = self.claims.get(&name).filter(|c| !c.deleting && !c.lost);
-            let (true, Some(claim)) = (startable, claim) else {
-                continue;
-            };
-            let home = claim
-                .volume
-                .as_ref()
-                .and_then(|v| self.volumes[v].host.clone());
-            let host = match (pod.host.clone(), home) {
-                (Some(host), _) => Some(host),
-                (None, Some(home)) => (self.hosts[&home] == Host::Ready).then_some(home),
-                (None, None) => self.free_host(),
-            };
-            let Some(host) = host else { continue };
-            if matches!(self.hosts[&host], Host::Away(_) | Host::Gone(_)) {
-                continue;
-            }
-            self.start(&name, host);
-            changed = true;
+            changed |= self.try_start(&name);
         }
         changed
     }
 
-    /// Its container has found the volume of another cluster, and ended.
+    /// Schedules a pod and starts its container if possible. Returns whether it started.
+    pub(super) fn try_start(&mut self, name: &str) -> bool {
+        let Some(pod) = self.pods.get(name) else {
+            return false;
+        };
+        let startable = pod.deleting.is_none()
+            && pod.process.is_none()
+            && !self.refuses_to_start(name)
+            && !self.broken.contains(&pod.built_from);
+        let pvc = self.pvcs.get(name).filter(|c| !c.deleting && !c.lost);
+        let (true, Some(pvc)) = (startable, pvc) else {
+            return false;
+        };
+        let home = pvc
+            .volume
+            .as_ref()
+            .and_then(|v| self.volumes[v].host.clone());
+        let host = match (pod.host.clone(), home) {
+            (Some(host), _) => Some(host),
+            (None, Some(home)) => (self.hosts[&home] == Host::Ready).then_some(home),
+            (None, None) => self.free_host(),
+        };
+        let Some(host) = host else { return false };
+        if matches!(self.hosts[&host], Host::Down(_) | Host::Gone(_)) {
+            return false;
+        }
+        self.start(name, host);
+        true
+    }
+
+    /// Whether the container exited because its volume belongs to another cluster.
     pub(super) fn refuses_to_start(&self, name: &str) -> bool {
-        let volume = self.claims.get(name).and_then(|c| c.volume.as_ref());
+        let volume = self.pvcs.get(name).and_then(|c| c.volume.as_ref());
         let volume = volume.and_then(|volume| self.volumes.get(volume));
         let tried = self
             .pods
@@ -268,8 +176,8 @@ impl Sim {
         let number = self.next_number();
         let cluster = self.cluster.id.0.clone();
         let local = self.local_volumes.then(|| host.clone());
-        let claim = self.claims.get_mut(name).expect("it has a claim");
-        let volume = claim
+        let pvc = self.pvcs.get_mut(name).expect("the node has a PVC");
+        let volume = pvc
             .volume
             .get_or_insert_with(|| format!("{number:016x}"))
             .clone();
@@ -278,9 +186,10 @@ impl Sim {
             host: local,
             ..Volume::default()
         });
-        let pod = self.pods.get_mut(name).expect("it was listed");
+        let pod = self.pods.get_mut(name).expect("the pod exists");
         pod.host = Some(host);
         pod.last_run = Some(number);
+        pod.exit_unreported = false;
         pod.process = Some(Process {
             run: number,
             adopted_by_this_run: false,
@@ -293,7 +202,7 @@ impl Sim {
         }
     }
 
-    /// The first ready host without a pod of the cluster.
+    /// The first ready host that runs no pod of the cluster.
     pub(super) fn free_host(&self) -> Option<String> {
         let used = |host: &String| {
             self.pods
@@ -306,70 +215,7 @@ impl Sim {
             .map(|(name, _)| name.clone())
     }
 
-    /// Every primary that may acknowledges a write, if all it waits for take it; followers catch up.
-    fn write(&mut self) {
-        let mut went = false;
-        let names: Vec<String> = self.pods.keys().cloned().collect();
-        for name in names {
-            if self.role(&name) != NodeRole::Primary {
-                continue;
-            }
-            let primary = self.id(&name).expect("it leads");
-            let view = self
-                .disk(&name)
-                .and_then(|disk| disk.adopted.clone())
-                .expect("it leads");
-            let waited = self.waits_for(&primary);
-            let has = self.disk(&name).expect("it leads").has;
-            let followers: Vec<NodeId> = self
-                .claims
-                .keys()
-                .filter_map(|name| self.id(name))
-                .filter(|node| self.linked(&primary, node))
-                .collect();
-            let acknowledges =
-                |node: &NodeId| followers.contains(node) && !self.unheard.contains_key(&node.name);
-            let complete: Vec<NodeId> =
-                waited.iter().filter(|n| acknowledges(n)).cloned().collect();
-            let all = complete.len() == waited.len();
-            let next = if view.can_acknowledge() && all {
-                assert_eq!(
-                    has, self.acknowledged,
-                    "{name} acknowledges without having everything:\n{}",
-                    self.text
-                );
-                went = true;
-                self.acknowledged += 1;
-                self.acknowledged
-            } else {
-                has
-            };
-            for node in followers.iter().chain([&primary]) {
-                let has = &mut self.volumes.get_mut(&node.volume.0).expect("it runs").has;
-                *has = next;
-            }
-            let process = self.running(&name);
-            process.completed.extend(complete);
-        }
-        if went {
-            self.writes.0 += 1;
-        } else {
-            self.writes.1 += 1;
-        }
-    }
-
-    /// The volumes that hold every acknowledged write.
-    pub(super) fn copies(&self) -> usize {
-        self.volumes
-            .values()
-            .filter(|volume| volume.has == self.acknowledged && volume.adopted.is_some())
-            .count()
-    }
-
-    pub(super) fn pass(&mut self, millis: u64) {
-        self.now = self
-            .now
-            .plus(standby_core::Micros::from_millis(millis))
-            .plus(TURN);
+    pub(super) fn advance(&mut self, millis: u64) {
+        self.now = self.now.plus(Micros::from_millis(millis)).plus(STEP);
     }
 }

@@ -1,8 +1,8 @@
-//! Whatever people and fate do, in any order: never two nodes are taken at once, never is a claim
-//! deleted that the view names as complete, nothing that was acknowledged is lost; and when they stop,
-//! the cluster becomes what was asked for.
+//! Random sequences of lifecycle operations. At most one node is disrupted at a time, no PVC of a
+//! complete node is deleted, no acknowledged write is lost, and the cluster converges to its spec.
 
 use proptest::prelude::*;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::plan::Phase;
 
 use super::{Host, Sim};
@@ -21,7 +21,7 @@ enum Event {
     Hibernate(bool),
     Window(bool),
     NewOperator,
-    Looks(u8),
+    Steps(u8),
 }
 
 fn event() -> impl Strategy<Value = Event> {
@@ -39,33 +39,33 @@ fn event() -> impl Strategy<Value = Event> {
         1 => any::<bool>().prop_map(Event::Hibernate),
         1 => any::<bool>().prop_map(Event::Window),
         1 => Just(Event::NewOperator),
-        8 => (1..12_u8).prop_map(Event::Looks),
+        8 => (1..12_u8).prop_map(Event::Steps),
     ]
 }
 
-fn happen(sim: &mut Sim, event: &Event) {
-    sim.say(&format!("{event:?}"));
+fn apply_event(sim: &mut Sim, event: &Event) {
+    sim.note(&format!("{event:?}"));
     let pod = |serial: &u32| format!("db-{serial}");
     match event {
-        Event::Template(word) => sim.template(&format!("template-{word}")),
-        Event::Broken(word) => {
-            sim.broken = [format!("template-{word}")].into();
+        Event::Template(hash) => sim.set_spec_hash(&format!("template-{hash}")),
+        Event::Broken(hash) => {
+            sim.broken = [format!("template-{hash}")].into();
         }
         Event::Scale(instances) => sim.scale(*instances),
         Event::DeletePod(serial) => sim.delete_pod(&pod(serial)),
-        // Whoever deletes the last copy has deleted it.
+        // Never delete the last copy: no operator could recover from that.
         Event::DeletePvc(serial) => {
             let name = pod(serial);
-            let view = sim.recorded.as_ref().expect("it has a view");
+            let view = sim.recorded.as_ref().expect("a view is recorded");
             let others = view.complete.iter().filter(|node| node.name != name);
-            let ending = sim.claims.values().any(|claim| claim.deleting);
-            if !ending
+            let deleting = sim.pvcs.values().any(|pvc| pvc.deleting);
+            if !deleting
                 && others
                     .filter(|node| sim.id(&node.name).as_ref() == Some(*node))
                     .count()
                     >= 1
             {
-                sim.delete_claim(&name);
+                sim.delete_pvc(&name);
             }
         }
         Event::Crash(serial) => sim.crash(&pod(serial)),
@@ -73,15 +73,15 @@ fn happen(sim: &mut Sim, event: &Event) {
         Event::Uncordon(host) => sim.host(&format!("host-{host}"), |_| Host::Ready),
         Event::Restart(serial) => {
             if sim.pods.contains_key(&pod(serial)) {
-                sim.order_restart(&[&pod(serial)]);
+                sim.request_restart(&[&pod(serial)]);
             }
         }
-        Event::Hibernate(asleep) => sim.cluster.hibernated = *asleep,
-        Event::Window(open) => sim.window(*open),
-        Event::NewOperator => sim.memory = standby_operator_core::memory::Tracker::default(),
-        Event::Looks(times) => {
+        Event::Hibernate(hibernated) => sim.cluster.hibernated = *hibernated,
+        Event::Window(open) => sim.set_window(*open),
+        Event::NewOperator => sim.tracker = Tracker::default(),
+        Event::Steps(times) => {
             for _ in 0..*times {
-                sim.turn();
+                sim.step();
             }
         }
     }
@@ -91,20 +91,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_at_most_one_node_is_taken_and_all_becomes_as_asked_for(
+    fn any_sequence_disrupts_one_node_at_a_time_and_converges(
         instances in 2..=4_u32,
         events in prop::collection::vec(event(), 0..40),
     ) {
         let mut sim = Sim::new(instances);
         for event in &events {
-            happen(&mut sim, event);
+            apply_event(&mut sim, event);
         }
-        sim.say("everything ends");
+        sim.note("the disruptions end");
         sim.broken.clear();
-        // A pair whose claim was deleted needs a third node to replace it.
+        // A two-node cluster whose PVC was deleted needs a third node to replace it.
         sim.scale(4);
         sim.cluster.hibernated = false;
-        sim.window(true);
+        sim.set_window(true);
         for serial in 1..=5 {
             sim.host(&format!("host-{serial}"), |_| Host::Ready);
         }
@@ -113,6 +113,6 @@ proptest! {
         let wanted = sim.cluster.desired.built_from.clone();
         prop_assert!(sim.pods.values().all(|pod| pod.built_from == wanted), "{}", sim.text);
         prop_assert_eq!(sim.pods.len(), sim.cluster.wanted.len(), "{}", sim.text);
-        prop_assert_eq!(sim.claims.len(), sim.cluster.wanted.len(), "{}", sim.text);
+        prop_assert_eq!(sim.pvcs.len(), sim.cluster.wanted.len(), "{}", sim.text);
     }
 }

@@ -1,15 +1,17 @@
-//! A small Kubernetes with nodes that behave, for replays: plan, carry out, let time pass, plan again,
-//! until nothing changes any more. What the operator does and says on the way is kept as text.
+//! Replay tests: the real planner drives a small simulated Kubernetes with simplified nodes.
 //!
-//! Unlike [`super::world`], which is about views under faults, this one has pods, claims, volumes and
-//! hosts that come and go.
+//! Each step plans, executes the plan and advances time. `scenarios` and `rollouts` compare the
+//! resulting transcripts with snapshots. `lifecycle` and `faults` check invariants over random and
+//! exhaustive schedules.
 
-mod events;
+mod faults;
+mod inputs;
 mod kubernetes;
-mod property;
+mod lifecycle;
+mod nodes;
+mod observation;
+mod rollouts;
 mod scenarios;
-mod seen;
-mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -17,21 +19,21 @@ use std::fmt::Write as _;
 use standby_core::{Micros, NodeId, View};
 use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::ClusterFacts;
-use standby_operator_core::plan::{Action, Phase, Plan, check_record, plan};
+use standby_operator_core::plan::{Action, Phase, Plan, RolloutStep, check_record, plan};
 
 use crate::support as fixtures;
 
-/// Between two looks of the operator.
-const TURN: Micros = Micros::from_millis(1_500);
-/// A transition that has not ended after so many looks never does.
-const TURNS_MAX: usize = 120;
-/// A plan that has not changed for so many looks, long enough for every limit but the longest, is
-/// the last one.
-const STILL_TURNS: usize = 12;
-/// What a terminating primary waits for a successor, in looks.
-const HANDOVER_TURNS: u32 = 6;
+/// The simulated time between two reconciles.
+const STEP: Micros = Micros::from_millis(1_500);
+/// A cluster that has not settled after this many steps never will.
+const STEPS_MAX: usize = 120;
+/// A cluster has settled after this many steps without a change. That outlasts all but the longest
+/// timeouts.
+const SETTLED_STEPS: usize = 12;
+/// The number of steps that a terminating primary waits for a successor.
+const SWITCHOVER_STEPS: u32 = 6;
 
-/// A running process.
+/// The in-memory state of a running node.
 #[derive(Clone, Debug)]
 struct Process {
     run: u32,
@@ -48,31 +50,34 @@ struct Pod {
     built_from: String,
     since: Micros,
     deleting: Option<Micros>,
-    terminating_turns: u32,
-    /// The number of its last container.
+    terminating_steps: u32,
+    /// The run number of its most recent container.
     last_run: Option<u32>,
     process: Option<Process>,
+    /// The container has exited, but the kubelet has not reported that yet.
+    exit_unreported: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Claim {
+struct Pvc {
     uid: String,
     volume: Option<String>,
     deleting: bool,
     lost: bool,
     owned: bool,
     bytes: u64,
-    /// The resource that it was made for.
-    resource: u32,
+    /// The incarnation of the cluster that it was created for.
+    incarnation: u32,
 }
 
-/// What is on a disk.
+/// The contents of a volume.
 #[derive(Clone, Debug, Default)]
 struct Volume {
     adopted: Option<View>,
-    has: u64,
+    /// The number of acknowledged writes that it holds.
+    entries: u64,
     cluster: String,
-    /// The only host it can be used on.
+    /// The only host that can attach it, for a local volume.
     host: Option<String>,
 }
 
@@ -80,50 +85,58 @@ struct Volume {
 enum Host {
     Ready,
     Cordoned,
-    Away(Micros),
+    Down(Micros),
     Gone(Micros),
 }
 
-/// Everything there is.
+/// The simulated cluster, the operator's state and the transcript so far.
 #[derive(Clone, Debug)]
 struct Sim {
     cluster: ClusterFacts,
     recorded: Option<View>,
     pods: BTreeMap<String, Pod>,
-    claims: BTreeMap<String, Claim>,
+    pvcs: BTreeMap<String, Pvc>,
     volumes: BTreeMap<String, Volume>,
     hosts: BTreeMap<String, Host>,
-    /// Pods built from these never start.
+    /// Pods with these spec hashes never start.
     broken: BTreeSet<String>,
-    /// From these the primary hears nothing, and since when. They hear it.
-    unheard: BTreeMap<String, Micros>,
-    /// Volumes are tied to the host they were made on.
+    /// The nodes whose messages do not reach the primary, and since when. The other direction
+    /// works.
+    muted: BTreeMap<String, Micros>,
+    /// Whether new volumes are tied to the host they were created on.
     local_volumes: bool,
+    /// The nodes that the operator cannot reach.
+    partitioned: BTreeSet<String>,
+    /// Whether a node receives entries only while the primary waits for it.
+    replicas_lag: bool,
+    /// The number of acknowledged writes.
     acknowledged: u64,
-    /// Looks at which a write could be acknowledged, and at which none could.
+    /// The number of steps in which a write succeeded, and in which writes were blocked.
     writes: (usize, usize),
-    memory: Tracker,
+    tracker: Tracker,
     now: Micros,
-    made: u32,
-    announced: Option<String>,
+    /// The source of UIDs, volume IDs and run numbers.
+    counter: u32,
+    published: Option<String>,
     text: String,
+    /// The transcript of the most recent plan.
     last: String,
-    /// How many resources of this name there were before.
-    resource: u32,
+    /// The number of earlier clusters with the same name.
+    incarnation: u32,
 }
 
 impl Sim {
-    /// A cluster that works, with room for more.
+    /// A healthy cluster on five hosts.
     fn new(instances: u32) -> Self {
-        let mut sim = Self::begin(instances, 5);
+        let mut sim = Self::create(instances, 5);
         sim.settle();
         sim.text.clear();
         sim.writes = (0, 0);
         sim
     }
 
-    /// A resource that was just made, and so many hosts.
-    fn begin(instances: u32, hosts: u32) -> Self {
+    /// A newly created cluster without pods.
+    fn create(instances: u32, hosts: u32) -> Self {
         let mut cluster = fixtures::cluster_facts();
         cluster.wanted = (1..=instances)
             .map(|serial| format!("db-{serial}"))
@@ -134,82 +147,95 @@ impl Sim {
             cluster,
             recorded: None,
             pods: BTreeMap::new(),
-            claims: BTreeMap::new(),
+            pvcs: BTreeMap::new(),
             volumes: BTreeMap::new(),
             hosts: (1..=hosts)
                 .map(|n| (format!("host-{n}"), Host::Ready))
                 .collect(),
             broken: BTreeSet::new(),
-            unheard: BTreeMap::new(),
+            muted: BTreeMap::new(),
             local_volumes: false,
+            partitioned: BTreeSet::new(),
+            replicas_lag: false,
             acknowledged: 0,
             writes: (0, 0),
-            memory: Tracker::default(),
+            tracker: Tracker::default(),
             now: Micros::from_millis(100_000),
-            made: 0,
-            announced: None,
+            counter: 0,
+            published: None,
             text: String::new(),
             last: String::new(),
-            resource: 0,
+            incarnation: 0,
         }
     }
 
     fn next_number(&mut self) -> u32 {
-        self.made += 1;
-        self.made
+        self.counter += 1;
+        self.counter
     }
 
-    /// Says in the text what a person, or fate, does.
-    fn say(&mut self, what: &str) {
-        writeln!(self.text, "== {what}").expect("a text");
+    /// Adds a heading for a user action or fault to the transcript.
+    fn note(&mut self, what: &str) {
+        writeln!(self.text, "== {what}").expect("write to a string");
         self.last.clear();
     }
 
-    /// Looks until nothing changes any more; the last phase.
+    /// Steps until nothing changes any more, and returns the final phase.
     fn settle(&mut self) -> Phase {
-        let mut still = 0;
-        for _ in 0..TURNS_MAX {
-            let (phase, changed) = self.turn();
-            still = if changed { 0 } else { still + 1 };
-            if still >= STILL_TURNS {
+        let mut unchanged = 0;
+        for _ in 0..STEPS_MAX {
+            let (phase, changed) = self.step();
+            unchanged = if changed { 0 } else { unchanged + 1 };
+            if unchanged >= SETTLED_STEPS {
                 return phase;
             }
         }
-        panic!("it never ends:\n{}", self.text);
+        panic!("the cluster never settles:\n{}", self.text);
     }
 
-    /// One look of the operator, and then time passes. Whether anything was done or said anew.
-    fn turn(&mut self) -> (Phase, bool) {
-        self.now = self.now.plus(TURN);
+    /// Reconciles once, then lets Kubernetes and the nodes act. Returns the phase and whether
+    /// anything changed.
+    fn step(&mut self) -> (Phase, bool) {
+        let (phase, reconciled) = self.reconcile();
+        let pods_changed = self.run_kubelets();
+        self.write();
+        (phase, reconciled || pods_changed)
+    }
+
+    /// Advances time, then plans and executes the plan. Returns the phase and whether anything
+    /// changed.
+    fn reconcile(&mut self) -> (Phase, bool) {
+        self.now = self.now.plus(STEP);
         let observation = self.observe();
-        self.memory.observe(&observation, self.now);
-        let plan = plan(&observation, &mut self.memory, self.now);
-        let told = self.tell(&plan);
+        self.tracker.observe(&observation, self.now);
+        let plan = plan(&observation, &mut self.tracker, self.now);
+        let transcribed = self.transcribe(&plan);
         self.check(&plan);
-        let did = self.carry_out(&plan);
-        let lived = self.live();
-        (plan.phase, told || did || lived)
+        let executed = self.execute(&plan);
+        (plan.phase, transcribed || executed)
     }
 
-    /// Adds to the text what is new in a plan. Roles in labels are left out.
-    fn tell(&mut self, plan: &Plan) -> bool {
+    /// Adds a plan to the transcript unless it repeats the previous one. View pushes and role
+    /// labels are omitted.
+    fn transcribe(&mut self, plan: &Plan) -> bool {
         let mut text = format!("{}: {}\n", plan.phase, plan.why);
         for planned in &plan.actions {
             match &planned.action {
                 Action::PushView { .. } | Action::LabelPod { .. } => continue,
-                Action::PublishEndpoint { node, .. } if self.announced.as_ref() == Some(node) => {
+                Action::PublishEndpoint { node, .. } if self.published.as_ref() == Some(node) => {
                     continue;
                 }
-                Action::WithdrawEndpoint if self.announced.is_none() => continue,
+                Action::WithdrawEndpoint if self.published.is_none() => continue,
                 _ => {}
             }
-            writeln!(text, "- {}\n    because {}", planned.action, planned.why).expect("a text");
+            writeln!(text, "- {}\n    because {}", planned.action, planned.why)
+                .expect("write to a string");
         }
         for notice in plan.notices.iter().filter(|notice| notice.warning) {
-            writeln!(text, "! {}: {}", notice.reason, notice.message).expect("a text");
+            writeln!(text, "! {}: {}", notice.reason, notice.message).expect("write to a string");
         }
-        if let standby_operator_core::plan::RolloutStep::Waiting { left, why, .. } = &plan.rollout {
-            writeln!(text, "~ {left} to be replaced: {why}").expect("a text");
+        if let RolloutStep::Waiting { left, why, .. } = &plan.rollout {
+            writeln!(text, "~ {left} to be replaced: {why}").expect("write to a string");
         }
         let new = text != self.last;
         if new {
@@ -219,78 +245,86 @@ impl Sim {
         new
     }
 
-    /// What must hold of every plan.
+    /// Checks the invariants of every plan.
     fn check(&self, plan: &Plan) {
         let running = |name: &String| {
             self.pods
                 .get(name)
                 .is_some_and(|pod| pod.deleting.is_none() && pod.process.is_some())
         };
-        let mut taken = BTreeSet::new();
+        let mut disrupted = BTreeSet::new();
         for planned in &plan.actions {
             match &planned.action {
                 Action::DeletePvc { node, .. } => {
                     let view = self
                         .recorded
                         .as_ref()
-                        .expect("no claim goes without a view");
+                        .expect("no PVC is deleted without a view");
                     assert!(
                         view.complete.iter().all(|complete| complete.name != *node),
-                        "the claim of {node} may hold what no other has:\n{plan}\n{}",
+                        "the PVC of {node} may hold the only copy of a write:\n{plan}\n{}",
                         self.text
                     );
                 }
                 Action::DeletePod { node, .. } if running(node) => {
-                    taken.insert(node.clone());
+                    disrupted.insert(node.clone());
                 }
                 _ => {}
             }
         }
         let wanted = &self.cluster.wanted;
-        let asleep = self.cluster.hibernated || self.cluster.deleting;
-        let taken_wanted = taken.iter().filter(|name| wanted.contains(name)).count();
+        let shutting_down = self.cluster.hibernated || self.cluster.deleting;
+        let disrupted_wanted = disrupted
+            .iter()
+            .filter(|name| wanted.contains(name))
+            .count();
         let other_down = wanted
             .iter()
-            .filter(|name| !taken.contains(*name) && !running(name))
+            .filter(|name| !disrupted.contains(*name) && !running(name))
             .count();
         assert!(
-            asleep || taken_wanted <= 1,
-            "two nodes are taken at once:\n{plan}\n{}",
+            shutting_down || disrupted_wanted <= 1,
+            "two nodes are disrupted at once:\n{plan}\n{}",
             self.text
         );
-        // A pod that works is taken only from a cluster in which all the others run. What a fault has
-        // taken away may be a replica when the one that is replaced does not work either.
-        let works = taken
+        // A working pod may be deleted only while all other pods are running. A pod that does not
+        // work may be replaced even if another is down.
+        let works = disrupted
             .iter()
             .any(|name| wanted.contains(name) && self.follows_or_leads(name));
         assert!(
-            asleep || !works || other_down == 0,
-            "a node that works is taken while another is away:\n{plan}\n{}",
+            shutting_down || !works || other_down == 0,
+            "a working node is disrupted while another is down:\n{plan}\n{}",
             self.text
         );
     }
 
-    /// Carries a plan out; whether anything changed.
-    fn carry_out(&mut self, plan: &Plan) -> bool {
+    /// Executes a plan. Returns whether anything changed.
+    fn execute(&mut self, plan: &Plan) -> bool {
         let mut changed = false;
         for planned in &plan.actions {
             match &planned.action {
                 Action::RecordView { next, precondition } => {
-                    check_record(precondition, next).expect("every recorded view obeys the rules");
+                    check_record(precondition, next).expect("the recorded view is valid");
+                    if let Some(recorded) = &self.recorded {
+                        recorded
+                            .check_successor(next)
+                            .expect("no view needs an approval");
+                    }
                     self.recorded = Some(next.clone());
                     self.cluster.had_view = true;
-                    self.memory.view_recorded(next, self.now);
+                    self.tracker.view_recorded(next, self.now);
                     return true;
                 }
                 Action::PushView { await_nodes, .. } => self.push(await_nodes),
                 Action::StepDown { node, epoch } => self.step_down(node, *epoch),
                 Action::PublishEndpoint { node, .. } => {
-                    changed |= self.announced.as_ref() != Some(node);
-                    self.announced = Some(node.clone());
+                    changed |= self.published.as_ref() != Some(node);
+                    self.published = Some(node.clone());
                 }
                 Action::WithdrawEndpoint => {
-                    changed |= self.announced.is_some();
-                    self.announced = None;
+                    changed |= self.published.is_some();
+                    self.published = None;
                 }
                 other => changed |= self.apply(other),
             }
@@ -298,11 +332,11 @@ impl Sim {
         changed
     }
 
-    /// The text so far, with what it cost the writers.
-    fn story(&self) -> String {
-        let (went, waited) = self.writes;
+    /// The transcript, followed by the write availability.
+    fn transcript(&self) -> String {
+        let (succeeded, waited) = self.writes;
         format!(
-            "{}== writes went at {went} looks and waited at {waited}\n",
+            "{}== writes went at {succeeded} looks and waited at {waited}\n",
             self.text
         )
     }

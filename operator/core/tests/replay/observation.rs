@@ -1,4 +1,4 @@
-//! What the operator sees of the simulated Kubernetes and its nodes.
+//! Builds the operator's observation of the simulated cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use standby_operator_core::observe::{
     PrimaryLink, PvcFacts, Recorded, Stream,
 };
 
-use super::{Claim, Host, Pod, Process, Sim};
+use super::{Host, Pod, Process, Pvc, Sim};
 use crate::support as fixtures;
 
 impl Sim {
     pub(super) fn observe(&self) -> Observation {
         let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
-        for (name, claim) in &self.claims {
+        for (name, pvc) in &self.pvcs {
             let facts = nodes.entry(name.clone()).or_default();
-            facts.pvc = Some(self.claim_facts(claim));
-            facts.pvc_created_for_cluster = claim.resource == self.resource;
+            facts.pvc = Some(self.pvc_facts(pvc));
+            facts.pvc_created_for_cluster = pvc.incarnation == self.incarnation;
         }
         for (name, pod) in &self.pods {
             let facts = nodes.entry(name.clone()).or_default();
@@ -29,14 +29,15 @@ impl Sim {
                 .as_ref()
                 .map_or(HostFacts::Unknown, |host| host_facts(self.hosts[host]));
             facts.pod = Some(self.pod_facts(name, pod));
-            facts.stream = match (self.process(name), &pod.host) {
+            let process = self
+                .process(name)
+                .filter(|_| !self.partitioned.contains(name));
+            facts.stream = match (process, &pod.host) {
                 (Some(_), _) => Stream::Alive,
                 (None, Some(_)) => Stream::Lost(Loss::Refused),
                 (None, None) => Stream::None,
             };
-            facts.report = self
-                .process(name)
-                .map(|process| self.report(name, pod, process));
+            facts.report = process.map(|process| self.report(name, pod, process));
         }
         Observation {
             cluster: self.cluster.clone(),
@@ -50,16 +51,16 @@ impl Sim {
         }
     }
 
-    fn claim_facts(&self, claim: &Claim) -> PvcFacts {
-        let volume = claim
+    fn pvc_facts(&self, pvc: &Pvc) -> PvcFacts {
+        let volume = pvc
             .volume
             .as_ref()
             .and_then(|volume| self.volumes.get(volume));
         let bound = volume.and_then(|volume| volume.host.clone());
         PvcFacts {
-            uid: claim.uid.clone(),
-            deleting: claim.deleting,
-            owned: claim.owned,
+            uid: pvc.uid.clone(),
+            deleting: pvc.deleting,
+            owned: pvc.owned,
             volume: None,
             topology_known: true,
             volume_host: bound
@@ -67,8 +68,8 @@ impl Sim {
                 .map_or(HostFacts::Unknown, |host| host_facts(self.hosts[host])),
             schedulable_elsewhere: self.free_host().is_some(),
             bound_to_host: bound,
-            lost: claim.lost,
-            requested_bytes: claim.bytes,
+            lost: pvc.lost,
+            requested_bytes: pvc.bytes,
             expandable: Some(true),
             resize_pending_since: None,
         }
@@ -98,14 +99,14 @@ impl Sim {
         }
     }
 
-    /// As the kubelet last said: one that is away says nothing of the end of its containers.
+    /// The container status that the kubelet last reported. It is stale if the host is down.
     fn container(&self, name: &str, pod: &Pod) -> Container {
         let (Some(host), Some(run)) = (&pod.host, pod.last_run) else {
             return Container::default();
         };
         let id = format!("c-{run}");
-        let away = matches!(self.hosts[host], Host::Away(_) | Host::Gone(_));
-        if away || pod.process.is_some() {
+        let down = matches!(self.hosts[host], Host::Down(_) | Host::Gone(_));
+        if down || pod.exit_unreported || pod.process.is_some() {
             return Container {
                 running: Some(id),
                 ..Container::default()
@@ -125,19 +126,15 @@ impl Sim {
     }
 
     fn report(&self, name: &str, pod: &Pod, process: &Process) -> NodeReport {
-        let node = self.id(name).expect("a process has a volume");
-        let disk = self.disk(name).expect("a process has a volume");
+        let node = self.id(name).expect("a running node has a volume");
+        let disk = self.disk(name).expect("a running node has a volume");
         let view = disk.adopted.as_ref();
         let role = self.role(name);
         let serves = role == NodeRole::Primary && view.is_some_and(View::can_acknowledge);
         let link = view
             .filter(|_| role == NodeRole::Follower)
             .map(|view| PrimaryLink {
-                state: if self.linked(&view.primary, &node) {
-                    LinkState::Up
-                } else {
-                    LinkState::Refused
-                },
+                state: self.link_state(&view.primary, &node),
                 ..PrimaryLink::default()
             });
         let leads = matches!(role, NodeRole::Primary | NodeRole::SteppedDown);
@@ -146,8 +143,11 @@ impl Sim {
             cluster_id: ClusterId(disk.cluster.clone()),
             run: format!("run-{}", process.run),
             role,
-            last: Position::new(view.map_or(Epoch(1), |view| view.epoch), Index(disk.has)),
-            durable: Index(disk.has),
+            last: Position::new(
+                view.map_or(Epoch(1), |view| view.epoch),
+                Index(disk.entries),
+            ),
+            durable: Index(disk.entries),
             serving: serves,
             drained: role == NodeRole::SteppedDown
                 && view.is_some_and(|v| v.synchronous.iter().all(|n| self.linked(&node, n))),
@@ -159,19 +159,29 @@ impl Sim {
         }
     }
 
+    fn link_state(&self, primary: &NodeId, follower: &NodeId) -> LinkState {
+        if self.process(&primary.name).is_none() {
+            LinkState::Refused
+        } else if self.linked(primary, follower) && self.role(&primary.name) == NodeRole::Primary {
+            LinkState::Up
+        } else {
+            LinkState::NotPrimary
+        }
+    }
+
     fn peers(&self, primary: &NodeId) -> Vec<Peer> {
-        let process = self.process(&primary.name).expect("it leads");
+        let process = self.process(&primary.name).expect("the node is primary");
         let waited = self.waits_for(primary);
-        self.claims
+        self.pvcs
             .keys()
             .filter_map(|name| self.id(name))
             .filter(|node| node != primary)
             .map(|node| Peer {
                 silent: self
-                    .unheard
+                    .muted
                     .get(&node.name)
                     .map_or(Micros(0), |at| self.now.since(*at)),
-                phi: if self.unheard.contains_key(&node.name) {
+                phi: if self.muted.contains_key(&node.name) {
                     40.0
                 } else {
                     0.0
@@ -186,11 +196,11 @@ impl Sim {
     }
 
     pub(super) fn waits_for(&self, primary: &NodeId) -> BTreeSet<NodeId> {
-        let process = self.process(&primary.name).expect("it leads");
+        let process = self.process(&primary.name).expect("the node is primary");
         let view = self
             .disk(&primary.name)
             .and_then(|disk| disk.adopted.as_ref());
-        let view = view.expect("it leads");
+        let view = view.expect("the node is primary");
         view.synchronous.union(&process.awaited).cloned().collect()
     }
 }
@@ -198,7 +208,7 @@ impl Sim {
 fn host_facts(host: Host) -> HostFacts {
     match host {
         Host::Ready | Host::Cordoned => HostFacts::Ready,
-        Host::Away(since) => HostFacts::NotReady(since),
+        Host::Down(since) => HostFacts::NotReady(since),
         Host::Gone(since) => HostFacts::Gone(since),
     }
 }

@@ -1,174 +1,90 @@
-//! Each transition step by step, as text. A change of a text is a change of what the operator does:
-//! look at it, then run with `STANDBY_REWRITE_GOLDEN=1`.
+//! Lifecycle scenarios, most of them with a transcript in `tests/snapshots/replay`. A changed
+//! transcript means that the operator decides or explains something differently.
 
-use standby_operator_core::plan::Phase;
+use standby_operator_core::limits::POD_STUCK_MS;
+use standby_operator_core::memory::Tracker;
+use standby_operator_core::plan::{Phase, plan};
 
 use super::{Host, Sim, Volume};
 use crate::support::assert_snapshot;
 
-fn assert_transcript(name: &str, sim: &Sim) {
-    assert_snapshot("replay", name, &sim.story());
+pub(super) fn assert_transcript(name: &str, sim: &Sim) {
+    assert_snapshot("replay", name, &sim.transcript());
 }
 
-fn settled(sim: &mut Sim, phase: Phase) {
-    let ended = sim.settle();
-    assert_eq!(ended, phase, "{}", sim.text);
+pub(super) fn settle_in(sim: &mut Sim, phase: Phase) {
+    assert_eq!(sim.settle(), phase, "{}", sim.text);
 }
 
-/// Every volume can be used only on the host it is on now.
+/// Ties every volume to the host that it is on now.
 fn bind_volumes(sim: &mut Sim) {
     sim.local_volumes = true;
-    let names: Vec<String> = sim.claims.keys().cloned().collect();
+    let names: Vec<String> = sim.pvcs.keys().cloned().collect();
     for name in &names {
-        let (host, volume) = (sim.host_of(name), sim.claims[name].volume.clone());
+        let (host, volume) = (sim.host_of(name), sim.pvcs[name].volume.clone());
         let volume = volume.and_then(|volume| sim.volumes.get_mut(&volume));
-        volume.expect("it runs").host = Some(host);
+        volume.expect("the node has a volume").host = Some(host);
     }
-}
-
-#[test]
-fn rolling_update_replaces_replicas_first_and_the_primary_last() {
-    let mut sim = Sim::new(3);
-    sim.say("the image changes");
-    sim.template("2");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_transcript("rollout_three_nodes", &sim);
-}
-
-#[test]
-fn five_nodes_are_updated_one_by_one() {
-    let mut sim = Sim::new(5);
-    sim.say("the image changes");
-    sim.template("2");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_transcript("rollout_five_nodes", &sim);
-}
-
-#[test]
-fn two_nodes_are_updated_without_a_spare_standby() {
-    let mut sim = Sim::new(2);
-    sim.say("the image changes");
-    sim.template("2");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_transcript("rollout_two_nodes", &sim);
-}
-
-#[test]
-fn single_node_is_updated_in_place() {
-    let mut sim = Sim::new(1);
-    sim.say("the image changes");
-    sim.template("2");
-    settled(&mut sim, Phase::Alone);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_transcript("rollout_single_node", &sim);
 }
 
 #[test]
 fn rolled_back_single_node_gets_a_new_epoch() {
     let mut sim = Sim::new(1);
-    sim.say("the volume is put back while the node is down");
-    sim.put_back("db-1");
-    settled(&mut sim, Phase::Alone);
+    sim.note("the volume is put back while the node is down");
+    sim.roll_back("db-1");
+    settle_in(&mut sim, Phase::Alone);
     assert_transcript("rolled_back_single_node", &sim);
 }
 
 #[test]
 fn standby_that_cannot_reach_the_primary_is_replaced_and_stays_a_replica() {
     let mut sim = Sim::new(3);
-    sim.say("nothing that db-2 sends arrives at db-1 any more");
+    sim.note("nothing that db-2 sends arrives at db-1 any more");
     sim.mute("db-2");
-    settled(&mut sim, Phase::Healthy);
-    sim.say("it arrives again");
-    sim.unheard.clear();
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("it arrives again");
+    sim.muted.clear();
+    settle_in(&mut sim, Phase::Healthy);
     assert_transcript("partition_standby", &sim);
 }
 
 #[test]
 fn standby_that_cannot_reach_the_primary_stays_without_a_replacement() {
     let mut sim = Sim::new(3);
-    sim.say("nothing that db-2 and db-3 send arrives at db-1 any more");
+    sim.note("nothing that db-2 and db-3 send arrives at db-1 any more");
     sim.mute("db-2");
     sim.mute("db-3");
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_transcript("partition_all_followers", &sim);
-}
-
-#[test]
-fn broken_image_stops_at_the_first_replica_until_it_is_fixed() {
-    let mut sim = Sim::new(3);
-    sim.say("an image that cannot be pulled");
-    sim.template("bad");
-    sim.broken.insert("bad".into());
-    settled(&mut sim, Phase::Healthy);
-    assert_eq!(
-        sim.pods.values().filter(|p| p.built_from == "bad").count(),
-        1
-    );
-    sim.say("the container of the standby ends, and starts again");
-    sim.crash("db-2");
-    settled(&mut sim, Phase::Healthy);
-    assert_ne!(sim.pods["db-2"].built_from, "bad", "{}", sim.text);
-    sim.say("five minutes later");
-    sim.pass(300_000);
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.text.contains("! RolloutStopped"), "{}", sim.text);
-    sim.say("an image that works");
-    sim.template("good");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "good"));
-    assert_transcript("rollout_broken_image", &sim);
-}
-
-#[test]
-fn rolling_update_waits_for_its_window_but_a_requested_restart_does_not() {
-    let mut sim = Sim::new(3);
-    sim.window(false);
-    sim.say("the image changes outside a maintenance window");
-    sim.template("2");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from != "2"));
-    sim.say("a person orders the restart of the primary and of db-3");
-    let primary = sim.primary();
-    sim.order_restart(&[&primary, "db-3"]);
-    settled(&mut sim, Phase::Healthy);
-    sim.say("the window opens");
-    sim.window(true);
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_transcript("rollout_maintenance_window", &sim);
 }
 
 #[test]
 fn cluster_scales_from_one_to_three_and_back() {
     let mut sim = Sim::new(1);
-    sim.say("kubectl scale --replicas=3");
+    sim.note("kubectl scale --replicas=3");
     sim.scale(3);
-    settled(&mut sim, Phase::Healthy);
-    sim.say("kubectl scale --replicas=1 with durability: Available");
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("kubectl scale --replicas=1 with durability: Available");
     sim.scale(1);
-    settled(&mut sim, Phase::Alone);
-    assert_eq!((sim.pods.len(), sim.claims.len()), (1, 1));
+    settle_in(&mut sim, Phase::Alone);
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (1, 1));
     assert_transcript("scale", &sim);
 }
 
 #[test]
 fn unschedulable_new_cluster_can_be_scaled_down() {
-    let mut sim = Sim::begin(3, 2);
-    settled(&mut sim, Phase::AwaitingNodes);
-    sim.say("kubectl scale --replicas=2");
+    let mut sim = Sim::create(3, 2);
+    settle_in(&mut sim, Phase::AwaitingNodes);
+    sim.note("kubectl scale --replicas=2");
     sim.scale(2);
-    settled(&mut sim, Phase::Healthy);
-    assert_eq!((sim.pods.len(), sim.claims.len()), (2, 2), "{}", sim.text);
+    settle_in(&mut sim, Phase::Healthy);
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (2, 2), "{}", sim.text);
 }
 
 #[test]
 fn surplus_primary_switches_over_before_it_is_removed() {
     let mut sim = Sim::new(3);
-    sim.say("db-1 and db-2 are restarted until db-3 leads");
+    sim.note("db-1 and db-2 are restarted until db-3 leads");
     for _ in 0..4 {
         if sim.primary() != "db-3" {
             let primary = sim.primary();
@@ -178,9 +94,9 @@ fn surplus_primary_switches_over_before_it_is_removed() {
     }
     sim.text.clear();
     let before = sim.primary();
-    sim.say(&format!("kubectl scale --replicas=1 while {before} leads"));
+    sim.note(&format!("kubectl scale --replicas=1 while {before} leads"));
     sim.scale(1);
-    settled(&mut sim, Phase::Alone);
+    settle_in(&mut sim, Phase::Alone);
     assert_eq!(sim.primary(), "db-1");
     assert_transcript("scale_down_primary", &sim);
 }
@@ -188,11 +104,11 @@ fn surplus_primary_switches_over_before_it_is_removed() {
 #[test]
 fn all_pvcs_can_be_deleted_at_once_without_loss() {
     let mut sim = Sim::new(3);
-    sim.say("kubectl delete pvc --all");
+    sim.note("kubectl delete pvc --all");
     for name in ["db-1", "db-2", "db-3"] {
-        sim.delete_claim(name);
+        sim.delete_pvc(name);
     }
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_eq!(sim.copies(), 3);
     assert_transcript("pvcs_deleted", &sim);
 }
@@ -204,9 +120,9 @@ fn lost_volume_is_replaced_and_resynced() {
         ("db-1", "volume_lost_primary"),
     ] {
         let mut sim = Sim::new(3);
-        sim.say(&format!("the volume of {which} is lost"));
+        sim.note(&format!("the volume of {which} is lost"));
         sim.lose_volume(which);
-        settled(&mut sim, Phase::Healthy);
+        settle_in(&mut sim, Phase::Healthy);
         assert_eq!(sim.copies(), 3);
         assert_transcript(name, &sim);
     }
@@ -217,29 +133,29 @@ fn node_on_a_deleted_host_is_replaced_once_others_are_in_sync() {
     let mut sim = Sim::new(3);
     sim.local_volumes = true;
     bind_volumes(&mut sim);
-    sim.say("the host of the primary is gone, and its Node object is deleted");
+    sim.note("the host of the primary is gone, and its Node object is deleted");
     let host = sim.host_of(&sim.primary());
     sim.host(&host, Host::Gone);
-    settled(&mut sim, Phase::Healthy);
-    sim.say("a minute later");
-    sim.pass(60_000);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("a minute later");
+    sim.advance(60_000);
+    settle_in(&mut sim, Phase::Healthy);
     assert_eq!(sim.pods.len(), 3);
     assert_transcript("host_gone", &sim);
 }
 
-/// The host of a node is gone for good, and somebody has deleted its Node object.
+/// Permanently loses a node's host, including its Node object.
 fn lose_host(sim: &mut Sim, name: &str) {
     let host = sim.host_of(name);
     sim.host(&host, Host::Gone);
 }
 
-/// After a while these pods are offered to make room, and a person who deletes them gets three healthy nodes.
-fn heals_when_room_is_made(sim: &mut Sim, pods: &[&str]) {
-    sim.pass(standby_operator_core::limits::POD_STUCK_MS);
+/// Checks that these pods are eventually offered for deletion to free their hosts, and that
+/// deleting them yields three healthy nodes.
+fn heals_after_freeing_hosts(sim: &mut Sim, pods: &[&str]) {
+    sim.advance(POD_STUCK_MS);
     sim.settle();
-    let options =
-        standby_operator_core::plan::plan(&sim.observe(), &mut sim.memory, sim.now).options;
+    let options = plan(&sim.observe(), &mut sim.tracker, sim.now).options;
     let offered = options.iter().filter(|one| one.action == "makeRoom");
     let offered: Vec<&String> = offered.flat_map(|one| &one.node).collect();
     assert_eq!(offered, pods, "{}", sim.text);
@@ -247,8 +163,8 @@ fn heals_when_room_is_made(sim: &mut Sim, pods: &[&str]) {
         sim.delete_pod(pod);
     }
     sim.settle();
-    sim.pass(60_000);
-    settled(sim, Phase::Healthy);
+    sim.advance(60_000);
+    settle_in(sim, Phase::Healthy);
     assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
 }
 
@@ -258,12 +174,12 @@ fn deleting_an_unneeded_pod_frees_a_host_for_a_wanted_one() {
     lose_host(&mut sim, "db-2");
     lose_host(&mut sim, "db-3");
     sim.settle();
-    sim.pass(60_000);
-    settled(&mut sim, Phase::Healthy);
-    sim.say("kubectl scale --replicas=3, for the three hosts that are left");
+    sim.advance(60_000);
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("kubectl scale --replicas=3, for the three hosts that are left");
     sim.scale(3);
-    settled(&mut sim, Phase::ReplacingSynchronous);
-    heals_when_room_is_made(&mut sim, &["db-5"]);
+    settle_in(&mut sim, Phase::ReplacingSynchronous);
+    heals_after_freeing_hosts(&mut sim, &["db-5"]);
 }
 
 #[test]
@@ -271,27 +187,28 @@ fn deleting_unneeded_pods_frees_hosts_for_the_complete_nodes() {
     let mut sim = Sim::new(5);
     lose_host(&mut sim, "db-1");
     lose_host(&mut sim, "db-2");
-    // Their pods are given up after a minute, and the new ones get another to start.
+    // Their pods are force-deleted after a minute, and the replacements get another minute to
+    // start.
     for _ in 0..2 {
         sim.settle();
-        sim.pass(60_000);
+        sim.advance(60_000);
     }
     sim.scale(3);
-    settled(&mut sim, Phase::FailoverBlocked);
-    heals_when_room_is_made(&mut sim, &["db-4", "db-5"]);
+    settle_in(&mut sim, Phase::FailoverBlocked);
+    heals_after_freeing_hosts(&mut sim, &["db-4", "db-5"]);
 }
 
 #[test]
 fn primary_that_lost_all_other_hosts_replaces_the_replica_before_the_standby() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
-    sim.say("the hosts of standby and replica are gone, and their Node objects are deleted");
+    sim.note("the hosts of standby and replica are gone, and their Node objects are deleted");
     lose_host(&mut sim, "db-2");
     lose_host(&mut sim, "db-3");
-    settled(&mut sim, Phase::ReplacingSynchronous);
-    sim.say("a minute later");
-    sim.pass(60_000);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::ReplacingSynchronous);
+    sim.note("a minute later");
+    sim.advance(60_000);
+    settle_in(&mut sim, Phase::Healthy);
     assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
     let deleted = |name: &str| sim.text.find(&format!("- delete claim {name}"));
     assert!(deleted("db-3") < deleted("db-2"), "{}", sim.text);
@@ -303,9 +220,9 @@ fn lone_primary_gets_a_new_standby_when_the_other_host_is_gone() {
     sim.cluster.may_go_alone = true;
     bind_volumes(&mut sim);
     lose_host(&mut sim, "db-2");
-    settled(&mut sim, Phase::Alone);
-    sim.pass(60_000);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Alone);
+    sim.advance(60_000);
+    settle_in(&mut sim, Phase::Healthy);
     assert_eq!((sim.pods.len(), sim.copies()), (2, 2), "{}", sim.text);
 }
 
@@ -314,26 +231,26 @@ fn lost_node_is_replaced_while_a_surplus_standby_awaits_removal() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
     let host = sim.host_of("db-1");
-    sim.say("the host of the primary is away");
-    sim.host(&host, Host::Away);
-    settled(&mut sim, Phase::Healthy);
-    sim.say("kubectl scale --replicas=2");
+    sim.note("the host of the primary is away");
+    sim.host(&host, Host::Down);
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("kubectl scale --replicas=2");
     sim.scale(2);
-    settled(&mut sim, Phase::ReplacingSynchronous);
-    sim.say("the Node object of the host that is away is deleted");
+    settle_in(&mut sim, Phase::ReplacingSynchronous);
+    sim.note("the Node object of the host that is away is deleted");
     sim.host(&host, Host::Gone);
-    sim.pass(60_000);
-    settled(&mut sim, Phase::Healthy);
-    assert_eq!((sim.pods.len(), sim.claims.len()), (2, 2), "{}", sim.text);
+    sim.advance(60_000);
+    settle_in(&mut sim, Phase::Healthy);
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (2, 2), "{}", sim.text);
 }
 
 #[test]
 fn pods_leave_a_cordoned_host_when_their_volumes_can_move() {
     let mut sim = Sim::new(3);
     let host = sim.host_of(&sim.primary());
-    sim.say("kubectl cordon the host of the primary; volumes can move");
+    sim.note("kubectl cordon the host of the primary; volumes can move");
     sim.host(&host, |_| Host::Cordoned);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert!(
         sim.pods
             .values()
@@ -348,9 +265,9 @@ fn primary_role_leaves_a_cordoned_host_even_when_its_volume_cannot() {
     bind_volumes(&mut sim);
     let primary = sim.primary();
     let host = sim.host_of(&primary);
-    sim.say("kubectl cordon the host of the primary; volumes cannot move");
+    sim.note("kubectl cordon the host of the primary; volumes cannot move");
     sim.host(&host, |_| Host::Cordoned);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_ne!(sim.primary(), primary);
     assert_eq!(sim.pods.len(), 3);
     assert_transcript("cordon_local_volumes", &sim);
@@ -361,21 +278,21 @@ fn drained_primary_switches_over() {
     let mut sim = Sim::new(3);
     let primary = sim.primary();
     let host = sim.host_of(&primary);
-    sim.say("kubectl drain: cordoned, and its pod is evicted at once");
+    sim.note("kubectl drain: cordoned, and its pod is evicted at once");
     sim.host(&host, |_| Host::Cordoned);
     sim.delete_pod(&primary);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_transcript("drain", &sim);
 }
 
 #[test]
 fn all_pods_can_be_deleted_at_once() {
     let mut sim = Sim::new(3);
-    sim.say("kubectl delete pods --all");
+    sim.note("kubectl delete pods --all");
     for name in ["db-1", "db-2", "db-3"] {
         sim.delete_pod(name);
     }
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_transcript("pods_deleted", &sim);
 }
 
@@ -383,29 +300,29 @@ fn all_pods_can_be_deleted_at_once() {
 fn cluster_recovers_when_the_zone_of_primary_and_standby_returns() {
     let mut sim = Sim::new(3);
     let (one, two) = (sim.host_of("db-1"), sim.host_of("db-2"));
-    sim.say("the hosts of primary and standby are away");
-    sim.host(&one, Host::Away);
-    sim.host(&two, Host::Away);
-    settled(&mut sim, Phase::Suspected);
-    sim.say("they are back");
+    sim.note("the hosts of primary and standby are away");
+    sim.host(&one, Host::Down);
+    sim.host(&two, Host::Down);
+    settle_in(&mut sim, Phase::Suspected);
+    sim.note("they are back");
     sim.host(&one, |_| Host::Ready);
     sim.host(&two, |_| Host::Ready);
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert_transcript("zone_lost", &sim);
 }
 
 #[test]
 fn cluster_hibernates_and_resumes_without_loss() {
     let mut sim = Sim::new(3);
-    sim.say("spec.hibernated: true");
+    sim.note("spec.hibernated: true");
     sim.cluster.hibernated = true;
-    settled(&mut sim, Phase::Hibernated);
-    assert_eq!((sim.pods.len(), sim.claims.len()), (0, 3));
-    assert_eq!(sim.announced, None);
+    settle_in(&mut sim, Phase::Hibernated);
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (0, 3));
+    assert_eq!(sim.published, None);
     let (epoch, written) = (sim.recorded.clone().map(|v| v.epoch), sim.acknowledged);
-    sim.say("spec.hibernated: false");
+    sim.note("spec.hibernated: false");
     sim.cluster.hibernated = false;
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
     assert!(sim.recorded.clone().map(|v| v.epoch) > epoch);
     assert!(sim.acknowledged > written);
     assert_transcript("hibernate", &sim);
@@ -415,35 +332,35 @@ fn cluster_hibernates_and_resumes_without_loss() {
 fn interrupted_hibernation_resumes() {
     let mut sim = Sim::new(3);
     sim.cluster.hibernated = true;
-    sim.turn();
-    sim.turn();
+    sim.step();
+    sim.step();
     sim.cluster.hibernated = false;
-    settled(&mut sim, Phase::Healthy);
+    settle_in(&mut sim, Phase::Healthy);
 }
 
-/// A cluster of three that is deleted with its volumes kept, and made again with so many nodes.
+/// Deletes a cluster of three while retaining its volumes, and recreates it with `instances` nodes.
 fn adopted(instances: u32) -> Sim {
     let mut sim = Sim::new(3);
     sim.cluster.retain_volumes = true;
     sim.settle();
     sim.text.clear();
-    sim.say("the cluster is deleted with deletionPolicy: Retain");
+    sim.note("the cluster is deleted with deletionPolicy: Retain");
     sim.cluster.deleting = true;
-    settled(&mut sim, Phase::Deleting);
-    assert!(sim.claims.values().all(|claim| !claim.owned));
+    settle_in(&mut sim, Phase::Deleting);
+    assert!(sim.pvcs.values().all(|pvc| !pvc.owned));
     let written = sim.acknowledged;
-    sim.say(&format!(
+    sim.note(&format!(
         "Kubernetes collects the pods and the view; the name is used again, with {instances} nodes"
     ));
     sim.pods.clear();
     sim.recorded = None;
-    sim.announced = None;
-    sim.resource += 1;
+    sim.published = None;
+    sim.incarnation += 1;
     sim.cluster.had_view = false;
     sim.cluster.deleting = false;
     sim.scale(instances);
-    sim.memory = standby_operator_core::memory::Tracker::default();
-    settled(&mut sim, Phase::Healthy);
+    sim.tracker = Tracker::default();
+    settle_in(&mut sim, Phase::Healthy);
     assert!(sim.acknowledged > written);
     sim
 }
@@ -456,7 +373,7 @@ fn retained_volumes_are_adopted_by_a_new_cluster_of_the_same_name() {
 #[test]
 fn smaller_cluster_checks_every_retained_volume_before_releasing_any() {
     let sim = adopted(2);
-    assert_eq!((sim.pods.len(), sim.claims.len()), (2, 3));
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (2, 3));
     assert_transcript("adopt_fewer_nodes", &sim);
 }
 
@@ -468,21 +385,9 @@ fn larger_cluster_adds_new_volumes_to_the_retained_ones() {
 }
 
 #[test]
-fn fenced_replica_does_not_replace_the_standby_during_an_update() {
-    let mut sim = Sim::new(3);
-    sim.say("db-3 is fenced, and the image changes");
-    sim.cluster.requests.fenced.insert("db-3".into());
-    sim.template("2");
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
-    assert_ne!(sim.primary(), "db-3");
-    assert_transcript("rollout_fenced_replica", &sim);
-}
-
-#[test]
 fn foreign_volume_is_refused_and_kept() {
     let mut sim = Sim::new(3);
-    sim.say("db-3 comes back with the volume of another cluster");
+    sim.note("db-3 comes back with the volume of another cluster");
     sim.crash("db-3");
     sim.pods.remove("db-3");
     let volume = "f0".repeat(8);
@@ -490,14 +395,14 @@ fn foreign_volume_is_refused_and_kept() {
         volume.clone(),
         Volume {
             cluster: "another".into(),
-            has: 99,
+            entries: 99,
             ..Volume::default()
         },
     );
-    sim.claims.get_mut("db-3").expect("it has a claim").volume = Some(volume.clone());
-    settled(&mut sim, Phase::Healthy);
-    sim.pass(600_000);
-    settled(&mut sim, Phase::Healthy);
+    sim.pvcs.get_mut("db-3").expect("the node has a PVC").volume = Some(volume.clone());
+    settle_in(&mut sim, Phase::Healthy);
+    sim.advance(600_000);
+    settle_in(&mut sim, Phase::Healthy);
     assert!(sim.volumes.contains_key(&volume));
     assert_transcript("foreign_volume", &sim);
 }
@@ -505,9 +410,9 @@ fn foreign_volume_is_refused_and_kept() {
 #[test]
 fn pvcs_are_expanded_with_the_spec() {
     let mut sim = Sim::new(3);
-    sim.say("storage.size: 2Gi");
+    sim.note("storage.size: 2Gi");
     sim.cluster.desired.storage_bytes = 2 << 30;
-    settled(&mut sim, Phase::Healthy);
-    assert!(sim.claims.values().all(|claim| claim.bytes == 2 << 30));
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pvcs.values().all(|pvc| pvc.bytes == 2 << 30));
     assert_transcript("pvc_expansion", &sim);
 }

@@ -370,7 +370,8 @@ fn invalid_spec_is_salvaged_for_failover() {
             },
         }),
     );
-    let salvaged = validate_for_failover(&invalid, &settings(), None, 3).expect("name, namespace and UID are present");
+    let salvaged = validate_for_failover(&invalid, &settings(), None, 3)
+        .expect("name, namespace and UID are present");
     assert_eq!(salvaged.failover_mode, standby_api::FailoverMode::Manual);
     assert!(salvaged.instances >= 3, "the cluster does not scale down");
     assert_eq!(salvaged.detection, minimal().detection);

@@ -59,7 +59,9 @@ fn reloaded(authority: &Authority) -> Authority {
 
 #[test]
 fn node_certificate_has_every_san() {
-    let issued = authority().issue(&NODE, now()).expect("issue the certificate");
+    let issued = authority()
+        .issue(&NODE, now())
+        .expect("issue the certificate");
     let der = der(&issued.certificate_pem);
     let (_, certificate) = X509Certificate::from_der(&der).expect("parse the certificate");
     let names = &certificate
@@ -120,7 +122,9 @@ fn reloaded_ca_signs_with_its_own_key() {
 #[test]
 fn certificate_lasts_a_year_and_is_renewed_after_two_thirds() {
     let authority = authority();
-    let issued = authority.issue(&NODE, now()).expect("issue the certificate");
+    let issued = authority
+        .issue(&NODE, now())
+        .expect("issue the certificate");
     let stored = secret::node(&cluster(), "db-1", &issued);
     let renewal = |at: Timestamp| authority.renewal(&stored, &NODE, at);
     assert_eq!(renewal(now()), None);
@@ -322,7 +326,11 @@ fn ca_generated_while_all_clocks_were_ahead_is_replaced() {
     };
     assert_eq!(due(days(1)), None, "ordinary clock skew");
     assert_eq!(due(days(30)), Some(Step::Introduce));
-    assert_eq!(due(days(3_000)), None, "the local clock is more likely behind");
+    assert_eq!(
+        due(days(3_000)),
+        None,
+        "the local clock is more likely behind"
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::tracker::Tracker;
+use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::{
     ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
     NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream,
@@ -216,7 +216,7 @@ pub trait ObservationExt {
     fn first_plan(&self, now: Micros) -> Plan;
     /// Replaces all request annotations with this one.
     fn annotate(&mut self, annotation: &str, value: &str);
-    fn node(&mut self, serial: u32) -> &mut NodeFacts;
+    fn node_of(&mut self, serial: u32) -> &mut NodeFacts;
     fn report_of(&mut self, serial: u32) -> &mut NodeReport;
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts;
     fn pvc_of(&mut self, serial: u32) -> &mut PvcFacts;
@@ -238,39 +238,40 @@ impl ObservationExt for Observation {
         self.cluster.requests = Requests::read(&[(annotation.to_owned(), value.to_owned())].into());
     }
 
-    fn node(&mut self, serial: u32) -> &mut NodeFacts {
+    fn node_of(&mut self, serial: u32) -> &mut NodeFacts {
         self.nodes
             .get_mut(&format!("db-{serial}"))
             .expect("the node exists")
     }
 
     fn report_of(&mut self, serial: u32) -> &mut NodeReport {
-        self.node(serial)
+        self.node_of(serial)
             .report
             .as_mut()
             .expect("the node has a report")
     }
 
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts {
-        self.node(serial)
+        self.node_of(serial)
             .pod
             .as_mut()
             .expect("the node has a pod")
     }
 
     fn pvc_of(&mut self, serial: u32) -> &mut PvcFacts {
-        let pvc = self.node(serial).pvc.as_mut();
+        let pvc = self.node_of(serial).pvc.as_mut();
         pvc.expect("the node has a PVC")
     }
 
     fn lose(&mut self, serial: u32) {
-        self.node(serial).stream = Stream::Lost(Loss::Refused);
+        self.node_of(serial).stream = Stream::Lost(Loss::Refused);
     }
 
     fn refuse_primary(&mut self, serial: u32) {
         let report = self.report_of(serial);
         report.last.epoch = healthy_view().epoch;
-        (report.refusal, report.refuses_view) = ("the primary's log diverges from this one".into(), true);
+        (report.refusal, report.refuses_view) =
+            ("the primary's log diverges from this one".into(), true);
     }
 
     fn set_link(&mut self, serial: u32, state: LinkState) {

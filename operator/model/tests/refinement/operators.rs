@@ -205,7 +205,9 @@ impl Operator {
                     self.decided = Some((next.clone(), precondition.clone()));
                     break;
                 }
-                Action::PushView { await_nodes, .. } => pending_standbys = Some(await_nodes.clone()),
+                Action::PushView { await_nodes, .. } => {
+                    pending_standbys = Some(await_nodes.clone())
+                }
                 _ => {}
             }
         }

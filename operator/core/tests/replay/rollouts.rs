@@ -1,0 +1,103 @@
+//! Rolling updates, each with a transcript in `tests/snapshots/replay`.
+
+use standby_operator_core::plan::Phase;
+
+use super::Sim;
+use super::scenarios::{assert_transcript, settle_in};
+
+#[test]
+fn rolling_update_replaces_replicas_first_and_the_primary_last() {
+    let mut sim = Sim::new(3);
+    sim.note("the image changes");
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_transcript("rollout_three_nodes", &sim);
+}
+
+#[test]
+fn five_nodes_are_updated_one_by_one() {
+    let mut sim = Sim::new(5);
+    sim.note("the image changes");
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_transcript("rollout_five_nodes", &sim);
+}
+
+#[test]
+fn two_nodes_are_updated_without_a_spare_standby() {
+    let mut sim = Sim::new(2);
+    sim.note("the image changes");
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_transcript("rollout_two_nodes", &sim);
+}
+
+#[test]
+fn single_node_is_updated_in_place() {
+    let mut sim = Sim::new(1);
+    sim.note("the image changes");
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Alone);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_transcript("rollout_single_node", &sim);
+}
+
+#[test]
+fn broken_image_stops_at_the_first_replica_until_it_is_fixed() {
+    let mut sim = Sim::new(3);
+    sim.note("an image that cannot be pulled");
+    sim.set_spec_hash("bad");
+    sim.broken.insert("bad".into());
+    settle_in(&mut sim, Phase::Healthy);
+    assert_eq!(
+        sim.pods.values().filter(|p| p.built_from == "bad").count(),
+        1
+    );
+    sim.note("the container of the standby ends, and starts again");
+    sim.crash("db-2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert_ne!(sim.pods["db-2"].built_from, "bad", "{}", sim.text);
+    sim.note("five minutes later");
+    sim.advance(300_000);
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.text.contains("! RolloutStopped"), "{}", sim.text);
+    sim.note("an image that works");
+    sim.set_spec_hash("good");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "good"));
+    assert_transcript("rollout_broken_image", &sim);
+}
+
+#[test]
+fn rolling_update_waits_for_its_window_but_a_requested_restart_does_not() {
+    let mut sim = Sim::new(3);
+    sim.set_window(false);
+    sim.note("the image changes outside a maintenance window");
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from != "2"));
+    sim.note("a person orders the restart of the primary and of db-3");
+    let primary = sim.primary();
+    sim.request_restart(&[&primary, "db-3"]);
+    settle_in(&mut sim, Phase::Healthy);
+    sim.note("the window opens");
+    sim.set_window(true);
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_transcript("rollout_maintenance_window", &sim);
+}
+
+#[test]
+fn fenced_replica_does_not_replace_the_standby_during_an_update() {
+    let mut sim = Sim::new(3);
+    sim.note("db-3 is fenced, and the image changes");
+    sim.cluster.requests.fenced.insert("db-3".into());
+    sim.set_spec_hash("2");
+    settle_in(&mut sim, Phase::Healthy);
+    assert!(sim.pods.values().all(|pod| pod.built_from == "2"));
+    assert_ne!(sim.primary(), "db-3");
+    assert_transcript("rollout_fenced_replica", &sim);
+}
