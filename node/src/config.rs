@@ -417,9 +417,7 @@ fn file_arguments(
             _ => None,
         };
         let (Some(flag), Some(text)) = (flag, text) else {
-            return Err(format!(
-                "{name:?} is not a known flag with a scalar value"
-            ));
+            return Err(format!("{name:?} is not a known flag with a scalar value"));
         };
         if is_given(given, name) || flag.get_env().is_some_and(&in_environment) {
             continue;
@@ -454,5 +452,4 @@ fn shown(arguments: &[OsString]) -> String {
 }
 
 #[cfg(test)]
-#[path = "config_tests.rs"]
 mod tests;

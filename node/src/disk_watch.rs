@@ -121,7 +121,10 @@ pub fn look(data_dir: &Path, shared: &Shared) -> io::Result<()> {
         if full {
             tracing::warn!(free_bytes, "the disk is nearly full; refusing writes");
         } else {
-            tracing::info!(free_bytes, "disk space is available again; accepting writes");
+            tracing::info!(
+                free_bytes,
+                "disk space is available again; accepting writes"
+            );
         }
     }
     Ok(())

@@ -14,5 +14,5 @@ pub mod recovery;
 pub mod replication;
 pub mod run;
 #[cfg(test)]
-mod shell_tests;
+mod tests;
 pub mod tls;

@@ -23,12 +23,8 @@ static EPOCH: AtomicU64 = AtomicU64::new(0);
 
 /// Starts logging to standard error.
 pub fn start(config: &Config) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(&config.log_level).map_err(|error| {
-        anyhow::anyhow!(
-            "invalid --log-level {:?}: {error}",
-            config.log_level
-        )
-    })?;
+    let filter = EnvFilter::try_new(&config.log_level)
+        .map_err(|error| anyhow::anyhow!("invalid --log-level {:?}: {error}", config.log_level))?;
     let cluster = config.cluster_id.clone().unwrap_or_default();
     ORIGIN.get_or_init(|| (cluster, config.name.clone()));
     let lines = tracing_subscriber::fmt()

@@ -2,10 +2,10 @@
 
 mod clients;
 mod compaction;
-mod ending;
 mod engine;
 mod ports;
 mod quota;
+mod signals;
 mod state;
 
 use std::collections::BTreeSet;
@@ -38,10 +38,10 @@ use crate::tls::Tls;
 
 use clients::Clients;
 use compaction::compact;
-use ending::Ending;
 use engine::Engine;
 use ports::{PortWatch, Ports, moved};
 use quota::watch_quota;
+use signals::Ending;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
@@ -282,7 +282,10 @@ impl Engine {
             // Drop the result immediately, because it holds the role's lock.
             let in_time = tokio::time::timeout(limit, relieved).await.is_ok();
             if !in_time {
-                tracing::warn!(waited_ms = HANDOVER_MS, "timed out waiting for a switchover");
+                tracing::warn!(
+                    waited_ms = HANDOVER_MS,
+                    "timed out waiting for a switchover"
+                );
                 return;
             }
         }

@@ -36,7 +36,9 @@ async fn a_node_with_a_damaged_log_begins_anew_and_is_filled_again() {
     }
     let commit = cluster.report(0).expect("the node is running").commit_index;
     cluster
-        .wait(2, "all entries applied", |report| report.applied_index >= commit)
+        .wait(2, "all entries applied", |report| {
+            report.applied_index >= commit
+        })
         .await
         .expect("the replica catches up");
     let before = cluster.id(2).await.expect("the node reports its ID");
@@ -53,10 +55,7 @@ async fn a_node_with_a_damaged_log_begins_anew_and_is_filled_again() {
     cluster.start_node(2).await.expect("restart");
     let after = cluster.id(2).await.expect("the node reports its ID");
     assert_eq!(after.name, before.name);
-    assert_ne!(
-        after.volume, before.volume,
-        "the node has a new volume ID"
-    );
+    assert_ne!(after.volume, before.volume, "the node has a new volume ID");
     cluster.pair_with(2).await.expect("the node resyncs");
 }
 
@@ -87,10 +86,15 @@ async fn a_node_with_a_damaged_state_rebuilds_it_from_its_log() {
 
     cluster.start_node(2).await.expect("start");
     cluster
-        .wait(2, "all entries applied", |report| report.applied_index >= commit)
+        .wait(2, "all entries applied", |report| {
+            report.applied_index >= commit
+        })
         .await
         .expect("the state is rebuilt");
-    assert_eq!(cluster.id(2).await.expect("the node reports its ID"), before);
+    assert_eq!(
+        cluster.id(2).await.expect("the node reports its ID"),
+        before
+    );
     assert!(cluster.node(2).data_dir().join("engine.damaged").exists());
     let mut third = cluster.client(2).await;
     let options = GetOptions::new().with_serializable().with_prefix();

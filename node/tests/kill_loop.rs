@@ -99,13 +99,22 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
             .pair_with(spare)
             .await
             .expect("the spare catches up");
-        cluster.wait_serving(standby).await.expect("the primary serves");
+        cluster
+            .wait_serving(standby)
+            .await
+            .expect("the primary serves");
         shared.primary.store(standby, Ordering::SeqCst);
         cluster.start_node(primary).await.expect("restart");
         // Sometimes the killed node becomes the next standby, with whatever log tail it has.
         if kill % 3 == 0 {
-            cluster.pair_with(primary).await.expect("the old primary catches up");
-            cluster.wait_serving(standby).await.expect("the primary serves");
+            cluster
+                .pair_with(primary)
+                .await
+                .expect("the old primary catches up");
+            cluster
+                .wait_serving(standby)
+                .await
+                .expect("the primary serves");
             (primary, standby) = (standby, primary);
         } else {
             (primary, standby, spare) = (standby, spare, primary);
@@ -122,7 +131,9 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
         "only {} writes",
         expected.len()
     );
-    let mut reader = connect(&shared.urls[primary]).await.expect("the primary serves");
+    let mut reader = connect(&shared.urls[primary])
+        .await
+        .expect("the primary serves");
     let options = GetOptions::new().with_prefix();
     let all = reader.get("key-", Some(options)).await.expect("readable");
     let mut found = BTreeMap::new();
@@ -145,7 +156,9 @@ async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");
-    let mut old = connect(&cluster.client_url(0)).await.expect("the primary serves");
+    let mut old = connect(&cluster.client_url(0))
+        .await
+        .expect("the primary serves");
     assert!(create(&mut old, "before", "1").await);
     cluster.pause(0).expect("the node is running");
     // A paused process answers these requests when it resumes.
@@ -159,7 +172,9 @@ async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_
         .expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
     cluster.wait_serving(1).await.expect("the primary serves");
-    let mut new = connect(&cluster.client_url(1)).await.expect("the primary serves");
+    let mut new = connect(&cluster.client_url(1))
+        .await
+        .expect("the primary serves");
     new.put("key", "new", None).await.expect("acknowledged");
     cluster.resume(0).expect("resume");
     assert!(

@@ -38,10 +38,7 @@ async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
         .await
         .expect("the node requests a switchover");
     cluster.step_down(0).await.expect("step down");
-    cluster
-        .promote(1, true)
-        .await
-        .expect("promote the standby");
+    cluster.promote(1, true).await.expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
     cluster.wait_serving(1).await.expect("the primary serves");
     let mut new = cluster.client(1).await;
@@ -85,26 +82,38 @@ async fn a_client_moves_the_leader_by_way_of_the_operator() {
         member.expect("the node is a member").id()
     };
     let refused = old.move_leader(id_of("node-2")).await;
-    let refused = refused.expect_err("the target is not synchronous").to_string();
+    let refused = refused
+        .expect_err("the target is not synchronous")
+        .to_string();
     assert!(refused.contains("bad leader transferee"), "{refused}");
 
     let target = id_of("node-1");
     let asked = tokio::spawn(async move { old.move_leader(target).await });
     cluster
-        .wait(0, "a switchover request", |report| report.wants_switchover_to == "node-1")
+        .wait(0, "a switchover request", |report| {
+            report.wants_switchover_to == "node-1"
+        })
         .await
         .expect("the node requests a switchover");
     cluster.step_down(0).await.expect("step down");
     cluster.promote(1, true).await.expect("promote");
-    cluster.pair_with(0).await.expect("the old primary catches up");
+    cluster
+        .pair_with(0)
+        .await
+        .expect("the old primary catches up");
     cluster.wait_serving(1).await.expect("the primary serves");
     asked.await.expect("no panic").expect("MoveLeader succeeds");
     cluster
-        .wait(0, "no switchover request", |report| report.wants_switchover_to.is_empty())
+        .wait(0, "no switchover request", |report| {
+            report.wants_switchover_to.is_empty()
+        })
         .await
         .expect("the request is cleared");
     let mut new = cluster.client(1).await;
-    assert_eq!(new.status().await.expect("the request succeeds").leader(), target);
+    assert_eq!(
+        new.status().await.expect("the request succeeds").leader(),
+        target
+    );
 }
 
 /// A file system of its own; unmounted when dropped.

@@ -32,7 +32,9 @@ async fn far_behind() -> LoopbackCluster {
     let mut first = cluster.client(0).await;
     first.put("early", "1", None).await.expect("acknowledged");
     let commit = cluster.report(0).expect("the node is running").commit_index;
-    let follows = cluster.wait(2, "all entries applied", |report| report.applied_index >= commit);
+    let follows = cluster.wait(2, "all entries applied", |report| {
+        report.applied_index >= commit
+    });
     follows.await.expect("the replica catches up");
     cluster.kill(2).expect("the node is running");
     for n in 0..PUTS {
@@ -75,13 +77,19 @@ async fn a_node_far_behind_is_filled_by_a_snapshot_also_when_killed_in_the_middl
     cluster.start_node(2).await.expect("restart");
     in_snapshot(&cluster).await;
     cluster.kill(2).expect("the node is running");
-    cluster.start_node(2).await.expect("restart after a partial restore");
+    cluster
+        .start_node(2)
+        .await
+        .expect("restart after a partial restore");
     in_snapshot(&cluster).await;
     let paired = cluster.pair_with(2).await;
     paired.unwrap_or_else(|error| panic!("{error}; node-2: {}", cluster.node(2).log_tail()));
     cluster.kill(0).expect("the node is running");
     cluster.promote(2, true).await.expect("promote");
-    cluster.pair_with(1).await.expect("the other node catches up");
+    cluster
+        .pair_with(1)
+        .await
+        .expect("the other node catches up");
     cluster.wait_serving(2).await.expect("the primary serves");
     assert_whole(&cluster, 2).await;
 }
@@ -96,7 +104,10 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
     // An interrupted restore exits the process, because its state is unusable.
     if !cluster.runs(2).expect("the process was started") {
         cluster.wait_ended(2).expect("the node exits");
-        cluster.start_node(2).await.expect("restart after a partial restore");
+        cluster
+            .start_node(2)
+            .await
+            .expect("restart after a partial restore");
     }
     for _ in 0..3 {
         match cluster.pair_with(2).await {
@@ -104,7 +115,10 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
             Err(error) if cluster.runs(2).expect("the process was started") => panic!("{error}"),
             Err(_) => {
                 cluster.wait_ended(2).expect("the node exits");
-                cluster.start_node(2).await.expect("restart after a partial restore");
+                cluster
+                    .start_node(2)
+                    .await
+                    .expect("restart after a partial restore");
             }
         }
     }
@@ -113,7 +127,10 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
     cluster.kill(1).expect("the node is running");
     cluster.start_node(0).await.expect("restart");
     cluster.promote(2, true).await.expect("promote");
-    cluster.pair_with(0).await.expect("the other node catches up");
+    cluster
+        .pair_with(0)
+        .await
+        .expect("the other node catches up");
     cluster.wait_serving(2).await.expect("the primary serves");
     assert_whole(&cluster, 2).await;
 }

@@ -186,9 +186,10 @@ fn check_name(message: &Message, certified: Option<&[String]>) -> Result<(), End
         && !names.contains(&hello.node.name)
     {
         let claimed = &hello.node.name;
-        return Err(
-            format!("peer identifies as {claimed:?}, but its certificate is for {names:?}").into(),
-        );
+        return Err(format!(
+            "peer identifies as {claimed:?}, but its certificate is for {names:?}"
+        )
+        .into());
     }
     Ok(())
 }

@@ -162,5 +162,4 @@ async fn dial_and_run<O: Send + 'static, D: Dial>(
 }
 
 #[cfg(test)]
-#[path = "dialer_tests.rs"]
 mod tests;

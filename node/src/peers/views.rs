@@ -166,5 +166,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "views_tests.rs"]
 mod tests;

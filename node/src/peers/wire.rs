@@ -12,10 +12,7 @@ use standby_store::log::{FrameContext, decode_frame, encode_frame, frame_bytes};
 
 /// A decoded peer message.
 #[derive(Debug)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "moved once, then destructured"
-)]
+#[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
 pub enum Packet {
     /// A message for the replica.
     Core(Message),
@@ -297,9 +294,7 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
         WireKind::Reject(REJECT_ROLLED_BACK) => Message::Reject(RejectReason::RolledBack),
         WireKind::Reject(REJECT_LACKS_COMMITTED) => Message::Reject(RejectReason::LacksCommitted),
         WireKind::Reject(other) => {
-            return Err(WireError::Content(format!(
-                "unknown reject reason {other}"
-            )));
+            return Err(WireError::Content(format!("unknown reject reason {other}")));
         }
         WireKind::Append(append) => decode_append(append)?,
         WireKind::Ack(ack) => Message::Ack {
@@ -385,5 +380,4 @@ fn decode_append(append: WireAppend) -> Result<Message, WireError> {
 }
 
 #[cfg(test)]
-#[path = "wire_tests.rs"]
 mod tests;

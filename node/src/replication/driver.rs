@@ -5,10 +5,10 @@
 //! heartbeats and reports continue when any of them hangs.
 
 mod clients;
+mod notifications;
 mod publish;
 #[cfg(test)]
 mod tests;
-mod told;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::digest::Digest;
-use super::patience::Patience;
 use super::pending::Pending;
+use super::spin_wait::Patience;
 use super::{ApplyJob, Clock, LogJob, Proposals, Shared, SnapshotRequest, Tail, log_thread_bytes};
 use crate::limits::{
     DRIVER_BATCH_MAX, LOG_BACKLOG_BYTES, LOOK_FOR_ANSWER_US, LOOK_FOR_COMMAND_US,
@@ -34,10 +34,7 @@ use standby_core::Micros;
 use standby_interface::SnapshotSource;
 
 /// A message to the driver.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "moved once, then destructured"
-)]
+#[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
 pub enum Command {
     /// An input for the replica.
     Input(Input),
@@ -90,10 +87,7 @@ pub enum Told {
 }
 
 /// A command from the driver to a peer connection.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "moved once, then destructured"
-)]
+#[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
 pub enum PeerLink {
     /// Send a message.
     Send(Message),

@@ -359,5 +359,4 @@ fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
 }
 
 #[cfg(test)]
-#[path = "log_thread_tests.rs"]
 mod tests;

@@ -8,10 +8,10 @@ mod driver;
 mod handle;
 mod jobs;
 mod log_thread;
-mod patience;
 mod pending;
 mod proposals;
 mod shared;
+mod spin_wait;
 mod tail;
 
 pub use apply::{ApplyJob, ApplyThread, SnapshotRequest};

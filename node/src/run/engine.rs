@@ -100,7 +100,8 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     // fatal.
     signs.rebuildable.set_from_log(log.is_complete());
     let shared = Arc::new(shared(&state, &volume, signs));
-    disk_watch::look(&config.data_dir, &shared).context("--data-dir: cannot determine the free space")?;
+    disk_watch::look(&config.data_dir, &shared)
+        .context("--data-dir: cannot determine the free space")?;
     let view = state.view();
     let hub = WatchHub::new(view.current_revision());
     state.set_event_sink(Arc::new(hub.clone()));

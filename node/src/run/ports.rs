@@ -96,7 +96,11 @@ mod tests {
         watch.clone().port("--client-listen", taken).await;
         let gone = async { Ok::<_, String>(()) };
         watch.port("--probe-listen", gone).await;
-        let error = first.recv().await.expect("the failure is reported").to_string();
+        let error = first
+            .recv()
+            .await
+            .expect("the failure is reported")
+            .to_string();
         assert!(error.contains("--client-listen") && error.contains("no such metric"));
     }
 

@@ -109,7 +109,11 @@ mod tests {
                 .filter(|_| merges.is_time(true, compacted))
                 .count()
         };
-        assert_eq!((soon(7), soon(9)), (0, 1), "a new compaction resets the backoff");
+        assert_eq!(
+            (soon(7), soon(9)),
+            (0, 1),
+            "a new compaction resets the backoff"
+        );
         merges.is_time(false, 9);
         let soon = (1..=first).filter(|_| merges.is_time(true, 9)).count();
         assert_eq!(soon, 1, "dropping below the quota resets the backoff");

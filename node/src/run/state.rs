@@ -232,5 +232,4 @@ impl EngineSnapshot for CheckedSnapshot {
 }
 
 #[cfg(test)]
-#[path = "state_tests.rs"]
 mod tests;

@@ -5,13 +5,13 @@
 //! executes the outputs in order. The replica never blocks, reads a clock or retains a payload.
 
 mod adoption;
-mod arrivals;
-mod doubts;
+mod eligibility;
 mod follower;
+mod handshake;
 mod mutant;
 mod primary;
 mod reads;
-mod standing;
+mod refusals;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -26,12 +26,12 @@ use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
 use crate::view::View;
 
+use eligibility::Standing;
 use follower::Follower;
 use mutant::Mutant as Fault;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 use primary::Primary;
-use standing::Standing;
 pub use status::{LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status, WriteStall};
 
 /// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.

@@ -1,13 +1,13 @@
 //! Replica tests. Each sets up a state, feeds an input, and checks the new state and the outputs.
 
 mod commit;
-mod doubts;
 mod leases;
 mod matching;
-mod promises;
+mod pending_standby;
 mod reads;
+mod refusals;
 mod restart;
-mod stepping_down;
+mod step_down;
 mod views;
 
 use super::*;

@@ -35,10 +35,7 @@ async fn the_standby_has_every_acknowledged_write_when_the_primary_is_killed() {
     let mut first = cluster.client(0).await;
     put(&mut first, 0, 200).await;
     cluster.kill(0).expect("the node is running");
-    cluster
-        .promote(1, true)
-        .await
-        .expect("promote the standby");
+    cluster.promote(1, true).await.expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
     cluster.wait_serving(1).await.expect("the primary serves");
     let mut second = cluster.client(1).await;
@@ -47,7 +44,10 @@ async fn the_standby_has_every_acknowledged_write_when_the_primary_is_killed() {
 
     // The old primary returns as a follower, and can be promoted again.
     cluster.start_node(0).await.expect("restart");
-    cluster.pair_with(0).await.expect("the old primary catches up");
+    cluster
+        .pair_with(0)
+        .await
+        .expect("the old primary catches up");
     cluster.kill(1).expect("the node is running");
     cluster.promote(0, true).await.expect("promote");
     cluster.pair_with(2).await.expect("the replica catches up");
@@ -63,14 +63,15 @@ async fn a_write_without_the_standby_is_not_acknowledged_and_its_tail_is_cut() {
     let mut first = cluster.client(0).await;
     put(&mut first, 0, 10).await;
     cluster.kill(1).expect("the node is running");
-    let before = cluster.report(0).expect("the node is running").log_last_index;
+    let before = cluster
+        .report(0)
+        .expect("the node is running")
+        .log_last_index;
     let waiting = tokio::spawn(async move { first.put("lost", "lost", None).await });
     let written = cluster.wait(0, "an uncommitted entry", |r| {
         r.durable_index > before.max(r.commit_index)
     });
-    written
-        .await
-        .expect("the write reaches the primary's log");
+    written.await.expect("the write reaches the primary's log");
     cluster.kill(0).expect("the node is running");
     assert!(
         waiting.await.expect("no panic").is_err(),
@@ -78,10 +79,7 @@ async fn a_write_without_the_standby_is_not_acknowledged_and_its_tail_is_cut() {
     );
     // Only the primary's disk has the tail; the standby is promoted without it.
     cluster.start_node(1).await.expect("restart");
-    cluster
-        .promote(1, true)
-        .await
-        .expect("promote the standby");
+    cluster.promote(1, true).await.expect("promote the standby");
     cluster.pair_with(2).await.expect("the replica catches up");
     cluster.wait_serving(1).await.expect("the primary serves");
     let mut second = cluster.client(1).await;
@@ -142,7 +140,10 @@ async fn an_empty_node_is_filled_by_the_log_or_a_snapshot_and_can_lead() {
     cluster.pair_with(2).await.expect("the node resyncs");
     cluster.kill(0).expect("the node is running");
     cluster.promote(2, true).await.expect("promote");
-    cluster.pair_with(1).await.expect("the other node catches up");
+    cluster
+        .pair_with(1)
+        .await
+        .expect("the other node catches up");
     cluster.wait_serving(2).await.expect("the primary serves");
     assert_holds(&mut cluster.client(2).await, 100).await;
 }

@@ -10,9 +10,9 @@
 
 mod clients;
 mod cluster;
+mod connections;
 mod crashes;
-mod lines;
-mod links;
 mod machine;
 mod network;
 mod node;
+mod partitions;

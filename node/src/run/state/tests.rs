@@ -178,7 +178,9 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
         std::fs::remove_file(kept)
     });
     assert_eq!(engine.reclaim().expect("disk I/O"), Reclaimed::Done);
-    log.join().expect("the thread finishes").expect("remove the stand-in log");
+    log.join()
+        .expect("the thread finishes")
+        .expect("remove the stand-in log");
     assert!(!engine.log_room.is_wanted());
 }
 

@@ -39,7 +39,9 @@ async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
         Micros(0),
     );
     match told.recv().await.expect("a status query") {
-        Command::Status(reply) => reply.send(replica.status(Micros(0))).expect("the caller is waiting"),
+        Command::Status(reply) => reply
+            .send(replica.status(Micros(0)))
+            .expect("the caller is waiting"),
         _ => panic!("unexpected command"),
     }
 }
@@ -66,7 +68,10 @@ async fn a_later_view_that_another_node_knows_is_taken_up() {
         let mut frames = Framed::new(stream, connection::codec());
         let asked = frames.next().await.expect("a query").expect("whole");
         let later = Message::ViewIs(view(7, "b"));
-        frames.send(wire::encode(&later)).await.expect("send the view");
+        frames
+            .send(wire::encode(&later))
+            .await
+            .expect("send the view");
         wire::decode(asked.freeze()).expect("decode the query")
     });
     let (context, mut told) = context();
@@ -83,7 +88,11 @@ async fn a_later_view_that_another_node_knows_is_taken_up() {
     answered.expect("the query succeeds");
     match other.await.expect("the peer task finishes") {
         Packet::Core(Message::Hello(hello)) => {
-            assert_eq!(hello.view, Some(view(4, "p")), "the query carries this node's view");
+            assert_eq!(
+                hello.view,
+                Some(view(4, "p")),
+                "the query carries this node's view"
+            );
         }
         other => panic!("expected a Hello: {other:?}"),
     }

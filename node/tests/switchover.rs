@@ -58,7 +58,12 @@ async fn clients_of_the_old_primary_write_on_over_the_connections_they_have() {
     move_to_the_standby(&mut cluster).await;
     // The old primary is now a follower, and an existing connection can still write.
     let after = first.put("moved", "", None).await.expect("acknowledged");
-    let primary = cluster.client(1).await.status().await.expect("the node is running");
+    let primary = cluster
+        .client(1)
+        .await
+        .status()
+        .await
+        .expect("the node is running");
     let answered_by = after.header().expect("a response header").member_id();
     assert_eq!(
         answered_by,
@@ -104,7 +109,10 @@ async fn a_node_that_ends_after_a_move_passes_on_what_comes_until_it_has_ended()
     client.put("before", "", None).await.expect("acknowledged");
     cluster.terminate(0).expect("the node is running");
     let asks = |report: &standby_control::v1::Report| report.wants_handover;
-    cluster.wait(0, "a switchover request", asks).await.expect("the node requests a switchover");
+    cluster
+        .wait(0, "a switchover request", asks)
+        .await
+        .expect("the node requests a switchover");
     move_to_the_standby(&mut cluster).await;
     client.put("after", "", None).await.expect("acknowledged");
     let ended = cluster.wait_ended(0).expect("the node exits");
@@ -160,7 +168,12 @@ async fn a_role_that_comes_back_at_once_is_answered_for_here() {
     cluster.promote(0, true).await.expect("promote");
     cluster.pair_with(2).await.expect("the replica catches up");
     cluster.wait_serving(0).await.expect("the primary serves");
-    let here = cluster.client(0).await.status().await.expect("the node is running");
+    let here = cluster
+        .client(0)
+        .await
+        .status()
+        .await
+        .expect("the node is running");
     let here = here.header().expect("a response header").member_id();
     // Both the original connection and one to the other node reach this primary.
     let mut other = cluster.client(1).await;
@@ -224,7 +237,12 @@ async fn clients_write_on(modes: [&'static str; 3]) {
     client.put("before", "", None).await.expect("acknowledged");
     move_to_the_standby(&mut cluster).await;
     let after = client.put("after", "", None).await.expect("acknowledged");
-    let primary = cluster.client(1).await.status().await.expect("the node is running");
+    let primary = cluster
+        .client(1)
+        .await
+        .status()
+        .await
+        .expect("the node is running");
     let primary = primary.header().expect("a response header").member_id();
     let answered_by = after.header().expect("a response header").member_id();
     assert_eq!(answered_by, primary, "{modes:?}");

@@ -51,7 +51,11 @@ fn a_primary_that_is_heard_no_more_is_dialled_anew_as_soon_as_it_can_be() {
             cluster.write(0);
         }
         cluster.pass(7_000);
-        assert_eq!(cluster.acknowledged(), 0, "acknowledged without the standby");
+        assert_eq!(
+            cluster.acknowledged(),
+            0,
+            "acknowledged without the standby"
+        );
         cluster.mend(0, 1);
         wait_for_link(&mut cluster, 1, REDIALLED_MS);
         cluster.check(0);

@@ -23,13 +23,19 @@ fn clients_of_a_primary_that_nobody_answers_are_told_that_they_have_none() {
     assert_eq!(role(&cluster, 0), (Role::Primary, true));
     cluster.cut(0, 1);
     cluster.pass(PRIMARY_UNANSWERED_MS - SOME_MESSAGES_MS);
-    assert_eq!(role(&cluster, 0), (Role::Primary, true), "before the timeout");
+    assert_eq!(
+        role(&cluster, 0),
+        (Role::Primary, true),
+        "before the timeout"
+    );
     cluster.pass(2 * SOME_MESSAGES_MS);
     assert_eq!(role(&cluster, 0), (Role::Primary, false));
     cluster.mend(0, 1);
-    cluster.until("the primary is alive again", 3 * PRIMARY_UNANSWERED_MS, |now| {
-        role(now, 0) == (Role::Primary, true)
-    });
+    cluster.until(
+        "the primary is alive again",
+        3 * PRIMARY_UNANSWERED_MS,
+        |now| role(now, 0) == (Role::Primary, true),
+    );
     cluster.check(0);
 }
 

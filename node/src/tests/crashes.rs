@@ -65,7 +65,11 @@ fn nodes_that_were_all_killed_find_each_other_by_what_is_on_their_volumes() {
             cluster.pass(300);
         }
         let role = cluster.status(0).expect("the node is running").role;
-        assert_eq!(role, RoleKind::Restarted, "it led the stored epoch before the restart");
+        assert_eq!(
+            role,
+            RoleKind::Restarted,
+            "it led the stored epoch before the restart"
+        );
         // The view is pushed only to the primary.
         cluster.promote(0, &[0]);
         for at in [1, 2] {
@@ -123,7 +127,11 @@ fn a_message_that_takes_longer_than_any_silence_may_last_arrives() {
     cluster.write_all(0, KEPT);
     cluster.links.slow("n2", 4);
     cluster.start(2);
-    let commit = cluster.live(0).expect("the node is running").shared.commit();
+    let commit = cluster
+        .live(0)
+        .expect("the node is running")
+        .shared
+        .commit();
     let took_ms = cluster.until("the whole log", 60_000, |now| {
         now.status(2).is_some_and(|status| status.durable >= commit)
     });
@@ -140,7 +148,11 @@ fn over_a_line_that_is_both_slow_and_long_a_node_is_given_the_log_too() {
     let far = Duration::from_millis(300);
     cluster.sim.set_link_latency("n0", "n2", far);
     cluster.start(2);
-    let commit = cluster.live(0).expect("the node is running").shared.commit();
+    let commit = cluster
+        .live(0)
+        .expect("the node is running")
+        .shared
+        .commit();
     cluster.until("the whole log", 120_000, |now| {
         now.status(2).is_some_and(|status| status.durable >= commit)
     });
@@ -151,7 +163,9 @@ fn a_node_at_the_end_of_a_slow_line_is_filled_by_a_snapshot() {
     let mut cluster = one_lags(95, 40);
     cluster.links.slow("n2", 20);
     let store = cluster.store(2);
-    cluster.until("a restored snapshot", 120_000, |_| store.lock().restored == 1);
+    cluster.until("a restored snapshot", 120_000, |_| {
+        store.lock().restored == 1
+    });
 }
 
 #[test]
@@ -176,9 +190,7 @@ fn a_primary_that_is_killed_while_it_sends_a_snapshot_leaves_no_half_one_behind(
         let mut cluster = one_lags(70, 40);
         until_pieces(&mut cluster, pieces);
         cluster.kill(0);
-        cluster.until("the receiver to exit", HEALED_MS, |now| {
-            now.ended(2) == 1
-        });
+        cluster.until("the receiver to exit", HEALED_MS, |now| now.ended(2) == 1);
         cluster.promote(1, &[1, 2]);
         let store = cluster.store(2);
         cluster.until("a restored snapshot", HEALED_MS, |_| {
@@ -201,9 +213,7 @@ fn a_link_that_is_cut_during_a_snapshot_ends_it_within_the_limit_and_it_begins_a
         } else {
             cluster.cut(0, 2);
         }
-        let waited_ms = cluster.until("the receiver to exit", HEALED_MS, |now| {
-            now.ended(2) == 1
-        });
+        let waited_ms = cluster.until("the receiver to exit", HEALED_MS, |now| now.ended(2) == 1);
         let limit_ms = PRIMARY_SILENT_MS;
         assert!(waited_ms <= limit_ms + 100, "{waited_ms} ms");
         cluster.mend(0, 2);

@@ -21,9 +21,10 @@ impl<O: Send + 'static> Driver<O> {
                 if self.parts.replica.is_restoring() {
                     end_process(&Fatal {
                         what: "a snapshot restore was interrupted",
-                        error: "the next start resumes from the previous state and requests another \
+                        error:
+                            "the next start resumes from the previous state and requests another \
                              snapshot"
-                            .into(),
+                                .into(),
                     });
                 }
             }

@@ -43,5 +43,8 @@ async fn a_connection_is_left_only_when_its_own_end_moves() {
     let connections = std::iter::from_fn(|| told.try_recv().ok())
         .filter(|command| matches!(command, Command::Peer { dialled: true, .. }))
         .count();
-    assert!(connections <= 2, "{connections} connections for one address change");
+    assert!(
+        connections <= 2,
+        "{connections} connections for one address change"
+    );
 }

@@ -81,9 +81,16 @@ async fn listen(mut told: UnboundedReceiver<Command>, log: Log, talks: bool) {
                 let Message::Append { commit, .. } = &came else {
                     panic!("{came:?} was never sent");
                 };
-                assert_eq!(came, message(commit.0), "the message was corrupted in transit");
+                assert_eq!(
+                    came,
+                    message(commit.0),
+                    "the message was corrupted in transit"
+                );
                 let mut log = log.lock();
-                let messages = log.messages.get_mut(&session).expect("the connection was registered");
+                let messages = log
+                    .messages
+                    .get_mut(&session)
+                    .expect("the connection was registered");
                 messages.push(commit.0);
             }
             Command::Input(Input::Closed(session)) => log.lock().closed.push(session),
@@ -168,7 +175,11 @@ fn whole_and_in_order(log: &Log) -> usize {
 
 fn one_stands(log: &Log) {
     let log = log.lock();
-    assert_eq!(log.messages.len() - log.closed.len(), 1, "leaked connections");
+    assert_eq!(
+        log.messages.len() - log.closed.len(),
+        1,
+        "leaked connections"
+    );
 }
 
 #[test]

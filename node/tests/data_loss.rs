@@ -47,7 +47,9 @@ async fn two_gone() -> (LoopbackCluster, i64, u64) {
     put(&mut first, 0, 20).await;
     let commit = cluster.report(0).expect("the node is running").commit_index;
     cluster
-        .wait(2, "all entries applied", |report| report.applied_index >= commit)
+        .wait(2, "all entries applied", |report| {
+            report.applied_index >= commit
+        })
         .await
         .expect("the replica catches up");
     cluster.kill(2).expect("the node is running");
@@ -55,7 +57,10 @@ async fn two_gone() -> (LoopbackCluster, i64, u64) {
     let last = cluster.wait(0, "the last index", |report| {
         report.commit_index >= commit + 20
     });
-    let may_lose = last.await.expect("the primary reports its commit index").log_last_index;
+    let may_lose = last
+        .await
+        .expect("the primary reports its commit index")
+        .log_last_index;
     cluster.kill(0).expect("the node is running");
     // Shut down gracefully, so that the node remembers what was committed.
     cluster.terminate(1).expect("the node is running");
@@ -80,7 +85,10 @@ async fn clients_see_that_acknowledged_writes_were_given_up() {
     cluster.start_node(1).await.expect("restart");
     let ended = cluster.wait_ended(1).expect("the node exits");
     assert!(!ended.success());
-    cluster.start_node(1).await.expect("restart with an empty volume");
+    cluster
+        .start_node(1)
+        .await
+        .expect("restart with an empty volume");
     cluster.pair_with(1).await.expect("the node resyncs");
     cluster.wait_serving(2).await.expect("the primary serves");
 
@@ -106,7 +114,11 @@ async fn clients_see_that_acknowledged_writes_were_given_up() {
 
     let mut next = watch_from(&mut left, compacted + 1).await;
     assert_eq!(put(&mut left, 50, 51).await, compacted + 1);
-    let event = next.message().await.expect("the request succeeds").expect("open");
+    let event = next
+        .message()
+        .await
+        .expect("the request succeeds")
+        .expect("open");
     assert_eq!(event.events().len(), 1);
     // The standby reports the same cluster ID.
     let mut standby = cluster.client(1).await;

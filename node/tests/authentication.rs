@@ -42,7 +42,10 @@ async fn dial_as_operator(cluster: &LoopbackCluster, address: String) -> TlsStre
     let stream = TcpStream::connect(address).await.expect("connect");
     let connector = TlsConnector::from(ours(cluster).operator().expect("issue a certificate"));
     let name = "node-0".try_into().expect("a valid DNS name");
-    connector.connect(name, stream).await.expect("the cluster's CA is trusted")
+    connector
+        .connect(name, stream)
+        .await
+        .expect("the cluster's CA is trusted")
 }
 
 /// Whether the peer sends anything before closing the connection.

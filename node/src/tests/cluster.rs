@@ -435,7 +435,10 @@ impl Cluster {
             .map(|at| self.seats[at].store.lock().now.clone())
             .collect();
         for (at, image) in images.iter().enumerate() {
-            assert!(*image == images[primary], "the state of n{at} differs from the primary's");
+            assert!(
+                *image == images[primary],
+                "the state of n{at} differs from the primary's"
+            );
         }
         let found: BTreeMap<_, _> = images[primary].commands.iter().cloned().collect();
         for (position, command) in &self.acknowledged {

@@ -20,7 +20,11 @@ fn standalone_serves_loopback_only() {
 #[test]
 fn a_wrong_value_names_its_flag() {
     let error = parse(&["--standalone", "--data-dir", "d", "--client-listen", "here"]);
-    assert!(error.expect_err("invalid address").contains("--client-listen"));
+    assert!(
+        error
+            .expect_err("invalid address")
+            .contains("--client-listen")
+    );
     let error = parse(&["--standalone", "--data-dir", "d", "--name", "No_Name"]);
     assert!(error.expect_err("invalid name").contains("--name"));
 }
@@ -37,7 +41,11 @@ fn the_quota_may_follow_the_disk() {
     assert_eq!(half.bytes(448 << 20), 16 << 20, "the minimum quota");
     assert_eq!(half.bytes(100 << 30), 2 << 30, "capped at etcd's default");
     assert_eq!(with("17").expect("valid quota").bytes(1 << 30), 17);
-    assert!(with("half").expect_err("invalid value").contains("half-disk"));
+    assert!(
+        with("half")
+            .expect_err("invalid value")
+            .contains("half-disk")
+    );
 }
 
 #[test]
