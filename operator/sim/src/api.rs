@@ -1,5 +1,5 @@
-//! The API server: what it stores, what becomes of it by itself, and the watches that tell of it, late.
-//! What is asked of it, and its answers, stand in `calls`; what its watches bring in `news`.
+//! The simulated API server and the objects it stores. `calls` handles requests, `watch` feeds the
+//! operators' caches.
 
 mod calls;
 mod news;
@@ -20,127 +20,110 @@ use crate::world::World;
 use calls::Pending;
 pub use calls::{Ask, Call, Purpose, Recording, Response};
 
-/// A pod object.
+/// A Pod object.
 #[derive(Clone, Debug, Default)]
 pub struct Pod {
-    /// Its identity.
     pub uid: String,
-    /// Where it was put.
+    /// The host it is scheduled on.
     pub host: Option<usize>,
-    /// Its address.
     pub ip: Option<u32>,
-    /// Being deleted since.
+    /// When its deletion was requested.
     pub deleting: Option<Time>,
-    /// The label of its role.
+    /// The value of the role label.
     pub role: Option<String>,
-    /// Its container.
     pub container: Container,
-    /// Its phase is final.
+    /// The phase is `Succeeded` or `Failed`.
     pub over: bool,
-    /// What it was built from.
+    /// Hash of the spec it was created from.
     pub built_from: Option<String>,
 }
 
-/// A volume claim.
+/// A PersistentVolumeClaim object.
 #[derive(Clone, Debug, Default)]
 pub struct Claim {
-    /// Its identity.
     pub uid: String,
-    /// Its volume's number, once it is bound.
+    /// Index into `World::volumes`, once bound.
     pub volume: Option<usize>,
-    /// The only host it can be used on.
+    /// For a local volume, the host it is pinned to.
     pub host: Option<usize>,
-    /// Being deleted.
     pub deleting: bool,
-    /// Goes with the cluster.
+    /// Has an owner reference to the cluster, and so is deleted with it.
     pub owned: bool,
-    /// The size it asks for.
+    /// The requested size.
     pub bytes: u64,
 }
 
-/// A host's object.
+/// A Kubernetes Node object.
 #[derive(Clone, Debug)]
 pub struct HostObject {
-    /// It is there.
     pub exists: bool,
-    /// It is ready.
     pub ready: bool,
-    /// People keep new pods away from it.
     pub cordoned: bool,
 }
 
-/// The recorded view's object.
+/// The `StandbyView` object.
 #[derive(Clone, Debug)]
 pub struct ViewObject {
-    /// What it says.
     pub spec: StandbyViewSpec,
-    /// Its resourceVersion.
+    /// The resourceVersion.
     pub version: u64,
 }
 
-/// Where the read-write Service leads: pod and address.
+/// The pod name and IP address behind the read-write Service.
 pub type Target = Option<(String, u32)>;
 
 /// Everything the API server stores.
 #[derive(Clone, Debug)]
 pub struct Objects {
-    /// The last resourceVersion.
+    /// The latest resourceVersion.
     pub version: u64,
-    /// The cluster's resource.
     pub cluster: Rc<StandbyCluster>,
-    /// The recorded view.
     pub view: Option<ViewObject>,
-    /// The election's lease: holder, duration and version.
+    /// The leader election Lease: holder, duration and resourceVersion.
     pub lease: Option<(String, standby_core::Micros, u64)>,
-    /// Pods by name.
     pub pods: Rc<BTreeMap<String, Pod>>,
-    /// Claims by name.
     pub claims: Rc<BTreeMap<String, Claim>>,
-    /// Hosts.
     pub hosts: Rc<Vec<HostObject>>,
-    /// The read-write slice.
+    /// The read-write EndpointSlice and its resourceVersion.
     pub slice: Option<(Target, u64)>,
 }
 
-/// Every loss that was ever consented to. It stands beside the view and in the status of the cluster's
-/// resource: what is lost of the one is in the other.
+/// Every approved data loss. The real operator stores the list both with the view and in the
+/// cluster's status, so it survives the loss of either.
 pub type Losses = Vec<DataLoss>;
 
 impl Objects {
-    /// The version of the read-write slice.
+    /// The resourceVersion of the read-write EndpointSlice.
     #[must_use]
     pub fn slice_version(&self) -> Option<u64> {
         self.slice.as_ref().map(|(_, version)| *version)
     }
 }
 
-/// The server.
+/// The API server and the faults that currently affect it.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct Api {
-    /// It runs.
     pub up: bool,
-    /// While it does not: it lets callers wait rather than refuse them.
+    /// While down, calls hang instead of being refused.
     pub hung: bool,
-    /// It takes up to so much longer.
+    /// Upper bound of the extra latency of a call.
     pub slow: Time,
-    /// Watches bring nothing.
+    /// Watches deliver no events.
     pub watches_stuck: bool,
-    /// What a cache in front of the store still shows to whoever lists while watches bring nothing.
+    /// What lists return from the watch cache while watches are stuck.
     stale: Option<[CacheUpdate; 6]>,
-    /// When it ended last: no answer to an earlier call arrives any more.
+    /// The time of the last restart. Responses to earlier calls are lost.
     ended: Time,
-    /// What it stores.
     pub objects: Objects,
-    /// The view that was recorded last in each epoch, and when.
+    /// The last view recorded in each epoch, with the time of the write.
     pub views: BTreeMap<Epoch, (View, Time)>,
-    /// Views in whose epoch, once the store was put back, another was recorded.
+    /// Views whose epoch was reused after a restore of the store.
     pub given_up: Vec<View>,
-    /// Every loss that was ever consented to.
     pub losses: Losses,
-    /// The cluster was let go of.
+    /// The operator has removed its finalizer from the cluster.
     pub released: bool,
-    /// An earlier state of the store.
+    /// A backup of the store.
     pub backup: Option<Objects>,
     calls: BTreeMap<u64, Pending>,
     next_call: u64,
@@ -173,11 +156,11 @@ fn resource(profile: &Profile) -> StandbyCluster {
             "hibernated": profile.sleeps_first,
         },
     });
-    serde_json::from_value(object).expect("the resource of the simulation is one")
+    serde_json::from_value(object).expect("the simulated StandbyCluster is valid")
 }
 
 impl Api {
-    /// A server with a cluster's resource and hosts.
+    /// An API server that stores the `StandbyCluster` and the hosts.
     #[must_use]
     pub fn new(profile: &Profile) -> Self {
         let host = HostObject {
@@ -215,23 +198,22 @@ impl Api {
         }
     }
 
-    /// The view that was recorded last, also when the store was put back since.
+    /// The view with the highest epoch ever recorded, even if a restore has since removed it.
     #[must_use]
     pub fn newest(&self) -> Option<&View> {
         self.views.last_key_value().map(|(_, (view, _))| view)
     }
 
-    /// Who made a call that has not been answered.
+    /// The operator that is waiting for call `id`.
     #[must_use]
     pub fn caller(&self, id: u64) -> Option<usize> {
         self.calls.get(&id).map(|call| call.which)
     }
 
-    /// The recorded view.
     #[must_use]
     pub fn recorded(&self) -> Option<View> {
         let object = self.objects.view.as_ref()?;
-        Some(View::try_from(&object.spec).expect("the rules let only views in"))
+        Some(View::try_from(&object.spec).expect("the API server only admits valid views"))
     }
 
     fn bump(&mut self) -> u64 {
@@ -252,7 +234,7 @@ impl Api {
         Rc::make_mut(&mut self.objects.claims)
     }
 
-    /// Pods without a host.
+    /// Names of the pods that wait for a host.
     #[must_use]
     pub fn unscheduled(&self) -> Vec<String> {
         let waits = |pod: &Pod| pod.host.is_none() && pod.deleting.is_none();
@@ -262,14 +244,13 @@ impl Api {
             .collect()
     }
 
-    /// Whether pods may be put on a host.
+    /// Whether pods can be scheduled on `host`.
     #[must_use]
     pub fn host_ready(&self, host: usize) -> bool {
         let object = &self.objects.hosts[host];
         object.exists && object.ready && !object.cordoned
     }
 
-    /// How many pods a host has.
     #[must_use]
     pub fn pods_on(&self, host: usize) -> usize {
         self.objects
@@ -279,14 +260,12 @@ impl Api {
             .count()
     }
 
-    /// Gives a pod a host.
     pub fn bind_pod(&mut self, name: &str, host: usize) {
         if let Some(pod) = self.pods().get_mut(name) {
             pod.host = Some(host);
         }
     }
 
-    /// Gives a claim a volume.
     pub fn bind_claim(&mut self, name: &str, uid: &str, volume: usize, host: Option<usize>) {
         if let Some(claim) = self.claims().get_mut(name).filter(|claim| claim.uid == uid) {
             claim.volume = Some(volume);
@@ -294,7 +273,7 @@ impl Api {
         }
     }
 
-    /// Takes in what a kubelet says of a pod. Whether that changed anything.
+    /// Applies a kubelet's status update for a pod. Returns whether the object changed.
     pub fn pod_status(&mut self, uid: &str, local: &LocalPod) -> bool {
         let Some(known) = self
             .objects
@@ -326,7 +305,7 @@ impl Api {
         true
     }
 
-    /// Takes a pod's object away.
+    /// Removes the Pod object if its UID matches.
     pub fn remove_pod(&mut self, name: &str, uid: &str) {
         if self
             .objects
@@ -338,7 +317,7 @@ impl Api {
         }
     }
 
-    /// Takes in what the control plane thinks of a host. Whether that changed anything.
+    /// Applies the node controller's status for a host. Returns whether the object changed.
     pub fn host_status(&mut self, host: usize, ready: bool, exists: bool) -> bool {
         let known = &self.objects.hosts[host];
         if known.ready == ready && known.exists == exists {
@@ -350,7 +329,7 @@ impl Api {
         true
     }
 
-    /// Deletes the pods of a host that has long been away. Whether there were any.
+    /// Marks the pods of an unreachable host for deletion. Returns whether there were any.
     pub fn evict(&mut self, host: usize, now: Time) -> bool {
         let stays = |pod: &&Pod| pod.host == Some(host) && pod.deleting.is_none();
         if !self.objects.pods.values().any(|pod| stays(&pod)) {
@@ -364,7 +343,8 @@ impl Api {
         true
     }
 
-    /// Puts the view, the lease and the slice back to an earlier state, as a restored backup does.
+    /// Restores the view, the Lease and the EndpointSlice from `backup`. With `lost`, the view is
+    /// deleted instead. With `versions_too`, the resourceVersion counter goes back as well.
     pub fn restore(&mut self, backup: &Objects, lost: bool, versions_too: bool) {
         self.objects.view = if lost { None } else { backup.view.clone() };
         self.objects.lease.clone_from(&backup.lease);
@@ -376,7 +356,7 @@ impl Api {
         }
     }
 
-    /// Claims that were deleted and have no pod any more.
+    /// Removes deleted PVCs that no pod uses any more, and returns their volumes.
     fn finished_claims(&mut self) -> Vec<usize> {
         let pods = &self.objects.pods;
         let over: Vec<String> = self
@@ -396,18 +376,19 @@ impl Api {
 }
 
 impl World {
-    /// The server ends: calls that are under way are carried out or not, and their answers are lost.
+    /// Restarts the API server. Calls in flight may or may not take effect, and their responses are
+    /// lost.
     pub fn api_restarts(&mut self) {
         self.api.ended = self.now;
     }
 
-    /// A volume is gone for good.
+    /// Destroys a volume permanently.
     pub fn destroy_volume(&mut self, at: usize) {
         let volume = &mut self.volumes[at];
         volume.gone = true;
         self.report.volumes_lost += 1;
         let node = volume.node.clone();
-        self.note(|| format!("the volume of {node} is gone"));
+        self.note(|| format!("the volume of {node} is destroyed"));
         self.history.retired.insert(node);
     }
 }

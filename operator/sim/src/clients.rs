@@ -1,5 +1,6 @@
-//! Clients: each does one thing after the other at whichever node the read-write Service leads to, also
-//! at one that only believes itself primary. What they are told is held against what must be true.
+//! Key-value clients. Each sends one request at a time to the node behind the read-write Service,
+//! which may be a deposed primary. Every response is checked against the
+//! [`History`](crate::history::History).
 
 use bytes::Bytes;
 use standby_etcd::pb::etcdserverpb::RangeResponse;
@@ -10,131 +11,106 @@ use crate::history::Told;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// Keys that clients use.
+/// Number of distinct keys that clients use.
 pub const KEYS: usize = 6;
-/// How long a client waits for an answer.
+/// How long a client waits for a response.
 const PATIENCE: Time = 5 * SECOND;
-/// The pause after a refused connection.
+/// Delay before a client reconnects.
 const RECONNECT: Time = 150 * MS;
 
-/// Who asked, and which of its questions it is.
+/// Identifies a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asker {
-    /// The client.
     pub client: usize,
-    /// The question.
+    /// Unique across all clients.
     pub op: u64,
 }
 
 impl Asker {
-    /// Nobody waits for an answer.
+    /// Marks an entry that the node proposes itself, for which no client waits.
     pub const NOBODY: Self = Self {
         client: usize::MAX,
         op: 0,
     };
 }
 
-/// What is asked.
+/// An etcd operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
-    /// Write a key.
     Put {
-        /// The key.
         key: Bytes,
-        /// Never written before.
+        /// Unique, so that the write can be recognized in the log.
         value: u64,
-        /// Attached to this lease, or 0.
+        /// The lease to attach the key to, or 0.
         lease: i64,
     },
-    /// Delete a key.
     Delete {
-        /// The key.
         key: Bytes,
     },
-    /// Write a key if it was last written at a revision, else read it.
+    /// A transaction that writes the key if its mod revision is `was`, and otherwise reads it.
     Swap {
-        /// The key.
         key: Bytes,
-        /// That revision.
         was: i64,
-        /// Never written before.
+        /// Unique, so that the write can be recognized in the log.
         value: u64,
     },
-    /// Forget revisions before this one.
     Compact {
-        /// The first one kept.
+        /// The oldest revision to keep.
         revision: i64,
     },
-    /// Grant a lease.
     Grant {
-        /// Its number.
         id: i64,
-        /// Its time, in seconds.
+        /// In seconds.
         ttl: i64,
     },
-    /// End a lease.
     Revoke {
-        /// Its number.
         id: i64,
     },
-    /// Keep a lease alive.
     KeepAlive {
-        /// Its number.
         id: i64,
     },
-    /// Read keys.
     Range {
-        /// The first.
         key: Bytes,
-        /// The end; empty: one key.
+        /// The end of the range; empty for a single key.
         end: Bytes,
-        /// Whatever the node has will do.
+        /// Any node may answer, with possibly stale data.
         serializable: bool,
     },
 }
 
-/// A question on its way.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Who asks.
     pub asker: Asker,
-    /// What.
     pub what: What,
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// This node is not the primary: nothing was done.
+    /// The node is not the primary. The request had no effect.
     NotPrimary,
-    /// Nothing was done, for another reason.
+    /// The request was refused for another reason and had no effect.
     Refused,
-    /// Whether it was done is not known.
+    /// The request may or may not have taken effect.
     Unknown,
 }
 
-/// What came of a question.
+/// The result of a request.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "boxed in its event")]
 pub enum Reply {
-    /// Written, with this outcome.
     Written(Outcome),
-    /// Read.
     Range(RangeResponse),
-    /// Kept alive for so many seconds, or gone (0).
+    /// The lease's new TTL in seconds, or 0 if it no longer exists.
     Renewed(i64),
-    /// Not.
     Failed(Failure),
 }
 
-/// A reply on its way.
+/// A reply in transit to a client.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// To whom.
     pub asker: Asker,
-    /// By which process.
     pub from: ProcRef,
-    /// What.
     pub reply: Reply,
 }
 
@@ -151,7 +127,7 @@ struct Client {
     connected: Option<ProcRef>,
     pending: Option<Pending>,
     lease: Option<(i64, i64)>,
-    /// When the key was last written, as this client knows.
+    /// The mod revision of each key, as last seen by this client.
     known: [i64; KEYS],
 }
 
@@ -160,17 +136,16 @@ struct Client {
 pub struct Clients {
     all: Vec<Client>,
     next_op: u64,
-    /// Where the read-write Service leads, as their hosts see it.
+    /// The IP address behind the read-write Service, as the clients' hosts see it.
     pub service: Option<u32>,
-    /// They ask nothing more.
+    /// Clients send no new requests.
     pub stopped: bool,
-    /// Half of them stay where they are and only read; the others come anew for each question, and do
-    /// not go to this address.
+    /// The address of a deposed primary. While set, half of the clients keep their connection and
+    /// only read. The others reconnect for every request and avoid this address.
     pub parted: Option<u32>,
 }
 
 impl Clients {
-    /// So many.
     #[must_use]
     pub fn new(count: usize) -> Self {
         Self {
@@ -183,7 +158,7 @@ impl Clients {
     }
 }
 
-/// A key.
+/// The key with index `at`.
 #[must_use]
 pub fn key(at: usize) -> Bytes {
     Bytes::from(format!("k{at}"))
@@ -194,7 +169,7 @@ fn key_number(key: &Bytes) -> usize {
 }
 
 impl World {
-    /// One client asks one thing, if it has somebody to ask.
+    /// Sends the client's next request, or connects it first.
     pub(crate) fn client_acts(&mut self, which: usize) {
         if self.clients.stopped || self.clients.all[which].pending.is_some() {
             return;
@@ -290,7 +265,7 @@ impl World {
         self.history.invoked(op, floor);
         self.report.asked += 1;
         let asker = Asker { client: which, op };
-        // What any node has will do: any node is asked.
+        // Serializable reads go to a random node.
         let serializable = matches!(
             what,
             What::Range {
@@ -322,13 +297,13 @@ impl World {
         self.schedule(after, Event::Asked(to, Box::new(request)));
     }
 
-    /// Some node that runs.
+    /// A random running node.
     pub fn any_node(&mut self) -> Option<ProcRef> {
         let running: Vec<ProcRef> = self.running().map(|(proc, _)| proc).collect();
         (!running.is_empty()).then(|| running[self.rng.index(running.len())])
     }
 
-    /// A node answers.
+    /// Sends a node's reply to the client.
     pub fn answer(&mut self, from: ProcRef, asker: Asker, reply: Reply) {
         if asker == Asker::NOBODY {
             return;
@@ -345,7 +320,7 @@ impl World {
         self.schedule(after, Event::Answered(Box::new(answer)));
     }
 
-    /// The process that was asked is gone; its host says so.
+    /// Fails a request with a connection reset, because the process that received it is gone.
     pub fn reset(&mut self, from: ProcRef, asker: Asker) {
         let answer = Answer {
             asker,
@@ -356,7 +331,7 @@ impl World {
         self.schedule(after, Event::Answered(Box::new(answer)));
     }
 
-    /// A process ended and its host lives: its clients learn it.
+    /// Resets all client connections to `proc`.
     pub fn reset_clients(&mut self, proc: ProcRef) {
         for which in 0..self.clients.all.len() {
             let client = &mut self.clients.all[which];
@@ -375,7 +350,7 @@ impl World {
         self.reset_clients(proc);
     }
 
-    /// A client has waited long enough.
+    /// Abandons request `op` if it is still pending.
     pub(crate) fn client_gives_up(&mut self, which: usize, op: u64) {
         let client = &mut self.clients.all[which];
         if client
@@ -392,7 +367,7 @@ impl World {
         self.schedule(RECONNECT, Event::Client(which));
     }
 
-    /// An answer arrives at a client.
+    /// Delivers a reply to its client.
     pub(crate) fn answered(&mut self, answer: &Answer) {
         let which = answer.asker.client;
         let client = &mut self.clients.all[which];
@@ -400,7 +375,7 @@ impl World {
         if op != Some(answer.asker.op) {
             return;
         }
-        let pending = client.pending.take().expect("looked at above");
+        let pending = client.pending.take().expect("checked above");
         let mut after = self
             .rng
             .between(self.profile.think / 4, self.profile.think * 2);
@@ -464,10 +439,10 @@ impl World {
         };
         match told {
             Told::Fine => {}
-            // Leases rest on clocks that part by no more than was said.
+            // Read leases are only safe while clock drift stays within the documented bound.
             Told::Stale(_) if tolerant => self.report.stale_with_wild_clocks += 1,
             Told::Stale(what) => {
-                let text = format!("stale answer to client {which}: {what} ({pending:?})");
+                let text = format!("stale response to client {which}: {what} ({pending:?})");
                 self.broken("V5", text);
             }
             Told::Wrong(what) => {

@@ -1,13 +1,13 @@
-//! A deterministic simulation of the whole system: nodes that run the real replication core and the
-//! real etcd state machine, two operators that run the real planner and the real leader election, an
-//! API server with the real rules of views, kubelets, hosts, links, disks, clocks and clients. One
-//! thread, one seed; the same seed always gives the same run.
+//! Deterministic simulation of the whole system on one thread. The same seed always gives the same
+//! run.
 //!
-//! A run has storms of faults, in which the [`invariants`] are checked at every step and every answer
-//! to a client against the [`history`], and after each storm the cluster must heal by itself.
+//! Nodes run the real replication core and etcd state machine. Two operators run the real planner
+//! and leader election. The API server, kubelets, hosts, network, disks, clocks and clients are
+//! simulated.
 //!
-//! Nothing here is part of the product, and nothing here decides anything the cores decide. See
-//! `docs/simulation.md`.
+//! A run consists of several storms of random faults. Every [`Invariant`] is checked throughout,
+//! and after each storm the cluster must heal. A [`Script`] replaces the operators and the random
+//! faults by a fixed sequence of steps. This crate is only for testing; see `docs/simulation.md`.
 
 #![forbid(unsafe_code)]
 #![allow(

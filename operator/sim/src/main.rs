@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: runs seeds until so many cluster-hours are simulated, and writes what happened.
+//! `cargo xtask sim`: runs seeds until enough cluster-hours are simulated, and writes a report.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -10,36 +10,37 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use standby_system_sim::{AnyMutant, Report, Run, run_many};
 
-/// A quarter of the time goes into memory with the system's own allocator.
+/// With the system allocator, a quarter of the run time is spent on allocation.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// How often it is said, and written, how far it is.
+/// Interval between progress reports.
 const SAID_EVERY: Duration = Duration::from_secs(30);
 
 /// Simulates the whole system.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask sim")]
 struct Arguments {
-    /// Simulated cluster-hours to run.
+    /// Number of cluster-hours to simulate.
     #[arg(long, default_value_t = 10.0)]
     hours: f64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Run so many seeds, whatever the hours.
+    /// Run this many seeds and ignore --hours.
     #[arg(long)]
     runs: Option<u64>,
-    /// Write the figures there.
+    /// Write the report to this file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Threads; each runs seeds of its own.
+    /// Number of seeds to run in parallel.
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Let every node, or every operator, break this rule on purpose; the first seed that notices ends the run.
+    /// Enable this deliberate bug in every node or operator, and stop at the first seed that
+    /// detects it.
     #[arg(long, value_name = "NAME")]
     mutant: Option<AnyMutant>,
-    /// Print everything that happens.
+    /// Print the event log.
     #[arg(long)]
     verbose: bool,
 }
@@ -63,11 +64,11 @@ impl Total {
         }
     }
 
-    /// The figures, to a file if one was named.
+    /// Writes the JSON report to `file`, or to stderr.
     fn write(&self, file: Option<&Path>) -> Result<()> {
         let failing: Vec<u64> = self.failed.iter().map(|(seed, _)| *seed).collect();
         let json = self.report.json(&failing, self.seeds);
-        let text = serde_json::to_string_pretty(&json).context("the figures as JSON")?;
+        let text = serde_json::to_string_pretty(&json).context("cannot serialize the report")?;
         let Some(path) = file else {
             eprintln!("{text}");
             return Ok(());
@@ -76,7 +77,7 @@ impl Total {
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// How far a long run is. A run that is ended early leaves the figures so far.
+    /// Prints progress and saves the report so far, so that an interrupted run still leaves one.
     fn tell(&mut self, arguments: &Arguments) {
         if self.said.elapsed() < SAID_EVERY {
             return;
@@ -111,7 +112,7 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-/// Runs; whether nothing was broken.
+/// Returns whether every seed passed.
 fn run(arguments: &Arguments) -> Result<bool> {
     std::panic::set_hook(Box::new(|_| {}));
     let next = AtomicU64::new(arguments.seed);
@@ -121,7 +122,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
             scope.spawn(|| work(arguments, &next, &total));
         }
     });
-    let mut total = total.into_inner().expect("no thread ended in a panic");
+    let mut total = total.into_inner().expect("no worker thread panicked");
     total.failed.sort();
     for (seed, text) in &total.failed {
         eprintln!("seed {seed} failed:\n{text}\n");
@@ -146,7 +147,7 @@ fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         {
-            let total = total.lock().expect("no thread ends in a panic");
+            let total = total.lock().expect("no worker thread panicked");
             let enough = match arguments.runs {
                 Some(runs) => seed >= arguments.seed + runs,
                 None => total.report.hours() >= arguments.hours,
@@ -161,7 +162,7 @@ fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
             }
         }
         let outcome = run_many(seed, how);
-        let mut total = total.lock().expect("no thread ends in a panic");
+        let mut total = total.lock().expect("no worker thread panicked");
         total.seeds += 1;
         match outcome {
             Ok(report) => total.report.add(&report),

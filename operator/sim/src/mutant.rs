@@ -1,6 +1,5 @@
-//! The simulation's teeth: one rule that every node, or every operator, breaks on purpose. An operator does so
-//! by what its planner is shown or what it makes of the plan, so the product needs no switch for it.
-//! Never on in a plain run.
+//! Deliberate bugs for mutation testing. Node mutants are compiled into `standby-core`. Operator
+//! mutants alter the planner's input or output, so the operator itself needs no switch for them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,21 +9,20 @@ use standby_operator_core::memory::Tracker;
 use standby_operator_core::observe::Observation;
 use standby_operator_core::plan::{Action, Plan};
 
-/// A rule that operators break.
+/// A deliberate bug in every operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperatorMutant {
-    /// Whoever is connected to the primary counts as having everything (V4).
+    /// Every node connected to the primary counts as in sync (V4).
     ConnectedIsComplete,
-    /// A node with a new volume is taken for the one that had its name (V3, V11).
+    /// A node with a new volume is mistaken for the earlier node of the same name (V3, V11).
     NameIsNode,
-    /// The view that a new operator reads is acted on before any node was heard (V10).
+    /// A new leader acts on the recorded view before any node has reported (V10).
     NobodyHeardFirst,
-    /// The next primary is told that the last one has ended, without a proof (V5).
+    /// The new primary is notified that its predecessor has stopped, without proof (V5).
     EndUnproven,
 }
 
 impl OperatorMutant {
-    /// Every one.
     pub const ALL: [Self; 4] = [
         Self::ConnectedIsComplete,
         Self::NameIsNode,
@@ -32,7 +30,7 @@ impl OperatorMutant {
         Self::EndUnproven,
     ];
 
-    /// Changes what the planner is about to be shown.
+    /// Alters the planner's input.
     pub(crate) fn mislead(self, observation: &mut Observation, memory: &mut Tracker) {
         let Some(view) = observation.view().cloned() else {
             return;
@@ -58,7 +56,7 @@ impl OperatorMutant {
         }
     }
 
-    /// Changes what is about to be carried out.
+    /// Alters the planner's output.
     pub(crate) fn distort(self, plan: &mut Plan) {
         for planned in &mut plan.actions {
             if let Action::PushView {
@@ -71,17 +69,16 @@ impl OperatorMutant {
     }
 }
 
-/// A rule that is broken, and by whom.
+/// A deliberate bug in the nodes or in the operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnyMutant {
-    /// By every node.
+    /// A bug in the replication core.
     Node(Mutant),
-    /// By every operator.
+    /// A bug in the operator.
     Operator(OperatorMutant),
 }
 
 impl AnyMutant {
-    /// What nodes break.
     pub(crate) fn of_nodes(self) -> Option<Mutant> {
         match self {
             Self::Node(mutant) => Some(mutant),
@@ -89,7 +86,6 @@ impl AnyMutant {
         }
     }
 
-    /// What operators break.
     pub(crate) fn of_operators(self) -> Option<OperatorMutant> {
         match self {
             Self::Node(_) => None,
@@ -131,7 +127,7 @@ impl FromStr for AnyMutant {
         let found = Self::all().find(|mutant| mutant.to_string() == name);
         found.ok_or_else(|| {
             let names: Vec<String> = Self::all().map(|mutant| mutant.to_string()).collect();
-            format!("it must be one of {}", names.join(", "))
+            format!("must be one of {}", names.join(", "))
         })
     }
 }

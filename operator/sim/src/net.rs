@@ -1,5 +1,5 @@
-//! Sites, links between them, and connections: packets in order on each, held back while a link is cut
-//! or lossy (as TCP does), late on a slow one, and never arriving once an end is gone.
+//! The simulated network. A site is a host, the API server or the clients. Connections behave like
+//! TCP: packets arrive in order, and are retransmitted while a link is partitioned or lossy.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,34 +7,33 @@ use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, Packet, ProcRef, World};
 
-/// A connection's number; also the core's session.
+/// Identifies a connection. Also used as the replication core's session ID.
 pub type ConnId = u64;
 
-/// How long a packet is tried again before its connection ends.
+/// How long a packet is retransmitted before the connection times out.
 const DEAD_AFTER: Time = 15 * SECOND;
-/// The first pause before a packet is sent again.
+/// Initial retransmission backoff.
 const RETRANSMIT_FIRST: Time = 200 * MS;
-/// The longest such pause.
+/// Maximum retransmission backoff.
 const RETRANSMIT_MAX: Time = 3 * SECOND;
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// A run of a node's process.
+    /// A node process.
     Node(ProcRef),
-    /// A run of an operator's process.
+    /// An operator process.
     Operator {
-        /// Which of them.
+        /// Index of the operator replica.
         which: usize,
-        /// Its run.
+        /// Distinguishes the successive processes of that replica.
         run: u64,
     },
 }
 
-/// A connection.
+/// A connection. Each array is indexed by side: 0 dialed, 1 accepted.
 #[derive(Debug)]
 pub struct Conn {
-    /// Both ends; the first dialled.
     pub ends: [End; 2],
     sites: [usize; 2],
     arrives: [Time; 2],
@@ -42,7 +41,7 @@ pub struct Conn {
     pause: [Time; 2],
     blocked: [Option<Time>; 2],
     closed: [bool; 2],
-    /// A host has said that nobody has it any more; that is on its way.
+    /// A connection reset is in transit.
     refused: bool,
 }
 
@@ -53,18 +52,18 @@ pub struct Network {
     cut: Vec<bool>,
     loss: Vec<u16>,
     slow: Vec<Time>,
-    /// The hosts are the first of the sites, and so far from each other.
+    /// Sites below this index are hosts. Packets between two hosts take at least `distance`.
     hosts: usize,
     distance: Time,
-    /// A site without power: nothing comes or goes.
+    /// Sites without power, which neither send nor receive.
     pub dark: Vec<bool>,
-    /// The connections that stand, or are not known to be dead.
+    /// Connections that are open, or not yet known to be dead.
     pub conns: BTreeMap<ConnId, Conn>,
     next: ConnId,
 }
 
 impl Network {
-    /// Sites of hosts, `distance` from each other, and two more, all linked.
+    /// A fully connected network of `hosts` hosts, the API server and the clients.
     #[must_use]
     pub fn new(hosts: usize, distance: Time) -> Self {
         let sites = hosts + 2;
@@ -85,50 +84,50 @@ impl Network {
         from * self.sites + to
     }
 
-    /// Whether nothing goes from one site to another. Within a site everything goes.
+    /// Whether packets from `from` to `to` are dropped. A site with power always reaches itself.
     #[must_use]
     pub fn cuts(&self, from: usize, to: usize) -> bool {
         self.dark[from] || self.dark[to] || (from != to && self.cut[self.at(from, to)])
     }
 
-    /// Whether both ways are open.
+    /// Whether packets pass in both directions.
     #[must_use]
     pub fn reaches(&self, one: usize, other: usize) -> bool {
         !self.cuts(one, other) && !self.cuts(other, one)
     }
 
-    /// Cuts or joins one direction.
+    /// Blocks or unblocks one direction of a link.
     pub fn set_cut(&mut self, from: usize, to: usize, cut: bool) {
         let at = self.at(from, to);
         self.cut[at] = cut;
     }
 
-    /// Loses so many packets of ten thousand, one way.
+    /// Sets the packet loss rate in one direction.
     pub fn set_loss(&mut self, from: usize, to: usize, of_ten_thousand: u16) {
         let at = self.at(from, to);
         self.loss[at] = of_ten_thousand;
     }
 
-    /// Lets packets take up to so much longer, one way.
+    /// Sets the maximum extra latency in one direction.
     pub fn set_slow(&mut self, from: usize, to: usize, extra: Time) {
         let at = self.at(from, to);
         self.slow[at] = extra;
     }
 
-    /// Every link as it should be.
+    /// Clears all link faults.
     pub fn heal(&mut self) {
         self.cut.fill(false);
         self.loss.fill(0);
         self.slow.fill(0);
     }
 
-    /// Whether a packet is lost.
+    /// Draws whether a packet is lost.
     pub fn loses(&self, from: usize, to: usize, rng: &mut Rng) -> bool {
         let loss = self.loss[self.at(from, to)];
         loss > 0 && rng.below(10_000) < u64::from(loss)
     }
 
-    /// How long a packet takes.
+    /// Draws the latency of a packet.
     pub fn latency(&self, from: usize, to: usize, rng: &mut Rng) -> Time {
         let base = if from == to {
             rng.between(20, 80)
@@ -148,7 +147,7 @@ impl Network {
 }
 
 impl World {
-    /// Where an end is, while its process runs.
+    /// The site of a connection's end, or `None` if its process has exited.
     pub fn site_of(&self, end: End) -> Option<usize> {
         match end {
             End::Node(proc) => self.proc(proc).map(|process| process.host),
@@ -159,9 +158,9 @@ impl World {
         }
     }
 
-    /// Makes a connection. Both ends must run.
+    /// Opens a connection between two running processes.
     pub fn connect(&mut self, from: End, to: End) -> ConnId {
-        let site = |end| self.site_of(end).expect("both ends were just looked up");
+        let site = |end| self.site_of(end).expect("both processes are running");
         let sites = [site(from), site(to)];
         self.net.next += 1;
         let id = self.net.next;
@@ -179,7 +178,7 @@ impl World {
         id
     }
 
-    /// Sends from one side of a connection.
+    /// Sends a packet from one side of a connection.
     pub fn send(&mut self, id: ConnId, side: usize, packet: Packet) {
         let Some(conn) = self.net.conns.get_mut(&id) else {
             return;
@@ -193,7 +192,7 @@ impl World {
         }
     }
 
-    /// Sends everything that is held, or plans the next try.
+    /// Transmits all queued packets, or schedules a retransmission.
     fn transmit(&mut self, id: ConnId, side: usize) {
         let Some(conn) = self.net.conns.get(&id) else {
             return;
@@ -240,7 +239,6 @@ impl World {
         self.schedule(pause, Event::Retransmit { conn: id, side });
     }
 
-    /// A packet is tried again.
     pub fn retransmit(&mut self, id: ConnId, side: usize) {
         let waits = self
             .net
@@ -252,7 +250,7 @@ impl World {
         }
     }
 
-    /// Both ends learn, each by its own time-out, that the connection is dead.
+    /// Drops a dead connection. Each end notices after its own timeout.
     fn abandon(&mut self, id: ConnId) {
         let Some(conn) = self.net.conns.remove(&id) else {
             return;
@@ -265,7 +263,7 @@ impl World {
         }
     }
 
-    /// One side ends the connection; what it sent before still arrives.
+    /// Closes one side of a connection. Packets that it has already sent still arrive.
     pub fn close(&mut self, id: ConnId, side: usize) {
         self.send(id, side, Packet::End);
         if let Some(conn) = self.net.conns.get_mut(&id) {
@@ -273,13 +271,13 @@ impl World {
         }
     }
 
-    /// The side of an end, if the connection has it.
+    /// The side that `end` has in the connection.
     pub fn side_of(&self, id: ConnId, end: End) -> Option<usize> {
         let conn = self.net.conns.get(&id)?;
         conn.ends.iter().position(|known| *known == end)
     }
 
-    /// A process ended and its host lives: the kernel ends its connections.
+    /// Closes all connections of an exited process, as its host's kernel does.
     pub fn close_all_of(&mut self, end: End) {
         let mut mine = Vec::new();
         for (id, conn) in &self.net.conns {
@@ -292,7 +290,7 @@ impl World {
         }
     }
 
-    /// A packet arrives.
+    /// Delivers a packet that was sent from `side`.
     pub fn deliver(&mut self, id: ConnId, side: usize, packet: Packet) {
         let Some(conn) = self.net.conns.get(&id) else {
             return;
@@ -300,7 +298,7 @@ impl World {
         let (to, sites) = (conn.ends[1 - side], conn.sites);
         let deaf = conn.closed[1 - side];
         if self.site_of(to).is_none() || deaf {
-            // A host that runs says at once that nobody has this connection any more.
+            // A reachable host responds with a connection reset.
             if !self.net.cuts(sites[1 - side], sites[side]) {
                 self.refuse(id, side);
             }
@@ -317,7 +315,7 @@ impl World {
         }
     }
 
-    /// One side is told that nobody is at the other end. What had been sent to it before arrives before.
+    /// Sends a connection reset to `side`, behind the packets already in transit to it.
     fn refuse(&mut self, id: ConnId, side: usize) {
         let Some(conn) = self.net.conns.get(&id) else {
             return;
@@ -338,7 +336,7 @@ impl World {
         self.schedule_at(at.max(behind), Event::Closed { conn: id, end });
     }
 
-    /// An end learns that its connection is gone.
+    /// Notifies `end` that its connection is closed.
     pub fn closed(&mut self, id: ConnId, end: End) {
         let refused = self.net.conns.get(&id).is_some_and(|conn| {
             let side = conn.ends.iter().position(|known| *known == end);

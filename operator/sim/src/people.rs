@@ -1,4 +1,5 @@
-//! People: they order promotions where the operator waits for them, delete pods, change their minds.
+//! The administrator, who makes random requests during a storm and intervenes when the operator
+//! needs it.
 
 use std::rc::Rc;
 
@@ -10,19 +11,19 @@ use crate::time::SECOND;
 use crate::world::{Event, World};
 
 impl World {
-    /// How many nodes are wanted.
+    /// `spec.instances`.
     #[must_use]
     pub fn wanted(&self) -> usize {
         usize::try_from(self.api.objects.cluster.spec.instances).unwrap_or(0)
     }
 
-    /// Whether volumes outlive the cluster.
+    /// Whether the deletion policy keeps the volumes.
     #[must_use]
     pub fn retains(&self) -> bool {
         self.api.objects.cluster.spec.storage.deletion_policy == standby_api::Deletion::Retain
     }
 
-    /// How the cluster stands, as the leading operator sees it.
+    /// The cluster's phase according to the leading operator.
     #[must_use]
     pub fn phase(&self) -> Option<Phase> {
         let operator = &self.operators[self.leading_operator()?];
@@ -30,7 +31,7 @@ impl World {
         seen.map(|(phase, ..)| *phase)
     }
 
-    /// People look at the cluster now and then.
+    /// Checks the cluster every few seconds and may intervene.
     pub(crate) fn people_act(&mut self) {
         let after = self.rng.between(SECOND, 8 * SECOND);
         self.schedule(after, Event::People);
@@ -44,7 +45,7 @@ impl World {
         if self.api.objects.cluster.spec.hibernated && self.rng.permille(250) {
             return self.sleeps(false);
         }
-        // Somebody cannot be asked and never will be: only people can say so (V10).
+        // Only the administrator can declare that an unreachable node will never return (V10).
         let unasked = phase == Some(Phase::RecoveryBlocked) && !self.faults.active;
         if unasked && !self.acting && self.rng.permille(700) {
             return self.consent_to_recovery();
@@ -55,7 +56,7 @@ impl World {
         }
     }
 
-    /// Somebody orders something.
+    /// Makes or withdraws a random request.
     fn change_minds(&mut self) {
         let epoch = self.api.newest().map_or(0, |view| view.epoch.0);
         match self.rng.below(14) {
@@ -96,7 +97,7 @@ impl World {
         }
     }
 
-    /// People put the cluster to sleep, or wake it.
+    /// Sets `spec.hibernated`.
     pub(crate) fn sleeps(&mut self, sleeps: bool) {
         if self.api.objects.cluster.spec.hibernated == sleeps {
             return;
@@ -104,7 +105,7 @@ impl World {
         if sleeps {
             self.report.fault("order: hibernate");
         }
-        self.note(|| format!("people: hibernated {sleeps}"));
+        self.note(|| format!("admin: hibernated {sleeps}"));
         self.change_spec(|spec| spec.hibernated = sleeps);
     }
 
@@ -116,7 +117,7 @@ impl World {
         self.objects_changed();
     }
 
-    /// A node that is not complete: making it primary takes a step more.
+    /// A node outside the complete set. A switchover to it takes an extra step.
     fn some_replica(&self) -> Option<String> {
         let view = self.api.newest()?;
         let names = self.running().map(|(_, process)| &process.node);
@@ -131,7 +132,7 @@ impl World {
 
     fn scale(&mut self) {
         let is = self.wanted();
-        // A single copy is another promise, and stays what it was.
+        // A single instance has different durability guarantees, so it is never scaled.
         if is < 2 {
             return;
         }
@@ -149,12 +150,12 @@ impl World {
         } else {
             "order: scale down"
         });
-        self.note(|| format!("people: instances {is} to {to}"));
+        self.note(|| format!("admin: instances {is} to {to}"));
         let to = i32::try_from(to).expect("small");
         self.change_spec(|spec| spec.instances = to);
     }
 
-    /// People take back what keeps the cluster from being whole.
+    /// Undoes everything that keeps the cluster from healing: fencing, pausing and hibernation.
     pub fn people_relent(&mut self) {
         self.withdraw(names::ANNOTATION_FENCE);
         self.withdraw(names::ANNOTATION_PAUSED);
@@ -166,7 +167,7 @@ impl World {
         if !there.is_some_and(|all| all.contains_key(name)) {
             return;
         }
-        self.note(|| format!("people: without {name}"));
+        self.note(|| format!("admin: remove {name}"));
         let cluster = Rc::make_mut(&mut self.api.objects.cluster);
         if let Some(all) = &mut cluster.metadata.annotations {
             all.remove(name);
@@ -174,11 +175,11 @@ impl World {
         self.objects_changed();
     }
 
-    /// People delete the cluster's resource.
+    /// Deletes the `StandbyCluster`.
     pub fn people_delete_the_cluster(&mut self) {
-        self.note(|| "people delete the cluster".into());
+        self.note(|| "admin: delete the cluster".into());
         let cluster = Rc::make_mut(&mut self.api.objects.cluster);
-        let now = jiff::Timestamp::from_second(1_700_000_000).expect("a time of this century");
+        let now = jiff::Timestamp::from_second(1_700_000_000).expect("valid timestamp");
         cluster.metadata.deletion_timestamp = Some(Time(now));
         self.objects_changed();
     }
@@ -191,7 +192,7 @@ impl World {
             return;
         };
         let consent = serde_json::json!({
-            "cluster": "apps/db", "epoch": epoch, "by": "people", "why": "a volume is gone for good",
+            "cluster": "apps/db", "epoch": epoch, "by": "people", "why": "a volume is permanently lost",
         });
         self.report.fault("order: accept recovery");
         self.annotate(names::ANNOTATION_ACCEPT_RECOVERY, &consent.to_string());
@@ -214,16 +215,16 @@ impl World {
         self.annotate(names::ANNOTATION_PROMOTE, &order);
     }
 
-    /// Somebody annotates the cluster's resource.
+    /// Sets an annotation on the `StandbyCluster`.
     pub fn annotate(&mut self, name: &str, value: &str) {
-        self.note(|| format!("people: {name}={value}"));
+        self.note(|| format!("admin: {name}={value}"));
         let cluster = Rc::make_mut(&mut self.api.objects.cluster);
         let all = cluster.metadata.annotations.get_or_insert_default();
         all.insert(name.to_owned(), value.to_owned());
         self.objects_changed();
     }
 
-    /// Somebody deletes a pod.
+    /// Deletes a pod gracefully.
     pub fn people_delete_pod(&mut self, name: &str, uid: &str) {
         let ask = crate::api::Ask::DeletePod(name.to_owned(), uid.to_owned(), false);
         self.by_hand(ask);

@@ -1,62 +1,60 @@
-//! What a seed is about: the cluster, the machines, what goes wrong and how often.
+//! The parameters of a run: cluster spec, infrastructure and fault rates.
 
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
 
-/// Drawn once per run.
+/// Parameters drawn from the seed at the start of a run.
 #[derive(Clone, Debug)]
 #[allow(
     clippy::struct_excessive_bools,
-    reason = "independent choices of a seed"
+    reason = "independent parameters"
 )]
 pub struct Profile {
-    /// The uid of the cluster's resource.
+    /// The UID of the `StandbyCluster`.
     pub cluster_id: String,
-    /// Wanted nodes.
+    /// `spec.instances`.
     pub instances: usize,
-    /// Machines.
     pub hosts: usize,
-    /// Zones the machines are spread over.
+    /// Number of zones that the hosts are spread over.
     pub zones: usize,
-    /// Clients.
     pub clients: usize,
-    /// The longest pause between two requests of a client.
+    /// Scales the delay between a client's requests.
     pub think: Time,
     /// `durability: Available`.
     pub available: bool,
     /// `failover.mode: Manual`.
     pub manual: bool,
-    /// Volumes stay on their machine.
+    /// Volumes are pinned to their host.
     pub local_volumes: bool,
-    /// The longest sync of a healthy disk.
+    /// Maximum fsync latency of a healthy disk.
     pub sync: Time,
-    /// Entries of log that are kept for followers.
+    /// Number of log entries retained for followers.
     pub log_kept: u64,
-    /// The longest back-off of a crashing container.
+    /// Maximum restart backoff of a crashing container.
     pub back_off: Time,
-    /// How late a watch of the API server may bring its news.
+    /// Maximum delay of an API server watch event.
     pub watch_lag: Time,
-    /// Clocks part by up to this, in parts per million.
+    /// Maximum clock drift, in parts per million.
     pub drift_ppm: u64,
-    /// Clocks may part by more than leases allow for: stale reads are possible then, lost writes are
-    /// not.
+    /// Clocks may drift by more than read leases tolerate. Stale reads are then possible; lost
+    /// writes are not.
     pub wild_clocks: bool,
-    /// The mean pause between faults.
+    /// Typical interval between faults.
     pub fault_every: Time,
-    /// How long faults go on before everything must heal.
+    /// The duration of each storm.
     pub stormy: Time,
-    /// How often people order something, in a thousand draws of faults.
+    /// Per mille chance that the administrator makes a request on each visit during a storm.
     pub people: u64,
-    /// The resource is made with `hibernated: true`.
+    /// The cluster is created with `hibernated: true`.
     pub sleeps_first: bool,
-    /// Something goes wrong while the first view is recorded.
+    /// Faults are injected while the first view is being recorded.
     pub disturbed_beginning: bool,
-    /// What a packet between two hosts takes at least: in most runs they are near.
+    /// Minimum latency between two hosts; zero in most runs.
     pub distance: Time,
 }
 
 impl Profile {
-    /// How far a clock may be off, in parts per million.
+    /// The maximum drift of any clock in this run, in parts per million.
     #[must_use]
     pub fn most_drift_ppm(&self) -> u64 {
         if self.wild_clocks {
@@ -66,7 +64,7 @@ impl Profile {
         }
     }
 
-    /// What `seed` is about.
+    /// Draws the profile for `seed`.
     #[must_use]
     pub fn draw(seed: u64, rng: &mut Rng) -> Self {
         let instances = match rng.below(10) {
@@ -93,16 +91,16 @@ impl Profile {
             sync: rng.between(400, 3 * MS),
             log_kept: *[20, 100, 1_000, 10_000]
                 .get(rng.index(4))
-                .expect("one of four"),
+                .expect("index is in range"),
             back_off: *[SECOND, 5 * SECOND, 20 * SECOND]
                 .get(rng.index(3))
-                .expect("one of three"),
+                .expect("index is in range"),
             watch_lag: *[20 * MS, 100 * MS, 2 * SECOND]
                 .get(rng.index(3))
-                .expect("one of three"),
+                .expect("index is in range"),
             drift_ppm: *[200, 5_000, 40_000]
                 .get(rng.index(3))
-                .expect("one of three"),
+                .expect("index is in range"),
             wild_clocks: rng.permille(60),
             fault_every: rng.between(SECOND, 20 * SECOND),
             stormy: rng.between(30 * SECOND, 150 * SECOND),

@@ -1,10 +1,11 @@
-//! What will happen, in order of time; at the same time in the order in which it was planned. Nothing
-//! ticks: the world jumps from one event to the next.
+//! The event queue, ordered by time and then by insertion. Simulated time jumps from one event to
+//! the next.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Time, number and slot of an event in one integer: a heap compares those without a branch.
+/// An event's time, sequence number and slot, packed so that the heap compares them without
+/// branching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
@@ -13,13 +14,13 @@ impl Key {
         Self(u128::from(at) << 64 | u128::from(sequence) << 32 | u128::from(slot))
     }
 
-    #[allow(clippy::cast_possible_truncation, reason = "each part is cut out")]
+    #[allow(clippy::cast_possible_truncation, reason = "extracts bit fields")]
     fn parts(self) -> (u64, u32, u32) {
         ((self.0 >> 64) as u64, (self.0 >> 32) as u32, self.0 as u32)
     }
 }
 
-/// Events to come.
+/// A priority queue of future events.
 #[derive(Debug)]
 pub struct Queue<E> {
     heap: BinaryHeap<Reverse<Key>>,
@@ -40,20 +41,20 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// Plans `event` for the time `at`.
+    /// Schedules `event` at time `at`.
     pub fn push(&mut self, at: u64, event: E) {
         let slot = if let Some(slot) = self.free.pop() {
             self.slots[slot as usize] = Some(event);
             slot
         } else {
             self.slots.push(Some(event));
-            u32::try_from(self.slots.len() - 1).expect("far fewer events than 2^32 wait")
+            u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 events are queued")
         };
         self.sequence += 1;
         self.heap.push(Reverse(Key::new(at, self.sequence, slot)));
     }
 
-    /// The next event, its time and its number.
+    /// Removes the next event and returns its time, its sequence number and the event.
     pub fn pop(&mut self) -> Option<(u64, u64, E)> {
         let (at, sequence, slot) = self.heap.pop()?.0.parts();
         self.free.push(slot);
@@ -61,11 +62,11 @@ impl<E> Queue<E> {
         Some((
             at,
             u64::from(sequence),
-            event.expect("a slot is filled until it is popped"),
+            event.expect("every key in the heap has a filled slot"),
         ))
     }
 
-    /// When the next event happens.
+    /// The time of the next event.
     #[must_use]
     pub fn next_at(&self) -> Option<u64> {
         self.heap.peek().map(|Reverse(key)| key.parts().0)

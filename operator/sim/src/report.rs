@@ -1,20 +1,20 @@
-//! What runs did: figures for people, and the hash that shows that the same seed gives the same run.
+//! Statistics of one or more runs, and a hash of the events for checking determinism.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use standby_operator_core::plan::{Action, Phase};
 
-/// Which states of the table, and which ways out of them, were reached.
+/// The phases and phase transitions that were reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// Looks at each phase.
+    /// How often each phase was entered.
     pub phases: BTreeMap<Phase, u64>,
-    /// From a phase to the next that was seen, by the same operator.
+    /// How often an operator went directly from one phase to another.
     pub moves: BTreeMap<(Phase, Phase), u64>,
 }
 
 impl Coverage {
-    /// A plan was made.
+    /// Records the phase of a plan, given the phase of the previous plan.
     pub fn saw(&mut self, before: Option<Phase>, now: Phase) {
         if before == Some(now) {
             return;
@@ -25,7 +25,7 @@ impl Coverage {
         }
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (phase, count) in &other.phases {
             *self.phases.entry(*phase).or_default() += count;
@@ -35,7 +35,7 @@ impl Coverage {
         }
     }
 
-    /// Every row of the table: each phase, and each of its exits; and how often it was reached.
+    /// Every phase and every documented transition, with how often it was reached.
     #[must_use]
     pub fn table(&self) -> Vec<(String, u64)> {
         let mut rows = Vec::new();
@@ -55,7 +55,7 @@ impl Coverage {
     }
 }
 
-/// What a run, or many, did.
+/// Statistics of one run, or the sum of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The seed.
@@ -64,66 +64,66 @@ pub struct Report {
     pub simulated: u64,
     /// Events processed.
     pub events: u64,
-    /// Plans made.
+    /// Plans computed by operators.
     pub plans: u64,
-    /// Questions of clients.
+    /// Client requests sent.
     pub asked: u64,
-    /// Questions answered.
+    /// Client requests that got a result.
     pub answered: u64,
     /// Writes acknowledged.
     pub acknowledged: u64,
     /// Reads answered.
     pub reads: u64,
-    /// Reads answered by lease alone.
+    /// Reads served under a read lease, without a heartbeat round.
     pub leased_reads: u64,
-    /// Questions refused, or of unknown outcome.
+    /// Client requests that were refused or had an unknown outcome.
     pub refused: u64,
-    /// Questions without an answer.
+    /// Client requests that timed out.
     pub gave_up: u64,
-    /// Stale answers while clocks part by more than leases allow for.
+    /// Stale responses in runs whose clock drift exceeds the documented bound.
     pub stale_with_wild_clocks: u64,
     /// Views recorded.
     pub views: u64,
-    /// Of these, such that changed the primary.
+    /// Recorded views that changed the primary.
     pub promotions: u64,
-    /// Views that were not recorded because another was meanwhile.
+    /// View writes that lost to a concurrent write.
     pub superseded: u64,
-    /// Times an operator came to lead.
+    /// Times an operator acquired the leadership.
     pub leaders: u64,
-    /// Times it lost that.
+    /// Times an operator lost the leadership.
     pub leaders_lost: u64,
-    /// Processes of nodes that ended.
+    /// Node processes that exited.
     pub process_ends: u64,
-    /// Volumes gone for good.
+    /// Volumes permanently lost.
     pub volumes_lost: u64,
-    /// Volumes given up because somebody noticed that they had lost something.
+    /// Volumes discarded because they had lost acknowledged entries.
     pub discards: u64,
     /// Snapshots sent.
     pub snapshots: u64,
-    /// Storms that were healed from.
+    /// Times the cluster healed after a storm or scenario.
     pub heals: u64,
-    /// The longest healing, in microseconds.
+    /// The longest time to heal, in microseconds.
     pub longest_heal: u64,
     /// Watch streams opened.
     pub watches: u64,
-    /// Of these, such that were told of a compaction.
+    /// Watch streams canceled by a compaction.
     pub watches_compacted: u64,
-    /// Events that watchers saw.
+    /// Events delivered to watchers.
     pub events_watched: u64,
-    /// Leases that ran out.
+    /// etcd leases that expired.
     pub leases_expired: u64,
-    /// Faults, by kind.
+    /// Injected faults, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Actions carried out, by kind.
+    /// Planner actions applied in the background, by kind.
     pub actions: BTreeMap<String, u64>,
-    /// Phases and exits.
+    /// Phases and transitions reached.
     pub coverage: Coverage,
     /// Hash over every event, in order.
     pub trace: u64,
 }
 
 impl Report {
-    /// Nothing happened yet.
+    /// An empty report.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -132,7 +132,7 @@ impl Report {
         }
     }
 
-    /// Takes an event into the trace.
+    /// Mixes an event into the trace hash.
     pub fn mark(&mut self, what: u64) {
         self.trace = self
             .trace
@@ -141,7 +141,7 @@ impl Report {
             ^ what;
     }
 
-    /// A fault of some kind.
+    /// Counts a fault.
     pub fn fault(&mut self, kind: &str) {
         if let Some(count) = self.faults.get_mut(kind) {
             *count += 1;
@@ -150,14 +150,14 @@ impl Report {
         }
     }
 
-    /// An action of the planner.
+    /// Counts a planner action.
     pub fn action(&mut self, action: &Action) {
         let text = format!("{action:?}");
         let kind = text.split([' ', '{']).next().unwrap_or_default();
         *self.actions.entry(kind.to_owned()).or_default() += 1;
     }
 
-    /// An action that this simulation does not know how to carry out.
+    /// Counts a planner action that the simulation does not implement.
     pub fn not_carried_out(&mut self, action: &Action) {
         let text = format!("{action:?}");
         let kind = text.split([' ', '{']).next().unwrap_or_default();
@@ -173,7 +173,7 @@ impl Report {
         crate::time::seconds(self.simulated) / 3_600.0
     }
 
-    /// Adds another run's figures.
+    /// Adds the statistics of another run.
     pub fn add(&mut self, other: &Self) {
         self.simulated += other.simulated;
         self.events += other.events;
@@ -211,7 +211,7 @@ impl Report {
         self.trace = self.trace.rotate_left(1) ^ other.trace;
     }
 
-    /// As JSON, with the number of seeds that broke a rule.
+    /// The report as `cargo xtask sim` writes it. The keys are a released interface.
     #[must_use]
     pub fn json(&self, violations: &[u64], seeds: u64) -> serde_json::Value {
         let rows = self.coverage.table();

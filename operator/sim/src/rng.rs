@@ -1,18 +1,16 @@
-//! The only source of chance: a small generator whose numbers follow from the seed alone, in every
-//! version of every library.
+//! The only source of randomness. Implemented here so that a dependency update cannot change what a
+//! seed does.
 
-/// A generator (splitmix64).
+/// A SplitMix64 generator.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// A generator for this seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 0xD1B5_4A32_D192_ED03)
     }
 
-    /// The next number.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -21,25 +19,25 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which must not be zero.
+    /// A number in `0..end`. Panics if the range is empty.
     pub fn below(&mut self, end: u64) -> u64 {
-        assert!(end > 0, "nothing is below zero");
+        assert!(end > 0, "empty range");
         self.draw() % end
     }
 
-    /// A number from `from` up to, not including, `end`.
+    /// A number in `from..end`, or `from` if the range is empty.
     pub fn between(&mut self, from: u64, end: u64) -> u64 {
         from + self.below(end.saturating_sub(from).max(1))
     }
 
-    /// True so many times of a thousand.
+    /// True with a probability of `of_thousand` / 1000.
     pub fn permille(&mut self, of_thousand: u64) -> bool {
         self.below(1_000) < of_thousand
     }
 
-    /// An index below `len`, which must not be zero.
+    /// An index in `0..len`. Panics if the range is empty.
     pub fn index(&mut self, len: usize) -> usize {
         let drawn = self.below(len as u64);
-        usize::try_from(drawn).expect("below a length, which is a usize")
+        usize::try_from(drawn).expect("less than a usize")
     }
 }

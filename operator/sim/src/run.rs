@@ -9,27 +9,27 @@ use crate::report::Report;
 use crate::time::{SECOND, Time};
 use crate::world::{Event, World};
 
-/// Before the first fault the cluster comes up.
+/// Time for the cluster to start before the first storm.
 const BEGINNING: Time = 12 * SECOND;
-/// After the faults everything must be well within this time, beside a container's longest back-off.
+/// The cluster must heal within this time, plus the maximum container restart backoff.
 const HEAL_WITHIN: Time = 150 * SECOND;
 /// Writes that must be acknowledged after a storm.
 const WRITES_AFTER: u64 = 3;
-/// Storms in one run.
+/// Number of storms in a run.
 const STORMS: u64 = 5;
-/// Without new writes everybody has everything after this time.
+/// Time for all nodes to catch up after the clients stop.
 const CATCH_UP: Time = 10 * SECOND;
-/// How many half seconds more it may take until all nodes stand at the same place.
+/// Maximum number of further half-second polls for all nodes to converge.
 const MOMENTS: u32 = 10;
 
-/// How to run a seed.
+/// Options of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Run {
-    /// A rule that is broken on purpose.
+    /// A deliberate bug to enable.
     pub mutant: Option<AnyMutant>,
-    /// The act that is played, whichever would be drawn.
+    /// The scenario to run, instead of a random one.
     pub act: Option<Act>,
-    /// Print what happens.
+    /// Print the event log.
     pub verbose: bool,
 }
 
@@ -61,7 +61,7 @@ pub fn run(seed: u64, how: Run) -> Report {
     }
     world.clients.stopped = true;
     world.run_until(world.now + CATCH_UP);
-    // Leases end at any moment, and what is written then takes its time to places that are far.
+    // A lease can expire at any time, and its entry takes a while to reach distant nodes.
     for _ in 0..MOMENTS {
         if healed::all_arrived(&world) {
             break;
@@ -78,23 +78,23 @@ pub fn run(seed: u64, how: Run) -> Report {
     report
 }
 
-/// The cluster is deleted: its volumes stay, and everything of it is let go of.
+/// Deletes the cluster and checks that the operator releases it and retains its volumes.
 fn delete(world: &mut World) {
     world.people_delete_the_cluster();
     world.run_until(world.now + 20 * SECOND);
     if !world.api.released {
-        world.broken("liveness", "a deleted cluster is not let go of".into());
+        world.broken("liveness", "the deleted cluster still has its finalizer".into());
     }
     let owned = world.api.objects.claims.values().any(|claim| claim.owned);
     if owned && world.retains() {
         world.broken(
             "deletion",
-            "a volume goes with the cluster that was to be kept".into(),
+            "a PVC that must be retained would be deleted with the cluster".into(),
         );
     }
 }
 
-/// Lets the cluster heal.
+/// Runs until the cluster is healthy and acknowledges writes again.
 fn heal(world: &mut World) {
     let began = world.now;
     let written = world.report.acknowledged;
@@ -108,7 +108,7 @@ fn heal(world: &mut World) {
             break;
         }
         if world.now >= deadline {
-            let what = missing.unwrap_or_else(|| "writes do not go".into());
+            let what = missing.unwrap_or_else(|| "no writes are acknowledged".into());
             let text = format!(
                 "{} s after the faults: {what}",
                 (world.now - began) / SECOND

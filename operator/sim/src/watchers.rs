@@ -1,5 +1,6 @@
-//! Clients that watch: each on any node, through the real watch hub, and on to another node when the
-//! stream ends. Every event must come once, in order, without a gap, over all streams together.
+//! Watch clients. Each watches a random node through the real watch hub, and resumes on another
+//! node when its stream breaks. Across all of its streams it must see every event exactly once and
+//! in order.
 
 use bytes::Bytes;
 use standby_etcd::limits::WATCH_HISTORY_BYTES;
@@ -11,30 +12,27 @@ use crate::clients::{KEYS, key};
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// A watch that a node serves.
+/// The node's side of a watch.
 pub struct Served {
-    /// Whose.
+    /// Index of the watcher.
     pub watcher: usize,
-    /// Of which of its streams.
     pub stream_number: u64,
-    /// The node's end.
     pub stream: WatchStream,
 }
 
-/// One watching client.
+/// A watch client.
 #[derive(Clone, Debug)]
 pub struct Watcher {
-    /// The first key.
     pub key: Bytes,
-    /// The end of the range; empty: one key.
+    /// The end of the range; empty for a single key.
     pub end: Bytes,
-    /// The first revision that it has not seen everything of.
+    /// The revision to resume from.
     pub next: i64,
-    /// Who serves it.
+    /// The process that serves the current stream.
     pub at: Option<ProcRef>,
-    /// Counts its streams.
+    /// Identifies the current stream.
     pub stream_number: u64,
-    /// When the last of what was sent to it arrives.
+    /// Arrival time of the last response sent to this watcher.
     pub arrives: Time,
 }
 
@@ -48,7 +46,7 @@ impl Watcher {
     }
 }
 
-/// Watchers of everything, and of a single key.
+/// One watcher for all keys and one for a single key.
 #[must_use]
 pub fn watchers() -> Vec<Watcher> {
     let one = |key: Bytes, end: Bytes| Watcher {
@@ -66,7 +64,8 @@ pub fn watchers() -> Vec<Watcher> {
 }
 
 impl World {
-    /// A watcher looks for a node, or moves on from one that it has had for long.
+    /// Requests a progress notification, or opens a stream on a random node if there is none.
+    /// Occasionally switches nodes anyway.
     pub(crate) fn watcher_acts(&mut self, which: usize) {
         let again = self.rng.between(SECOND, 20 * SECOND);
         self.schedule(again, Event::Watcher(which));
@@ -89,7 +88,7 @@ impl World {
         }
     }
 
-    /// Opens a stream, after the latency of asking for it.
+    /// Opens a watch stream on `to`.
     fn watch(&mut self, which: usize, to: ProcRef) {
         let watcher = &mut self.watchers[which];
         watcher.stream_number += 1;
@@ -137,7 +136,7 @@ impl World {
         self.pump_watches(to);
     }
 
-    /// Sends what the hub has for each stream of a node.
+    /// Sends the pending responses of all watch streams on `proc`.
     pub fn pump_watches(&mut self, proc: ProcRef) {
         let mut items = Vec::new();
         let Some(process) = self.proc(proc) else {
@@ -165,7 +164,7 @@ impl World {
                 continue;
             }
             if self.net.cuts(host, site) {
-                // The stream breaks; the watcher goes on elsewhere.
+                // The stream breaks, and the watcher will resume on another node.
                 watcher.at = None;
                 watcher.stream_number += 1;
                 continue;
@@ -176,7 +175,7 @@ impl World {
         }
     }
 
-    /// Something arrives at a watcher.
+    /// Delivers a watch response.
     pub(crate) fn watched(&mut self, which: usize, stream_number: u64, item: Item) {
         let watcher = self.watchers[which].clone();
         if watcher.stream_number != stream_number {
@@ -190,7 +189,7 @@ impl World {
             ItemKind::Compacted(at) => {
                 if watcher.next >= self.history.model.compacted.max(2) {
                     let text = format!(
-                        "watcher {which} at {} is told: compacted at {at}",
+                        "watcher {which} at revision {} was canceled by a compaction at {at}",
                         watcher.next
                     );
                     self.broken("watch", text);
@@ -219,7 +218,7 @@ impl World {
         }
     }
 
-    /// A watcher now knows everything up to and of `through`: that must be all there was.
+    /// Checks that `seen` is exactly what the watcher had left to see up to revision `through`.
     fn watcher_saw(
         &mut self,
         which: usize,
@@ -236,7 +235,7 @@ impl World {
             .collect();
         if must != seen {
             let text = format!(
-                "watcher {which} from {} to {through}: there was {must:?}, it was told {seen:?}",
+                "watcher {which}, revisions {} to {through}: expected {must:?}, received {seen:?}",
                 watcher.next
             );
             self.broken("watch", text);

@@ -1,6 +1,6 @@
-//! A fenced primary gives up its role while nobody can follow; then a node that is not complete returns,
-//! and a person consents to promoting it. The person looks first: the node lacks nothing that was
-//! acknowledged, which no rule can know.
+//! A fenced primary steps down while no standby can take over. Then a node outside the complete set
+//! returns, and the administrator approves its promotion. The scenario first makes sure that this
+//! node has every acknowledged write, which the operator cannot know.
 
 use standby_api::names;
 use standby_operator_core::plan::Phase;
@@ -9,7 +9,6 @@ use super::{Cast, until};
 use crate::time::SECOND;
 use crate::world::{ProcRef, World};
 
-/// Plays it.
 pub(super) fn play(world: &mut World, cast: &Cast) {
     let third = cast.others[0];
     world.clients.stopped = true;
@@ -46,8 +45,8 @@ fn name_of(world: &World, proc: ProcRef) -> Option<String> {
     Some(world.proc(proc)?.node.name.clone())
 }
 
-/// Whether a node has everything on its disk that anybody has in any log: what is not acknowledged yet may
-/// be, later, by those who are stopped now.
+/// Whether `proc` has durably stored every entry of every log. Unacknowledged entries count too,
+/// because the paused nodes could still acknowledge them later.
 fn lacks_nothing(world: &World, proc: ProcRef) -> bool {
     let Some(process) = world.proc(proc) else {
         return false;
@@ -67,7 +66,7 @@ fn consent(world: &mut World, heir: &str) {
     let highest = highest.max().unwrap_or_default();
     let consent = serde_json::json!({
         "cluster": "apps/db", "epoch": epoch, "node": heir, "losesUpTo": highest + 10,
-        "by": "people", "why": "the others are gone for good",
+        "by": "people", "why": "the other nodes are permanently lost",
     });
     world.tell_fault("order: accept data loss");
     world.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent.to_string());

@@ -1,5 +1,5 @@
-//! Acts: rare things that take several steps in order, which chance would hardly ever put together. At
-//! most one is played in a run, between two storms, and the cluster must heal from it by itself.
+//! Multi-step failures that random faults would almost never produce. A run includes at most one,
+//! between two storms, and the cluster must heal from it.
 
 mod accepted_loss;
 mod nobody_directs;
@@ -13,28 +13,29 @@ use standby_operator_core::plan::Phase;
 use crate::time::{MS, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// How often the stage is looked at.
+/// How often a scenario checks the condition it waits for.
 const LOOK_EVERY: Time = 5 * MS;
 
-/// One of them.
+/// A multi-step failure, run against the real operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// The API server and every operator are away for long (V9).
+    /// The API server and all operators are down for a long time (V9).
     NobodyDirects,
-    /// A fenced primary gives up, and a person consents to promoting a node that is not complete.
+    /// A fenced primary steps down, and the administrator approves the promotion of a node outside
+    /// the complete set.
     AcceptedLoss,
-    /// The API server's store is put back to a view of the middle of a failover, while an operator takes
-    /// over and nodes that know better are not heard (V10).
+    /// The API server is restored to a view from the middle of a failover, and a new leader takes
+    /// over while the nodes with a later view are unreachable (V10).
     OlderView,
-    /// The primary's pod is removed by force, and its process goes on (V5).
+    /// The primary's pod is force-deleted while its process keeps running (V5).
     OldPrimaryLives,
-    /// The primary's volume is put back to an earlier state, while an operator takes over that hears nobody
-    /// else (V6, V11).
+    /// The primary's volume is rolled back, and a new leader takes over that can reach no other
+    /// node (V6, V11).
     PrimaryPutBack,
 }
 
 impl Act {
-    /// The act of a run, if there is one.
+    /// Draws the scenario of a run, if any.
     #[must_use]
     pub fn draw(world: &mut World) -> Option<Self> {
         match world.rng.below(100) {
@@ -45,12 +46,12 @@ impl Act {
         }
     }
 
-    /// Plays it, if the stage is set.
+    /// Runs the scenario. Does nothing unless the cluster is healthy and has at least three nodes.
     pub fn play(self, world: &mut World) {
         let Some(cast) = Cast::find(world) else {
             return;
         };
-        world.note(|| format!("act: {self:?}"));
+        world.note(|| format!("scenario: {self:?}"));
         world.acting = true;
         match self {
             Self::NobodyDirects => nobody_directs::play(world),
@@ -67,16 +68,16 @@ impl Act {
     }
 }
 
-/// Who plays.
+/// The processes of the cluster, by role.
 struct Cast {
     primary: ProcRef,
     standby: ProcRef,
-    /// Everybody else, at least one.
+    /// The read replicas; never empty.
     others: Vec<ProcRef>,
 }
 
 impl Cast {
-    /// A healthy cluster of three or more in which nothing is under way.
+    /// Returns `None` unless the cluster is healthy, idle and has at least three nodes.
     fn find(world: &World) -> Option<Self> {
         let quiet = world.phase() == Some(Phase::Healthy)
             && world.running().count() == world.wanted()
@@ -100,7 +101,7 @@ impl Cast {
     }
 }
 
-/// Lets things happen until `done`, for at most `limit`; whether it is.
+/// Runs the world until `done` holds, for at most `limit`. Returns whether it holds.
 fn until(world: &mut World, limit: Time, done: impl Fn(&World) -> bool) -> bool {
     let end = world.now + limit;
     while world.now < end {
@@ -113,7 +114,7 @@ fn until(world: &mut World, limit: Time, done: impl Fn(&World) -> bool) -> bool 
 }
 
 impl World {
-    /// SIGSTOP, or SIGCONT.
+    /// Sends SIGSTOP or SIGCONT to a process.
     fn stop(&mut self, proc: ProcRef, stopped: bool) {
         let now = self.now;
         if let Some(process) = self.proc_mut(proc) {
@@ -126,7 +127,7 @@ impl World {
         }
     }
 
-    /// Clients ask again.
+    /// Restarts the clients if they were stopped.
     fn clients_go_on(&mut self) {
         if !std::mem::take(&mut self.clients.stopped) {
             return;

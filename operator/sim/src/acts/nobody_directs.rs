@@ -1,10 +1,9 @@
-//! The API server and every operator are away: writes go on in the current view (V9).
+//! The API server and all operators are down. Writes must continue in the current view (V9).
 
 use crate::invariants::writes_go_on_undirected;
 use crate::time::SECOND;
 use crate::world::World;
 
-/// Plays it.
 pub(super) fn play(world: &mut World) {
     let Some(view) = world.api.newest().cloned() else {
         return;

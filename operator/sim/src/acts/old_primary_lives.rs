@@ -1,6 +1,7 @@
-//! The primary's pod is removed by force, and its host does not hear of it: the process goes on, and answers
-//! reads to those who have a connection, as long as its leases last. Others come anew, are led to the node
-//! that takes over, and write there. That node must answer nothing before every such lease is over (V5).
+//! The primary's pod is force-deleted while its kubelet is partitioned from the API server. The
+//! process keeps serving reads on existing connections until its read leases expire, while other
+//! clients reconnect and write to the new primary. The new primary must not serve before those
+//! leases have expired (V5).
 
 use super::{Cast, until};
 use crate::api::Ask;
@@ -12,7 +13,6 @@ pub(crate) fn stays(which: usize) -> bool {
     which.is_multiple_of(2)
 }
 
-/// Plays it.
 pub(super) fn play(world: &mut World, cast: &Cast) {
     let Some(process) = world.proc(cast.primary) else {
         return;
@@ -20,7 +20,7 @@ pub(super) fn play(world: &mut World, cast: &Cast) {
     let (host, ip) = (process.host, process.ip);
     let (old, uid) = (process.node.clone(), process.pod_uid.clone());
     world.clients.parted = Some(ip);
-    // What clients asked before is answered.
+    // Let the requests in flight finish.
     world.run_until(world.now + 300 * MS);
     if world.leader() != Some(cast.primary) {
         return;

@@ -1,6 +1,6 @@
-//! The API server's store is put back to the view of the middle of a failover. The operator that takes over
-//! reads it, and hears the node that was stopped all the while: the primary of that view is down, and the
-//! nodes that live by a later one speak a moment later (V10).
+//! The API server is restored to a view from the middle of a failover. A new leader reads that view
+//! and first reaches the old primary, which was paused throughout. The view's primary is down, and
+//! the nodes that adopted a later view report only a moment later (V10).
 
 use standby_operator_core::plan::Phase;
 
@@ -8,7 +8,6 @@ use super::{Cast, until};
 use crate::time::{MS, SECOND};
 use crate::world::{ProcRef, World};
 
-/// Plays it.
 pub(super) fn play(world: &mut World, cast: &Cast) {
     world.stop(cast.primary, true);
     let Some(old) = world.proc(cast.primary).map(|process| process.node.clone()) else {
@@ -47,19 +46,19 @@ pub(super) fn play(world: &mut World, cast: &Cast) {
     });
 }
 
-/// The new primary is down when the operator begins, and back soon; then the others are heard too.
+/// Crashes the new primary as the leader takes over, restarts it, and then resumes the replicas.
 fn speak(world: &mut World, cast: &Cast) {
     let Some(volume) = world.proc(cast.standby).map(|process| process.volume) else {
         return;
     };
     world.tell_fault("crash");
-    world.process_ends(cast.standby, "it crashed");
+    world.process_ends(cast.standby, "crashed");
     world.start_soon(volume);
     world.stop(cast.primary, false);
     until(world, 3 * SECOND, |world| {
         world.phase() == Some(Phase::Confirming)
     });
-    // What is read live takes its time, and reports come meanwhile.
+    // Slow down the operator's uncached reads so that reports arrive during them.
     world.api.slow = SECOND;
     until(world, 3 * SECOND, |world| {
         let mut running = world.running();
@@ -72,7 +71,7 @@ fn speak(world: &mut World, cast: &Cast) {
     }
 }
 
-/// Whether the failover is over, and everybody who runs lives by its last view.
+/// Whether the failover is complete and every node but the old primary has adopted the last view.
 fn over(world: &World, cast: &Cast) -> bool {
     let Some(view) = world.api.newest() else {
         return false;

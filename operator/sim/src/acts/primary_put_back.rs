@@ -1,12 +1,11 @@
-//! The primary's volume is put back to an earlier state, and it is made primary once more: the operator that
-//! takes over remembers nothing, and hears nobody else for longer than it waits. Then the standby is heard again, which knows what was
-//! committed: it cuts nothing of that, says so, and is promoted (V6, V11).
+//! The primary's volume is rolled back and the node is promoted again, because the new leader has
+//! no history and no other node reports within its grace period. Then the standby resumes. It must
+//! refuse to truncate committed entries, report that, and be promoted (V6, V11).
 
 use super::{Cast, until};
 use crate::time::SECOND;
 use crate::world::World;
 
-/// Plays it.
 pub(super) fn play(world: &mut World, cast: &Cast) {
     let Some(process) = world.proc(cast.primary) else {
         return;
@@ -14,7 +13,8 @@ pub(super) fn play(world: &mut World, cast: &Cast) {
     let (volume, old) = (process.volume, process.node.clone());
     let copy = world.volumes[volume].durable.clone();
     world.run_until(world.now + 3 * SECOND);
-    // What the other knows to be committed is what gives the loss away. Whoever may go on alone does.
+    // Only the standby's commit index reveals the rollback. With `Available` durability the primary
+    // would continue alone instead.
     let known = world
         .proc(cast.standby)
         .is_some_and(|standby| copy.log.last().index < standby.replica.commit());

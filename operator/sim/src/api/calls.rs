@@ -1,5 +1,5 @@
-//! What is asked of the API server and what it answers: compare-and-swap, the rules of views, calls and
-//! answers that get lost, writes that arrive after their caller gave up.
+//! API server requests and responses: optimistic concurrency, the view's validation rules, lost
+//! requests and responses, and writes that arrive after the caller has timed out.
 
 use standby_api::{ConsentKind, StandbyViewSpec, view::check_change};
 use standby_core::{Micros, View};
@@ -9,125 +9,115 @@ use crate::invariants;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, World};
 
-/// A view to record.
+/// A view to write.
 #[derive(Clone, Debug)]
 pub struct Recording {
-    /// The view.
     pub spec: StandbyViewSpec,
-    /// Every loss that stands beside it.
+    /// The approved data losses stored with the view.
     pub losses: Losses,
-    /// It ends a planned move of the primary's role.
+    /// The view completes a switchover.
     pub planned_move: bool,
 }
 
-/// Something asked of the API server.
+/// A request to the API server.
 #[derive(Clone, Debug)]
 pub enum Ask {
-    /// Read the view live.
+    /// Reads the view, bypassing the cache.
     ReadView,
-    /// Record a view over the version that was read (none: it is created), with what stands beside it.
+    /// Replaces the view at the given resourceVersion, or creates it.
     WriteView(Option<u64>, Box<Recording>),
-    /// Read the lease.
     ReadLease,
-    /// Write the lease over the version that was read: for whom, and for how long.
+    /// Writes the Lease: expected resourceVersion, holder and duration.
     WriteLease(Option<u64>, String, Micros),
-    /// Apply a claim.
+    /// Creates a PVC: name, whether the cluster owns it, and size in bytes.
     CreatePvc(String, bool, u64),
-    /// Ask for a larger volume.
+    /// Expands a PVC to the given size.
     ExpandPvc(String, u64),
-    /// Let a claim go with the cluster, or outlive it.
+    /// Adds or removes a PVC's owner reference.
     OwnPvc(String, bool),
-    /// Create a pod.
+    /// Creates a pod: name and spec hash.
     CreatePod(String, String),
-    /// Delete exactly this pod.
+    /// Deletes a pod: name, UID precondition, and whether to force.
     DeletePod(String, String, bool),
-    /// Delete exactly this claim.
+    /// Deletes a PVC: name and UID precondition.
     DeletePvc(String, String),
-    /// Write a pod's role.
+    /// Sets a pod's role label.
     LabelPod(String, String),
-    /// Let go of the cluster and its view.
+    /// Deletes the view and removes the cluster's finalizer.
     Release,
-    /// Write the read-write slice, over a version if one is known.
+    /// Writes the read-write EndpointSlice, conditional on the resourceVersion if one is given.
     WriteSlice(Target, Option<u64>),
 }
 
-/// What a caller wants an answer for.
+/// Why an operator made a call. Routes the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// Election: a look, sent at this time on the caller's clock.
+    /// Reading the Lease, with the send time on the caller's clock.
     Look(Micros),
-    /// Election: a write, sent at this time on the caller's clock.
+    /// Writing the Lease, with the send time on the caller's clock.
     Elect(Micros),
-    /// The live view, before planning.
+    /// Reading the view before planning.
     Prepare,
-    /// The live view, before recording.
+    /// Reading the view before writing it.
     Compare,
-    /// Recording.
+    /// Writing the view.
     Record,
-    /// The live view, after something else was recorded.
+    /// Reading the view after a write conflict.
     Again,
-    /// The read-write slice.
+    /// Writing the read-write EndpointSlice.
     Announce,
-    /// The live view, before a claim is deleted.
+    /// Reading the view before deleting a PVC.
     Spare,
-    /// Work beside.
+    /// Applying a background action.
     Work,
 }
 
-/// A call whose answer is waited for.
+/// A call whose caller still waits for the response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pending {
-    /// The operator.
+    /// Index of the calling operator.
     pub which: usize,
-    /// Its run.
+    /// The operator process that made the call.
     pub run: u64,
-    /// What for.
     pub purpose: Purpose,
-    /// Since when.
     pub sent: Time,
 }
 
-/// Calls that arrive twice, in a thousand: the first answer is lost, and somebody on the way asks again.
+/// Per mille of calls that arrive twice, because the first response is lost and a proxy retries.
 const CALLS_TWICE: u64 = 3;
-/// The number of a call whose answer is lost.
+/// The ID of a call whose response is lost.
 const NOBODY_WAITS: u64 = 0;
 
-/// A call on its way.
+/// A call in transit to the API server.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The operator.
+    /// Index of the calling operator.
     pub which: usize,
-    /// Its run.
+    /// The operator process that made the call.
     pub run: u64,
-    /// What for.
     pub purpose: Purpose,
-    /// What.
     pub ask: Ask,
 }
 
-/// An answer.
+/// A response from the API server.
 #[derive(Clone, Debug)]
 pub enum Response {
-    /// The view.
     View(Option<(View, u64)>),
-    /// The lease.
+    /// The Lease's holder, duration and resourceVersion.
     Lease(Option<(String, Micros, u64)>),
-    /// Done, with the new version.
+    /// Success, with the new resourceVersion.
     Written(u64),
-    /// The version differs, or the object is there, or it is another.
+    /// The resourceVersion or UID does not match, or the object already exists.
     Conflict,
-    /// There is no such object.
     NotFound,
-    /// A rule forbids it.
+    /// Rejected by a validation rule.
     Invalid(String),
-    /// The server refuses to serve.
     Unavailable,
-    /// No answer in time.
     Timeout,
 }
 
 impl World {
-    /// Calls the API server; gives up after `limit`.
+    /// Sends a request from operator `which` that times out after `limit`.
     pub fn call(&mut self, which: usize, purpose: Purpose, ask: Ask, limit: Time) {
         self.api.next_call += 1;
         let id = self.api.next_call;
@@ -164,7 +154,7 @@ impl World {
         self.schedule(after, Event::ApiArrives(id, Box::new(call)));
     }
 
-    /// A call arrives, whether anybody still waits for it or not.
+    /// Handles a call, even if its caller has timed out.
     pub(crate) fn api_arrives(&mut self, id: u64, call: Call) {
         let response = if self.api.up {
             self.execute(call.which, call.ask)
@@ -182,7 +172,7 @@ impl World {
         self.schedule(after, Event::ApiAnswers(id, Box::new(response)));
     }
 
-    /// An answer, or the end of patience, reaches the caller.
+    /// Delivers a response or a timeout to the caller.
     pub(crate) fn api_answers(&mut self, id: u64, response: Response) {
         let Some(call) = self.api.calls.remove(&id) else {
             return;
@@ -193,7 +183,7 @@ impl World {
             purpose,
             sent,
         } = call;
-        // The connection broke when the server ended: what became of the call is not known.
+        // A restart of the API server broke the connection, so the outcome is unknown.
         let broken = sent <= self.api.ended && self.api.ended > 0;
         let response = if broken {
             Response::Unavailable
@@ -297,7 +287,7 @@ impl World {
         }
     }
 
-    /// Somebody asks with kubectl.
+    /// Applies a request from the administrator immediately.
     pub fn by_hand(&mut self, ask: Ask) {
         let _ = self.execute(usize::MAX, ask);
     }
@@ -320,7 +310,7 @@ impl World {
         if let Err(error) = check_change(known.map(|object| &object.spec), &spec) {
             return Response::Invalid(error.to_string());
         }
-        let view = View::try_from(&spec).expect("check_change read it");
+        let view = View::try_from(&spec).expect("check_change accepted it");
         let consent = spec.consent.as_ref().map(|consent| consent.kind);
         invariants::views_are_safe::check(self, which, &view, consent);
         self.note(|| format!("operator {which} records {view}"));
@@ -377,7 +367,7 @@ impl World {
         Response::Written(self.api.bump())
     }
 
-    /// Deletes a claim; its volume goes once no pod uses it.
+    /// Marks a PVC for deletion. Its volume is destroyed once no pod uses it.
     pub fn delete_claim(&mut self, name: &str, uid: &str) -> Response {
         match self.api.objects.claims.get(name) {
             None => return Response::NotFound,

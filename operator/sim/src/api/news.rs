@@ -1,4 +1,5 @@
-//! What watches and lists bring to caches: late, twice, overtaken, or for a while nothing.
+//! Watches and lists that feed the operators' caches. Events can be late, duplicated, reordered or
+//! stalled.
 
 use std::rc::Rc;
 
@@ -7,11 +8,11 @@ use crate::operator::CacheUpdate;
 use crate::time::{MS, SECOND};
 use crate::world::{Event, World};
 
-/// News that a watch brings a second time, later, in a thousand.
+/// Per mille of watch events that are delivered a second time.
 const WATCH_EVENTS_TWICE: u64 = 20;
 
 impl World {
-    /// Watches bring nothing any more, and whoever lists sees what they showed last.
+    /// Stalls all watches. Lists return the state as of this moment.
     pub fn watches_stick(&mut self) {
         self.api.watches_stuck = true;
         if self.api.stale.is_none() {
@@ -19,13 +20,13 @@ impl World {
         }
     }
 
-    /// Watches and lists are current again.
+    /// Resumes the watches and makes lists current again.
     pub fn watches_flow(&mut self) {
         self.api.watches_stuck = false;
         if self.api.stale.take().is_none() {
             return;
         }
-        // Whoever listed meanwhile is told what it missed.
+        // Catch up the operators that listed stale data.
         for which in 0..self.operators.len() {
             let run = self.operators[which].run;
             for update in self.api.everything() {
@@ -35,7 +36,7 @@ impl World {
         }
     }
 
-    /// Objects changed: kubelets look, and caches hear of it, late.
+    /// Notifies the kubelets and the operators' caches of changed objects, each after a delay.
     pub fn objects_changed(&mut self) {
         for volume in self.api.finished_claims() {
             self.destroy_volume(volume);
@@ -65,7 +66,7 @@ impl World {
 }
 
 impl Api {
-    /// What changed since watchers were told last.
+    /// The changes since the previous call.
     fn updates(&mut self) -> Vec<CacheUpdate> {
         let now = &self.objects;
         let told = self.told.as_ref();
@@ -95,13 +96,13 @@ impl Api {
         updates
     }
 
-    /// Everything as whoever lists is shown it.
+    /// The result of listing every kind, which is stale while watches are stuck.
     #[must_use]
     pub fn listed(&self) -> [CacheUpdate; 6] {
         self.stale.clone().unwrap_or_else(|| self.everything())
     }
 
-    /// Everything, for a cache that begins.
+    /// The current state of every kind.
     #[must_use]
     pub fn everything(&self) -> [CacheUpdate; 6] {
         let (now, news) = (&self.objects, self.news);

@@ -1,7 +1,7 @@
-//! A node's volume: the log, the adopted view, the engine of the state, and what a crash takes away.
+//! A node's volume: its log, adopted view and storage engine.
 //!
-//! Jobs complete in the order they were given, in groups, as the log's thread syncs them. A crash keeps
-//! a prefix of the group under way, also a part of an append (a torn write).
+//! Jobs complete in order and in groups, as the real log thread syncs them. A crash keeps a prefix
+//! of the group in flight, possibly including part of an append (a torn write).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,17 +12,16 @@ use standby_store::engine::Content;
 
 use crate::rng::Rng;
 
-/// Entries in order, behind a base.
+/// A contiguous run of log entries.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     /// The position before the first entry.
     pub base: Position,
-    /// The entries.
     pub entries: VecDeque<Entry>,
 }
 
 impl Log {
-    /// The last position.
+    /// The position of the last entry, or the base if there is none.
     #[must_use]
     pub fn last(&self) -> Position {
         self.entries
@@ -30,14 +29,13 @@ impl Log {
             .map_or(self.base, |entry| entry.position)
     }
 
-    /// The entry at `index`.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         let at = index.0.checked_sub(self.base.index.0 + 1)?;
         self.entries.get(usize::try_from(at).ok()?)
     }
 
-    /// The epoch that wrote `index`, if that is still known.
+    /// The epoch of the entry at `index`, if the log covers it.
     #[must_use]
     pub fn epoch_at(&self, index: Index) -> Option<Epoch> {
         if index == self.base.index {
@@ -46,7 +44,6 @@ impl Log {
         self.entry(index).map(|entry| entry.position.epoch)
     }
 
-    /// Cuts everything after `index`.
     pub fn truncate_after(&mut self, index: Index) {
         while self
             .entries
@@ -57,7 +54,7 @@ impl Log {
         }
     }
 
-    /// Gives up everything up to and including `index`, if the log holds it.
+    /// Drops the entries up to and including `index`, if the log covers it.
     pub fn release_through(&mut self, index: Index) {
         let Some(epoch) = self.epoch_at(index) else {
             return;
@@ -72,7 +69,7 @@ impl Log {
         self.base = Position::new(epoch, index);
     }
 
-    /// What the core wants to know of it.
+    /// The summary that the replication core starts from.
     #[must_use]
     pub fn outline(&self) -> LogOutline {
         let mut epochs: Vec<(Epoch, Index)> = Vec::new();
@@ -90,50 +87,42 @@ impl Log {
     }
 }
 
-/// What survives a crash.
+/// The state that survives a crash.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
     /// The adopted view.
     pub view: Option<View>,
-    /// Where peers are, as told with the view.
+    /// The peer addresses pushed with the view.
     pub peers: Vec<(String, u32)>,
-    /// The log.
     pub log: Log,
     /// The engine's content as of the last checkpoint.
     pub engine: Arc<Content>,
-    /// How far that state is applied.
+    /// The last entry applied to `engine`.
     pub applied: Position,
 }
 
-/// A job for the log's thread.
+/// A job for the log thread.
 #[derive(Clone, Debug)]
 pub enum DiskJob {
-    /// Store a view.
     StoreView(View),
-    /// Append entries.
     Append(Vec<Entry>),
-    /// Cut the log.
+    /// Removes the entries after this index.
     Truncate(Index),
-    /// A snapshot takes the place of log and state.
+    /// Replaces the log and the state with a snapshot.
     Install {
-        /// What the snapshot stands for.
         position: Position,
-        /// The state.
         engine: Arc<Content>,
     },
-    /// The state as of `position` is durable; log below `release` is given up.
+    /// Persists the state as of `position`.
     Checkpoint {
-        /// How far it is applied.
         position: Position,
-        /// The state.
         engine: Arc<Content>,
-        /// How much of the log may go.
+        /// The log may be dropped up to this index.
         release: Option<Index>,
     },
 }
 
 impl Durable {
-    /// Carries out a job.
     pub fn perform(&mut self, job: DiskJob) {
         match job {
             DiskJob::StoreView(view) => self.view = Some(view),
@@ -162,46 +151,42 @@ impl Durable {
     }
 }
 
-/// How well a volume works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// As it should.
     Good,
-    /// Every sync takes so many microseconds more, at most.
+    /// Each sync takes up to this many extra microseconds.
     Slow(u64),
     /// No job completes until the volume recovers.
     Hung,
 }
 
-/// One volume.
+/// A persistent volume and the faults that currently affect it.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent faults")]
 pub struct Volume {
-    /// The node it makes: pod name and random id.
+    /// The identity of the node on this volume: pod name and random volume ID.
     pub node: NodeId,
-    /// What survives a crash.
+    /// The state that survives a crash.
     pub durable: Durable,
-    /// Jobs that wait.
     pub waiting: VecDeque<DiskJob>,
-    /// Jobs that are being synced together.
+    /// The jobs of the sync in progress.
     pub under_way: Vec<DiskJob>,
-    /// How well it works.
     pub health: Health,
-    /// No room for more entries.
+    /// The disk has no space for more entries.
     pub full: bool,
     /// The next sync fails.
     pub fails: bool,
-    /// The process ends in the middle of the next write, and the host with it.
+    /// The process crashes in the middle of the next write.
     pub tears: bool,
-    /// It was rolled back or damaged, and nobody has noticed yet.
+    /// The volume was rolled back or corrupted, and has not been discarded or repaired yet.
     pub spoiled: bool,
-    /// What recovery will find damaged.
+    /// The corruption that log recovery will report at the next start.
     pub damage: Option<String>,
-    /// Destroyed; never comes back.
+    /// Permanently lost.
     pub gone: bool,
-    /// The only host it can be used on.
+    /// For a local volume, the host it is pinned to.
     pub host: Option<usize>,
-    /// An earlier state, as a backup keeps it.
+    /// An earlier state to roll back to.
     pub backup: Option<Box<Durable>>,
 }
 
@@ -226,8 +211,8 @@ impl Volume {
         }
     }
 
-    /// Loses what was under way, but for a random prefix. Whether a write was
-    /// torn: recovery finds its end by the checksums, and cuts the rest.
+    /// Drops all unsynced jobs except a random prefix. Returns whether an append was torn, in which
+    /// case real log recovery would find the last valid entry by its checksum.
     pub fn crash(&mut self, rng: &mut Rng) -> bool {
         self.waiting.clear();
         let jobs = std::mem::take(&mut self.under_way);
@@ -249,7 +234,7 @@ impl Volume {
         false
     }
 
-    /// Whether what it holds can be relied on.
+    /// Whether the volume still holds everything that was synced to it.
     #[must_use]
     pub fn sound(&self) -> bool {
         !self.gone && !self.spoiled

@@ -1,5 +1,5 @@
-//! Faults that lie in wait for a transition: as soon as an operator says that a cluster is in some state,
-//! one to three things happen within moments, before it can have gone on.
+//! Faults that target a transition. When an operator enters the chosen phase, one to three faults
+//! follow before it is likely to have left that phase.
 
 use standby_api::names;
 use standby_operator_core::plan::Phase;
@@ -9,7 +9,7 @@ use crate::disk::Health;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// The states that are waited for.
+/// The phases to choose from. Rare phases are repeated to give them more weight.
 const WAITED_FOR: [Phase; 18] = [
     Phase::Adopting,
     Phase::Establishing,
@@ -31,46 +31,47 @@ const WAITED_FOR: [Phase; 18] = [
     Phase::Hibernating,
 ];
 
-/// What happens in the middle of a transition.
+/// A fault injected during a transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strike {
-    /// Whatever chance brings.
+    /// Any random fault.
     Any,
-    /// The primary's process ends.
+    /// The primary crashes.
     Primary,
-    /// A synchronous node's process ends.
+    /// A synchronous standby crashes.
     Standby,
-    /// The operator that leads ends.
+    /// The leading operator crashes.
     Operator,
-    /// What the leading operator says does not reach the primary; what the primary says is heard.
+    /// The leading operator's commands do not reach the primary, but the primary's reports still
+    /// arrive.
     OrdersLost,
-    /// The primary's process is stopped for a moment.
+    /// The primary is paused briefly.
     PrimaryStops,
-    /// The pod of a synchronous node is deleted.
+    /// A synchronous standby's pod is deleted.
     StandbyLeaves,
-    /// The disk of the node that a switchover was ordered to hangs.
+    /// The switchover target's disk hangs.
     TargetHangs,
-    /// The process of that node ends.
+    /// The switchover target crashes.
     Target,
-    /// A node that does not lead ends.
+    /// A node other than the primary crashes.
     Node,
-    /// The API server refuses to serve for so long.
+    /// The API server refuses requests for this long.
     ApiRefuses(Time),
-    /// People take their order for a switchover back.
+    /// The administrator withdraws the switchover request.
     OrderWithdrawn,
-    /// People want a cluster that is put to sleep to wake.
+    /// The administrator wakes the hibernating cluster.
     Wake,
 }
 
 impl World {
-    /// What is waited for next, if anything.
+    /// Chooses the next phase to target, or none.
     pub(super) fn lie_in_wait(&mut self) {
         let waits = self.rng.permille(700);
         let at = self.rng.index(WAITED_FOR.len());
         self.faults.ambush = waits.then_some(WAITED_FOR[at]);
     }
 
-    /// An operator came to see the cluster in this state.
+    /// Called when an operator enters `phase`. Injects faults if that phase is targeted.
     pub fn phase_begins(&mut self, phase: Phase) {
         let waited_for = self.faults.ambush == Some(phase);
         if !waited_for || self.now < self.faults.calm_until {
@@ -92,7 +93,8 @@ impl World {
         }
     }
 
-    /// One to three strikes: those that this state is vulnerable to, or whatever chance brings.
+    /// Draws one to three faults with their delays: either ones that `phase` is vulnerable to, or
+    /// random ones.
     fn strikes(&mut self, phase: Phase) -> Vec<(Time, Strike)> {
         let soon = self.rng.between(MS, 40 * MS);
         let later = soon + self.rng.between(MS, 900 * MS);
@@ -126,7 +128,8 @@ impl World {
                 }
             }
             Phase::FirstView => {
-                // The record fails, and when the API server serves again a node is not heard.
+                // The write of the view fails, and a node is unreachable by the time the API server
+                // is back.
                 let serves = self.rng.between(150 * MS, 500 * MS);
                 vec![
                     (0, Strike::ApiRefuses(serves)),
@@ -141,7 +144,7 @@ impl World {
                     Strike::Operator,
                 ]
                 .get(self.rng.index(4))
-                .expect("one of four");
+                .expect("index is in range");
                 let mut strikes = vec![(soon, first)];
                 let more = self.rng.below(3);
                 for at in 0..more {
@@ -153,13 +156,12 @@ impl World {
         }
     }
 
-    /// Something happens in the middle of a transition.
     pub(super) fn strike(&mut self, strike: Strike) {
         let over = !self.faults.active && self.faults.storms > 0;
         if over || self.now < self.faults.calm_until {
             return;
         }
-        self.note(|| format!("in the middle of it: {strike:?}"));
+        self.note(|| format!("transition fault: {strike:?}"));
         match strike {
             Strike::Any if self.faults.active => self.fault_of_any_kind(),
             Strike::Any => {}
@@ -206,7 +208,7 @@ impl World {
     fn ends_by_strike(&mut self, proc: Option<ProcRef>) {
         if let Some(proc) = proc {
             self.tell_fault("crash");
-            self.process_ends(proc, "it crashed in the middle of a transition");
+            self.process_ends(proc, "crashed during a transition");
         }
     }
 
@@ -236,7 +238,7 @@ impl World {
         self.people_delete_pod(&name, &uid);
     }
 
-    /// The node that a switchover was ordered to.
+    /// The target of the requested switchover.
     fn target(&self) -> Option<ProcRef> {
         let cluster = &self.api.objects.cluster;
         let orders = cluster.metadata.annotations.as_ref()?;

@@ -1,4 +1,4 @@
-//! What goes wrong next: drawn by chance, often where it hurts.
+//! Random faults, biased toward the primary and the standby.
 
 use super::Fault;
 use crate::api::Ask;
@@ -7,7 +7,7 @@ use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 impl World {
-    /// A process: often the one where it hurts.
+    /// Picks the process to hit with a fault.
     pub(super) fn victim(&mut self) -> Option<ProcRef> {
         let leader = self.leader();
         let standby = self.standby();
@@ -23,7 +23,6 @@ impl World {
         }
     }
 
-    /// Where a process runs.
     pub(super) fn host_of(&self, proc: Option<ProcRef>) -> Option<usize> {
         self.proc(proc?).map(|process| process.host)
     }
@@ -32,7 +31,7 @@ impl World {
         self.rng.index(self.client_site() + 1)
     }
 
-    /// For how long something lasts: mostly moments, sometimes long.
+    /// Draws the duration of a fault: usually short, sometimes up to a minute.
     fn span(&mut self) -> Time {
         match self.rng.below(10) {
             0..4 => self.rng.between(50 * MS, SECOND),
@@ -41,7 +40,7 @@ impl World {
         }
     }
 
-    /// One fault, and the plan for the next.
+    /// Injects one fault and schedules the next.
     pub(crate) fn draw_fault(&mut self) {
         if !self.faults.active {
             return;
@@ -86,10 +85,10 @@ impl World {
         match self.rng.below(20) {
             0..9 => {
                 self.tell_fault("crash");
-                self.process_ends(proc, "it crashed");
+                self.process_ends(proc, "crashed");
             }
             9..14 => {
-                // Now and then longer than every lease and every patience there is.
+                // A long pause outlasts every lease and timeout.
                 let long = self.rng.permille(150);
                 self.tell_fault(if long { "long pause" } else { "pause" });
                 let span = if long {
@@ -333,8 +332,8 @@ impl World {
         }
     }
 
-    /// The pod of a host that cannot be reached is removed by force: its process goes on, and nobody
-    /// tells it.
+    /// Partitions a host from the API server and force-deletes its pod, so the process keeps
+    /// running.
     fn force_delete(&mut self, proc: ProcRef, name: &str, uid: &str) {
         let (Some(host), site) = (self.host_of(Some(proc)), self.api_site()) else {
             return;

@@ -1,5 +1,5 @@
-//! What goes wrong, and for how long. Often one thing follows another within moments, so that faults
-//! meet transitions that are under way.
+//! Fault injection. A storm is a period of random faults. They often come in quick succession, so
+//! that they hit transitions in progress.
 
 mod ambush;
 mod draw;
@@ -13,45 +13,43 @@ use crate::profile::Profile;
 use crate::time::{SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// Something that is put right, or goes on, at a planned time.
+/// A scheduled end of a fault, or a delayed transition fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Power returns to a host.
+    /// A host regains power.
     HostReturns(usize),
-    /// Links between two sites are as they should be.
+    /// All faults on the link between two sites end.
     LinkHeals(usize, usize),
-    /// A site reaches all others again.
+    /// A site is no longer isolated.
     SiteHeals(usize),
-    /// The API server serves again.
+    /// The API server is available again.
     ApiServes,
-    /// The API server is quick again.
+    /// The API server is no longer slow.
     ApiQuick,
-    /// Watches bring news again.
+    /// Watches deliver events again.
     WatchesFlow,
-    /// A volume works well again.
+    /// All faults of a disk end.
     DiskHeals(usize),
-    /// Something happens in the middle of a transition.
     Strikes(Strike),
 }
 
-/// Faults in force.
+/// The state of the fault injector.
 #[derive(Debug)]
 pub struct Faults {
-    /// New ones are drawn.
+    /// A storm is in progress.
     pub active: bool,
     every: Time,
-    /// When a volume was last lost.
+    /// When a volume was last lost, rolled back or corrupted.
     pub volume_at: Time,
-    /// No fault may meet what was begun, until then.
+    /// No new faults are injected until this time.
     pub calm_until: Time,
-    /// The state in which the next faults strike.
+    /// The phase that triggers the next transition faults.
     pub ambush: Option<Phase>,
-    /// Storms so far.
+    /// Number of storms started.
     pub storms: u32,
 }
 
 impl Faults {
-    /// None yet.
     #[must_use]
     pub fn new(profile: &Profile) -> Self {
         Self {
@@ -66,7 +64,7 @@ impl Faults {
 }
 
 impl World {
-    /// Faults begin.
+    /// Starts injecting random faults.
     pub fn storm_begins(&mut self) {
         self.faults.active = true;
         self.faults.storms += 1;
@@ -75,15 +73,15 @@ impl World {
         self.lie_in_wait();
     }
 
-    /// Everything that can be put right is.
+    /// Stops injecting faults and ends the active ones.
     pub fn storm_ends(&mut self) {
-        self.note(|| "the faults end".into());
+        self.note(|| "the storm ends".into());
         self.faults.active = false;
         self.faults.ambush = None;
         self.calm();
     }
 
-    /// Every link, host, disk and process works, and the API server serves.
+    /// Ends all faults of links, hosts, disks, processes and the API server.
     pub(crate) fn calm(&mut self) {
         self.net.heal();
         for host in 0..self.hosts.all.len() {
@@ -111,7 +109,6 @@ impl World {
         }
     }
 
-    /// Something is put right.
     pub(crate) fn fault(&mut self, fault: Fault) {
         self.note(|| format!("{fault:?}"));
         match fault {
@@ -155,7 +152,7 @@ impl World {
         }
     }
 
-    /// The process that leads in the recorded view.
+    /// The process of the newest view's primary.
     #[must_use]
     pub fn leader(&self) -> Option<ProcRef> {
         let view = self.api.newest()?;
@@ -164,7 +161,7 @@ impl World {
             .map(|(proc, _)| proc)
     }
 
-    /// A process that is synchronous in it.
+    /// The process of a synchronous standby in the newest view.
     #[must_use]
     pub fn standby(&self) -> Option<ProcRef> {
         let view = self.api.newest()?;
@@ -173,14 +170,14 @@ impl World {
             .map(|(proc, _)| proc)
     }
 
-    /// The operator that believes to lead and runs.
+    /// A running operator that considers itself the leader.
     #[must_use]
     pub fn leading_operator(&self) -> Option<usize> {
         let leads = |operator: &crate::operator::Operator| operator.up && operator.leading;
         self.operators.iter().position(leads)
     }
 
-    /// Notes a fault.
+    /// Logs and counts a fault.
     pub fn tell_fault(&mut self, kind: &str) {
         self.note(|| format!("fault: {kind}"));
         self.report.fault(kind);

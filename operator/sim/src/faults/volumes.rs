@@ -1,4 +1,4 @@
-//! Volumes and the API server's store: lost, put back to an earlier copy, damaged.
+//! Faults of stored data: lost, rolled-back and corrupted volumes, and restores of the API server.
 
 use standby_core::{NodeId, View};
 
@@ -6,16 +6,18 @@ use crate::disk::Durable;
 use crate::time::{SECOND, Time};
 use crate::world::{ProcRef, World};
 
-/// Operators act on what they saw, for so long. A second volume is lost only after that.
+/// Minimum time between volume faults, because an operator may act on an observation this old.
 const BETWEEN_VOLUMES: Time = 2 * SECOND;
 
 impl World {
-    /// Whether this volume may be lost now: of those that hold everything one must stay.
+    /// Whether the volume can be lost now. At least one volume of the complete set must stay
+    /// intact.
     pub(super) fn may_lose(&self, at: usize) -> bool {
         if self.now < self.faults.volume_at + BETWEEN_VOLUMES {
             return false;
         }
-        // Where the store was put back, nobody may know of the newest view: one must stay in what is recorded as well.
+        // After a restore the newest view may be unknown to all, so the recorded view needs an
+        // intact copy too.
         let recorded = self.api.recorded();
         let mut views = [self.api.newest(), recorded.as_ref()].into_iter();
         views.all(|view| {
@@ -28,12 +30,12 @@ impl World {
         if !view.complete.contains(&self.volumes[at].node) {
             return true;
         }
-        // Whoever may go on alone promises nothing when the only complete volume is lost.
+        // `Available` durability makes no guarantee if the only complete volume is lost.
         !self.profile.available && self.sound_copies(view) >= 2
     }
 
-    /// The latest of a recorded view and those that nodes have adopted: where the store was put back, nodes
-    /// live by a later view than it holds.
+    /// The latest of `recorded` and the views that nodes have adopted. After a restore, nodes can
+    /// be ahead of the API server.
     fn lived_by<'a>(&'a self, recorded: Option<&'a View>) -> Option<&'a View> {
         let adopted = self.volumes.iter().filter(|volume| !volume.gone);
         let adopted = adopted.filter_map(|volume| volume.durable.view.as_ref());
@@ -41,7 +43,7 @@ impl World {
         known.max_by_key(|view| view.epoch)
     }
 
-    /// How many nodes that hold everything in this view have a volume that is whole.
+    /// Number of nodes in the view's complete set whose volume is intact.
     fn sound_copies(&self, view: &View) -> usize {
         let sound = |node: &&NodeId| {
             let mut volumes = self.volumes.iter();
@@ -50,21 +52,21 @@ impl World {
         view.complete.iter().filter(sound).count()
     }
 
-    /// Whether a whole copy is left in the view that nodes live by once this one is recorded again.
+    /// Whether the effective view would still have an intact copy if `recorded` were restored.
     fn has_sound_copy(&self, recorded: Option<&View>) -> bool {
         let view = self.lived_by(recorded);
         view.is_none_or(|view| self.sound_copies(view) >= 1)
     }
 
-    /// The disk under a node is replaced by an empty one.
+    /// Replaces a node's disk with an empty one.
     pub(super) fn lose_volume(&mut self, proc: ProcRef, at: usize, name: &str) {
         self.note(|| format!("the volume of {name} is lost"));
         self.report.volumes_lost += 1;
-        self.process_ends(proc, "its volume is gone");
+        self.process_ends(proc, "volume lost");
         self.renew_volume(at);
     }
 
-    /// Volumes are copied, put back to an earlier copy, or damaged.
+    /// Backs up all volumes, or rolls back or corrupts one.
     pub(super) fn fault_of_a_volume(&mut self) {
         match self.rng.below(10) {
             0..3 => {
@@ -79,8 +81,8 @@ impl World {
         }
     }
 
-    /// The volume of a synchronous node is put back to an earlier state, while its primary lives, who
-    /// remembers what it acknowledged (V11).
+    /// Rolls back a synchronous standby's volume while its primary, which remembers what the
+    /// standby acknowledged, keeps running (V11).
     fn roll_back(&mut self) {
         let (Some(standby), Some(leader)) = (self.standby(), self.leader()) else {
             return;
@@ -95,7 +97,7 @@ impl World {
             .as_ref()
             .is_some_and(|backup| backup.log.last().index < primary.replica.commit());
         let able = primary.replica.serves() && primary.paused_until <= self.now;
-        // Who is about to be taken away will soon remember nothing.
+        // A primary that is being deleted would soon forget.
         let pod = self.api.objects.pods.get(&primary.node.name);
         let stays = pod.is_some_and(|pod| pod.uid == primary.pod_uid && pod.deleting.is_none());
         if !(behind && able && stays && volume.sound() && self.may_lose(at)) {
@@ -105,7 +107,7 @@ impl World {
         self.faults.volume_at = self.now;
         self.faults.calm_until = self.now + 8 * SECOND;
         self.calm();
-        self.process_ends(standby, "its volume is put back");
+        self.process_ends(standby, "volume rolled back");
         let volume = &mut self.volumes[at];
         if let Some(backup) = volume.backup.take() {
             volume.durable = *backup;
@@ -114,21 +116,21 @@ impl World {
         self.start_soon(at);
     }
 
-    /// The primary's process ends, its volume is put back to an earlier copy, and it starts again.
+    /// Kills a process, rolls its volume back to `copy` and restarts it.
     pub(crate) fn put_back(&mut self, leader: ProcRef, copy: Durable) {
         let Some(at) = self.proc(leader).map(|process| process.volume) else {
             return;
         };
         self.tell_fault("volume of the primary rolled back");
         self.faults.volume_at = self.now;
-        self.process_ends(leader, "its volume is put back");
+        self.process_ends(leader, "volume rolled back");
         let volume = &mut self.volumes[at];
         volume.durable = copy;
         volume.spoiled = true;
         self.start_soon(at);
     }
 
-    /// Sectors of the log turn out to be damaged at the next start.
+    /// Corrupts a node's log, which the node discovers at its next start.
     fn damage(&mut self) {
         let Some(proc) = self.victim() else { return };
         let Some(at) = self.proc(proc).map(|process| process.volume) else {
@@ -144,7 +146,7 @@ impl World {
         };
         self.tell_fault(kind);
         self.faults.volume_at = self.now;
-        self.process_ends(proc, "its log is damaged");
+        self.process_ends(proc, "log corrupted");
         let volume = &mut self.volumes[at];
         let len = volume.durable.log.entries.len();
         if len == 0 {
@@ -154,7 +156,7 @@ impl World {
         volume.durable.log.entries.truncate(keep);
         let last = volume.durable.log.last();
         if volume.durable.applied.index > last.index {
-            // What the state shows was committed; the log goes on behind it.
+            // The applied state is committed, so the log continues after it.
             volume.durable.log.base = volume.durable.applied;
             volume.durable.log.entries.clear();
         }
@@ -162,7 +164,7 @@ impl World {
         volume.damage = Some(format!("{kind} in entry {}", keep + 1));
     }
 
-    /// A volume that was put back has since been given everything again.
+    /// Marks rolled-back volumes as intact once they hold the last acknowledged entry again.
     pub fn look_at_spoiled(&mut self) {
         let Some(position) = self.history.acknowledged else {
             return;
@@ -176,8 +178,8 @@ impl World {
         }
     }
 
-    /// The API server's store is put back to an earlier state, or the view object is lost (V10). The
-    /// nodes must be reachable: which view they live by can only be learnt from them.
+    /// Backs up the API server's store, restores it, or deletes the view object (V10). A restore
+    /// needs all nodes to be reachable, since only they know which view they have adopted.
     pub(super) fn restore_the_api(&mut self) {
         let copy = self.api.backup.is_none() || self.rng.permille(400);
         if copy {
@@ -196,7 +198,8 @@ impl World {
         let Some(backup) = self.api.backup.take() else {
             return;
         };
-        // Nodes may not have heard of the view that is undone: then the one before must have a whole copy left.
+        // If the nodes have not adopted the view being undone, the restored one must still have an
+        // intact copy.
         let undone = backup.view.as_ref().map(|object| &object.spec);
         let undone = undone.and_then(|spec| View::try_from(spec).ok());
         if !self.has_sound_copy(undone.as_ref()) {

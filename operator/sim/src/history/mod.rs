@@ -1,16 +1,21 @@
-//! What really happened: the one history of committed entries, and a model of etcd that follows it.
+//! The history checker: the single sequence of committed entries, and a model of etcd that applies
+//! it.
 //!
-//! **Why checking by revision and real time is enough.** Every answer that a client gets names the
-//! revision it stands for: a write the one it made, a read (and a transaction that wrote nothing) the
-//! one it saw. Order all answered operations by that revision, writes before the reads of the same
-//! revision. If (1) each answer is what the model says at that revision, replaying the committed log,
-//! and (2) no operation stands before one that had been answered before it was asked, then that order
-//! is a linearization: it is a total order, it respects real time, and the sequential specification
-//! allows every answer in it. Because the order is given by the answers themselves, (2) needs no search:
-//! an operation must stand at or after the highest revision answered before it was asked (a write
-//! strictly after), which is one number, kept as `floor`. The check is complete too: etcd's answers
-//! claim their revisions, and a client may rely on them, so another order would be no excuse.
-//! A write whose outcome its client never learnt is held to the same rule when it shows up in the log.
+//! # Why revisions and real time suffice for linearizability
+//!
+//! Every response carries a revision: the one a write created, or the one a read (or a transaction
+//! that wrote nothing) observed. Sort all completed operations by revision, with a write before the
+//! reads of its revision. That order is a linearization if
+//!
+//! 1. each response matches the model at its revision, and
+//! 2. no operation precedes one that completed before it was invoked.
+//!
+//! The responses fix the order, so (2) needs no search. An operation's revision must be at least
+//! the highest revision returned before it was invoked (strictly higher for a write). That number
+//! is the `floor`.
+//!
+//! Rejecting every other order is correct, because etcd clients may rely on the revisions in
+//! responses. A write with an unknown outcome is held to the same rule when it appears in the log.
 
 mod model;
 
@@ -24,33 +29,31 @@ use standby_etcd::state::Outcome;
 use crate::time::{SECOND, Time};
 pub use model::{Change, Model};
 
-/// What a check found.
+/// The result of checking a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// Nothing wrong.
     Fine,
-    /// Older than what somebody was told before.
+    /// Older than a response that was returned before the request was sent.
     Stale(String),
-    /// Wrong whatever the order.
+    /// Incorrect in any order of operations.
     Wrong(String),
 }
 
-/// Everything known about the data.
+/// The committed entries and what clients have observed of them.
 #[derive(Debug, Default)]
 pub struct History {
     /// Committed entries; the first has index 1.
     entries: Vec<(Epoch, Bytes)>,
     /// The revision after each entry.
     revisions: Vec<i64>,
-    /// The model.
     pub model: Model,
-    /// The highest revision anybody was answered with.
+    /// The highest revision returned to any client.
     pub floor: i64,
-    /// What had been answered when each write was asked that is not in the log yet.
+    /// The floor at the invocation of each operation that is not in the log yet.
     floors: BTreeMap<u64, i64>,
     /// The highest acknowledged entry.
     pub acknowledged: Option<Position>,
-    /// Volumes that are gone for good.
+    /// Nodes whose volume is permanently lost.
     pub retired: BTreeSet<NodeId>,
 }
 
@@ -58,7 +61,7 @@ fn revision_of(header: Option<&ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// The revision an outcome stands for, and whether it made it.
+/// The revision in a write's outcome, and whether the write created it.
 fn point(outcome: &Outcome) -> Option<(i64, bool)> {
     match outcome {
         Outcome::Put(Ok(put)) => Some((revision_of(put.header.as_ref()), true)),
@@ -71,7 +74,7 @@ fn point(outcome: &Outcome) -> Option<(i64, bool)> {
 }
 
 impl History {
-    /// A question is asked.
+    /// Records the invocation of an operation.
     pub fn invoked(&mut self, op: u64, floor: i64) {
         self.floors.insert(op, floor);
         if self.floors.len() > 4_096 {
@@ -79,7 +82,7 @@ impl History {
         }
     }
 
-    /// How many entries are committed.
+    /// The index of the last committed entry.
     #[must_use]
     pub fn last(&self) -> Index {
         Index(self.entries.len() as u64)
@@ -99,18 +102,16 @@ impl History {
         self.revisions.get(at).copied()
     }
 
-    /// Some node applied `entry`, with `outcome`. The first to do so makes history; all others must
-    /// follow it.
-    ///
-    /// # Errors
-    /// What differs.
+    /// Records that a node applied `entry` with `outcome`. The first node to apply an index defines
+    /// the history. Returns a description of any mismatch.
     pub fn applied(&mut self, entry: &Entry, outcome: &Outcome, now: Time) -> Result<(), String> {
         let index = entry.position.index;
         let at = usize::try_from(index.0 - 1).expect("small");
         if let Some((epoch, payload)) = self.entries.get(at) {
             if *epoch != entry.position.epoch || *payload != entry.payload {
                 return Err(format!(
-                    "another entry at {}, committed in {epoch}",
+                    "applied {}, but the entry committed at that index is from epoch {epoch} or \
+                     has another payload",
                     entry.position
                 ));
             }
@@ -118,7 +119,7 @@ impl History {
         }
         if at != self.entries.len() {
             return Err(format!(
-                "{} was applied before what stands before it",
+                "applied {} before the preceding entry",
                 entry.position
             ));
         }
@@ -130,7 +131,8 @@ impl History {
             let right = revision == self.model.revision && made == change.made;
             if !right {
                 return Err(format!(
-                    "at {} the model stands at {} ({change:?}), the node says {outcome:?}",
+                    "at {} the model has revision {} ({change:?}), but the node returned \
+                     {outcome:?}",
                     entry.position, self.model.revision
                 ));
             }
@@ -140,14 +142,14 @@ impl History {
             && self.model.revision <= floor
         {
             return Err(format!(
-                "write {op} got revision {}, {floor} had been answered before it was asked",
+                "write {op} got revision {}, but {floor} was returned before it was invoked",
                 self.model.revision
             ));
         }
         Ok(())
     }
 
-    /// A write was answered.
+    /// Checks the response to a write.
     pub fn written(&mut self, op: u64, floor: i64, outcome: &Outcome) -> Told {
         let Some((revision, made)) = point(outcome) else {
             return Told::Fine;
@@ -160,13 +162,14 @@ impl History {
         self.floor = self.floor.max(revision);
         if behind {
             return Told::Stale(format!(
-                "write {op} stands at {revision}, {floor} was answered before"
+                "write {op} returned revision {revision}, but {floor} was returned before it was \
+                 invoked"
             ));
         }
         Told::Fine
     }
 
-    /// A read was answered.
+    /// Checks the response to a read.
     pub fn read(
         &mut self,
         key: &Bytes,
@@ -184,12 +187,14 @@ impl History {
             self.floor = self.floor.max(revision);
         }
         if revision < floor {
-            return Told::Stale(format!("read at {revision}, {floor} was answered before"));
+            return Told::Stale(format!("read returned revision {revision}, but {floor} was returned before it was \
+                 invoked"));
         }
         Told::Fine
     }
 
-    /// A client was told that its lease lives for so long from when it asked.
+    /// Records that a lease was granted or renewed for `ttl` seconds, counted from the request and
+    /// reduced by the possible clock drift.
     pub fn renewed(&mut self, id: i64, asked: Time, ttl: i64) {
         let span = Time::try_from(ttl).unwrap_or(0) * SECOND;
         let span = span - span / 1_000_000 * self.model.drift_ppm - span / 1_000;

@@ -1,4 +1,4 @@
-//! A small etcd: what the state machine must come to, written a second time and much simpler.
+//! A minimal, independent model of etcd that the real state machine is compared with.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::time::Time;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Version {
     revision: i64,
-    /// None: deleted.
+    /// Value, create revision, version and lease; `None` for a deletion.
     value: Option<(Bytes, i64, i64, i64)>,
 }
 
@@ -21,35 +21,34 @@ struct Version {
 struct Lease {
     granted: u64,
     keys: BTreeSet<Bytes>,
-    /// Somebody was told that it lives until then.
+    /// The lease must not expire before this time.
     until: Time,
 }
 
-/// What an entry did.
+/// The effect of an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// It made a revision.
+    /// The entry created a revision.
     pub made: bool,
-    /// The question it answers, if it can be told.
+    /// The client operation that wrote the entry, if its value identifies one.
     pub op: Option<u64>,
 }
 
-/// The model.
+/// A multi-version key-value store with leases.
 #[derive(Clone, Debug)]
 pub struct Model {
-    /// The revision.
     pub revision: i64,
     keys: BTreeMap<Bytes, Vec<Version>>,
     leases: BTreeMap<i64, Lease>,
-    /// What happened: revision, key, and whether it was written (not deleted).
+    /// Every event as revision, key, and whether it is a put (or a delete).
     events: Vec<(i64, Bytes, bool)>,
     /// The highest revision that was compacted.
     pub compacted: i64,
-    /// The epoch by whose opening the last history began.
+    /// The epoch in which the current history began, after the last approved data loss.
     history: Epoch,
-    /// What clocks may gain, in parts per million.
+    /// Maximum clock drift, in parts per million.
     pub drift_ppm: u64,
-    /// Leases that ran out.
+    /// Number of leases that expired.
     pub expired: u64,
 }
 
@@ -73,10 +72,7 @@ fn op_of(value: &Bytes) -> Option<u64> {
 }
 
 impl Model {
-    /// Applies an entry.
-    ///
-    /// # Errors
-    /// What must not have happened.
+    /// Applies an entry. Fails if it is malformed or expires a lease early.
     pub fn apply(&mut self, entry: &Entry, now: Time) -> Result<Change, String> {
         if entry.kind == EntryKind::Open {
             self.open(entry)?;
@@ -124,7 +120,7 @@ impl Model {
                 }
                 if revoke.expired && now < lease.until {
                     return Err(format!(
-                        "lease {} ended {} ms before the time its client was told",
+                        "lease {} expired {} ms before the end of its TTL",
                         revoke.id,
                         (lease.until - now) / 1_000
                     ));
@@ -149,8 +145,8 @@ impl Model {
         })
     }
 
-    /// An epoch opens. After acknowledged writes were given up the revision goes on above every one of that
-    /// history, and nothing of it is told again.
+    /// Applies the first entry of an epoch. After an approved data loss, the revision jumps above
+    /// every revision of the lost history, and all earlier revisions count as compacted.
     fn open(&mut self, entry: &Entry) -> Result<(), String> {
         if let Some(history) = NewHistory::decode(&entry.payload)
             && history.epoch > self.history
@@ -227,7 +223,7 @@ impl Model {
         self.events.push((revision, key.clone(), false));
     }
 
-    /// What happened from one revision to another, both included.
+    /// The events with revisions in `from..=to`.
     pub fn events_between(&self, from: i64, to: i64) -> impl Iterator<Item = &(i64, Bytes, bool)> {
         let begin = self.events.partition_point(|(at, ..)| *at < from);
         self.events[begin..]
@@ -235,7 +231,7 @@ impl Model {
             .take_while(move |(at, ..)| *at <= to)
     }
 
-    /// A client was told that a lease lives until then, by clocks that may part.
+    /// Records that a lease must not expire before `until`.
     pub fn lease_holds(&mut self, id: i64, until: Time) {
         let _ = self
             .leases
@@ -243,7 +239,7 @@ impl Model {
             .map(|lease| lease.until = lease.until.max(until));
     }
 
-    /// How an answer to a read differs from what stood there at `revision`.
+    /// Describes how a range response differs from the model at `revision`, if it does.
     #[must_use]
     pub fn differs(
         &self,
@@ -253,7 +249,7 @@ impl Model {
         response: &RangeResponse,
     ) -> Option<String> {
         if revision > self.revision {
-            return Some(format!("read at {revision}, which nobody has written yet"));
+            return Some(format!("read at revision {revision}, which does not exist yet"));
         }
         let one;
         let range: Box<dyn Iterator<Item = (&Bytes, &Vec<Version>)>> = if end.is_empty() {
@@ -281,13 +277,13 @@ impl Model {
             });
             if !right {
                 return Some(format!(
-                    "at {revision} {key:?} was {version:?}, the answer is {:?}",
+                    "at revision {revision}, {key:?} was {version:?}, but the response is {:?}",
                     response.kvs
                 ));
             }
         }
         answered
             .next()
-            .map(|kv| format!("at {revision} there was no {:?}, the answer has it", kv.key))
+            .map(|kv| format!("at revision {revision}, {:?} did not exist, but the response has it", kv.key))
     }
 }

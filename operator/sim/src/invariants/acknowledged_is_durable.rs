@@ -1,5 +1,5 @@
-//! V1: a write is acknowledged only when it is durable on the primary and on every synchronous node of
-//! the view it was acknowledged in; in a view that cannot acknowledge nothing is.
+//! V1: a write is acknowledged only once it is durable on the primary and on every synchronous
+//! standby of the view. A view that cannot acknowledge writes acknowledges none.
 
 use standby_core::{NodeId, Position};
 
@@ -17,14 +17,14 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
         world.broken("V1", text);
     };
     if !view.can_acknowledge() {
-        let text = format!("{} acknowledged {position} in bare {view}", process.node);
+        let text = format!("{} acknowledged {position} in {view}, which cannot acknowledge writes", process.node);
         world.broken("V1", text);
     }
     if view.primary != process.node {
-        let text = format!("{} acknowledged {position}, but {view}", process.node);
+        let text = format!("{} acknowledged {position}, but is not the primary of {view}", process.node);
         world.broken("V3", text);
     }
-    // Whoever might be promoted now must have it too, whatever view it was acknowledged in.
+    // Every node that could be promoted now needs the entry too, whichever view acknowledged it.
     let recorded = world.api.newest();
     let holders = view
         .complete
@@ -42,8 +42,8 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
     world.history.acknowledged = world.history.acknowledged.max(Some(position));
 }
 
-/// Whether a node's volume has an entry on disk; none when the volume is gone or spoiled: then it holds
-/// nothing for certain.
+/// Whether a node's volume durably holds the entry at `position`; `None` if the volume is not
+/// intact.
 pub fn holds(world: &World, node: &NodeId, position: Position) -> Option<bool> {
     let volume = world.volumes.iter().find(|volume| volume.node == *node)?;
     if !volume.sound() {

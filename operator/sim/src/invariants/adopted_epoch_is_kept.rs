@@ -1,5 +1,5 @@
-//! V2: a node that has stored epoch e never again accepts entries, or grants leases, for an epoch below
-//! e.
+//! V2: a node that has stored epoch e never again accepts entries or grants leases for a lower
+//! epoch.
 
 use standby_core::{Epoch, Message};
 
@@ -15,14 +15,14 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
     let stored = stored.as_ref().map_or(Epoch(0), |view| view.epoch);
     if *epoch != stored {
         let text = format!(
-            "{} answers in epoch {epoch} with {stored} stored",
+            "{} replied in epoch {epoch}, but has stored epoch {stored}",
             process.node
         );
         world.broken("V2", text);
     }
 }
 
-/// Checked when a volume stored a view: it must be one that was recorded.
+/// Checked when a volume has stored a view, which must be one that was recorded.
 pub fn stored(world: &World, volume: usize) {
     let Some(view) = world.volumes[volume].durable.view.clone() else {
         return;
@@ -35,7 +35,7 @@ pub fn stored(world: &World, volume: usize) {
         .map(|(recorded, _)| recorded);
     if recorded != Some(&view) && !world.api.given_up.contains(&view) {
         let text = format!(
-            "{} adopted {view}, recorded was {recorded:?}",
+            "{} adopted {view}, but the recorded view is {recorded:?}",
             world.volumes[volume].node
         );
         world.broken("V2", text);

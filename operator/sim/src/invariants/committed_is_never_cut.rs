@@ -1,19 +1,19 @@
-//! V6: a node that follows a new primary never cuts what was committed.
+//! V6: a node that follows a new primary never truncates committed entries.
 //!
-//! Two exceptions, both of nodes that are not complete in the newest view, so that nobody counts on their
-//! copies, and what they cut stands on those that are:
+//! There are two exceptions. Both apply only to a node outside the newest view's complete set,
+//! whose copy is not relied on:
 //!
-//! - while the volume of the primary is put back to an earlier state and nobody has noticed yet, nothing can
-//!   be acknowledged, and such a node may follow it. The complete nodes refuse that primary (V11);
-//! - such a node has not heard of the newest view yet and follows the primary of an earlier one, which
-//!   neither has the entry nor knows that it was committed since. The model allows the same
+//! - The primary's volume was rolled back and this has not been detected yet. The complete nodes
+//!   refuse that primary (V11), so it cannot acknowledge anything.
+//! - The node has not received the newest view and follows an earlier primary, which neither has
+//!   the entry nor knows that it has since been committed. The model checker allows the same
 //!   (`operator/model/src/check.rs`).
 
 use standby_core::Index;
 
 use crate::world::{ProcRef, World};
 
-/// Checked before `proc` cuts its log after `index`.
+/// Checked before `proc` truncates its log after `index`.
 pub fn check(world: &World, proc: ProcRef, index: Index) {
     let Some(process) = world.proc(proc) else {
         return;
@@ -34,7 +34,7 @@ pub fn check(world: &World, proc: ProcRef, index: Index) {
     {
         if mine == committed {
             let text = format!(
-                "{} cuts {at} of epoch {mine}, which was committed",
+                "{} truncates committed entry {at} of epoch {mine}",
                 process.node
             );
             world.broken("V6", text);

@@ -1,4 +1,4 @@
-//! V3, V4: every node that the recorded view calls complete has every acknowledged write on disk.
+//! V3, V4: every node in the recorded view's complete set has every acknowledged write on disk.
 
 use super::acknowledged_is_durable::holds;
 use crate::world::World;
@@ -10,7 +10,7 @@ pub fn check(world: &World) {
     };
     for holder in &view.complete {
         if let Some(false) = holds(world, holder, position) {
-            let text = format!("{holder} is complete in {view} without acknowledged {position}");
+            let text = format!("{holder} is complete in {view}, but lacks acknowledged entry {position}");
             world.broken("V4", text);
         }
     }

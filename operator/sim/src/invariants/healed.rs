@@ -1,5 +1,5 @@
-//! After the faults: the status says Ready, and until then why not; writes go; the planner calls the cluster
-//! healthy (or alone, where that is all that was asked for); and every node has come to the same state.
+//! After a storm the cluster must heal: the status is `Ready` (and gives a reason until then), the
+//! phase is `Healthy` (or `Alone` for a single instance), and all nodes converge on the same state.
 
 use standby_api::names::CONDITION_READY;
 use standby_interface::StateMachine;
@@ -8,27 +8,28 @@ use standby_operator_core::plan::Phase;
 use crate::time::SECOND;
 use crate::world::World;
 
-/// Why the status does not say Ready, in its own words; none when it does. It must have some.
+/// The reason and message of the `Ready` condition, or `None` if it is true. Both must always be
+/// set.
 #[must_use]
 pub fn not_ready(world: &World) -> Option<String> {
     let leader = world.operators.iter().find(|operator| operator.leading);
     let Some(status) = leader.and_then(|operator| operator.actor.as_ref()?.status()) else {
-        return Some("no operator leads and has made a status".into());
+        return Some("no leading operator has computed a status".into());
     };
     let mut conditions = status.conditions.iter();
     let ready = conditions.find(|condition| condition.type_ == CONDITION_READY);
-    let ready = ready.expect("every status has every condition");
+    let ready = ready.expect("every status has a Ready condition");
     if ready.reason.is_empty() || ready.message.is_empty() {
-        world.broken("reason", format!("without a reason: {ready:?}"));
+        world.broken("reason", format!("the Ready condition lacks a reason or message: {ready:?}"));
     }
     (ready.status != "True").then(|| format!("{}: {}", ready.reason, ready.message))
 }
 
-/// What else the cluster lacks to be healed; none when nothing.
+/// What else keeps the cluster from counting as healed, if anything.
 #[must_use]
 pub fn missing(world: &World) -> Option<String> {
     let Some(operator) = world.operators.iter().find(|operator| operator.leading) else {
-        return Some("no operator leads".into());
+        return Some("no operator is the leader".into());
     };
     let Some((phase, why, since)) = operator
         .actor
@@ -46,7 +47,7 @@ pub fn missing(world: &World) -> Option<String> {
         return Some(format!("{phase}: {why}"));
     }
     if world.now < since + SECOND {
-        return Some(format!("{phase}, only just"));
+        return Some(format!("{phase} for less than a second"));
     }
     if let Some(volume) = world
         .volumes
@@ -54,7 +55,7 @@ pub fn missing(world: &World) -> Option<String> {
         .find(|volume| !volume.gone && volume.spoiled)
     {
         return Some(format!(
-            "nobody noticed that {} lost what it had acknowledged",
+            "{} lost acknowledged entries, and this was not detected",
             volume.node
         ));
     }
@@ -63,12 +64,12 @@ pub fn missing(world: &World) -> Option<String> {
         return Some(format!("pod {name} is being deleted"));
     }
     if let Some(name) = orphan(world) {
-        return Some(format!("{name} runs in a pod that was removed"));
+        return Some(format!("{name} is still running in a force-deleted pod"));
     }
     let running = world.running().count();
     if running < world.wanted() {
         return Some(format!(
-            "{running} nodes run, {} are wanted",
+            "{running} of {} nodes are running",
             world.wanted()
         ));
     }
@@ -85,7 +86,7 @@ pub fn missing(world: &World) -> Option<String> {
     None
 }
 
-/// A process whose pod was removed by force: its host has not heard of it yet.
+/// The name of a force-deleted pod whose process is still running.
 fn orphan(world: &World) -> Option<&str> {
     let known = |uid: &String| {
         let mut pods = world.api.objects.pods.iter();
@@ -98,7 +99,7 @@ fn orphan(world: &World) -> Option<&str> {
         .map(|(_, pod)| pod.name.as_str())
 }
 
-/// Whether every node has applied all there is, and nothing is on its way to a watcher.
+/// Whether every node has applied every committed entry and no watch response is in transit.
 #[must_use]
 pub fn all_arrived(world: &World) -> bool {
     let last = world.history.last();
@@ -107,7 +108,7 @@ pub fn all_arrived(world: &World) -> bool {
         && world.watchers.iter().all(|one| one.arrives < world.now)
 }
 
-/// Checked when nobody writes any more and everything has arrived.
+/// Checked at the end of a run, after writes have stopped.
 pub fn converged(world: &World) {
     for (_, process) in world.running() {
         let applied = process.state.applied().index;
@@ -129,7 +130,7 @@ pub fn converged(world: &World) {
         let served = watcher.at.is_some_and(|proc| world.proc(proc).is_some());
         if served && watcher.end.len() == 1 && unseen > 0 {
             let text = format!(
-                "watcher {at} lacks {unseen} events from {} on",
+                "watcher {at} is missing {unseen} events from revision {} on",
                 watcher.next
             );
             world.broken("watch", text);
@@ -138,7 +139,7 @@ pub fn converged(world: &World) {
     for volume in world.volumes.iter().filter(|volume| !volume.gone) {
         if volume.spoiled {
             let text = format!(
-                "nobody noticed that {} lost what it had acknowledged",
+                "{} lost acknowledged entries, and this was not detected",
                 volume.node
             );
             world.broken("V11", text);

@@ -1,4 +1,4 @@
-//! V8: a planned switchover stops the old primary first, lets the synchronous node have everything, then
+//! V8: a switchover stops the old primary, waits until the standby is in sync, and only then
 //! changes the view.
 
 use standby_core::View;
@@ -7,7 +7,7 @@ use standby_core::replica::RoleKind;
 use super::acknowledged_is_durable::holds;
 use crate::world::World;
 
-/// Checked when an operator is about to record `next` over `before` as the end of a planned move.
+/// Checked when an operator is about to complete a switchover by replacing `before` with `next`.
 pub fn check(world: &World, before: &View, next: &View) {
     let old = world.running().find(|(_, process)| {
         process.node == before.primary && process.replica.epoch() == before.epoch
@@ -18,12 +18,12 @@ pub fn check(world: &World, before: &View, next: &View) {
     let role = process.replica.role_kind();
     if role == RoleKind::Primary {
         let text = format!(
-            "{next} is recorded while {} may still acknowledge in {before}",
+            "{next} is recorded while {} can still acknowledge writes in {before}",
             process.node
         );
         world.broken("V8", text);
     }
-    // After the step-down its log grows no more.
+    // The old primary's log no longer grows after it has stepped down.
     let status = process.replica.status(process.clock.at(world.now));
     let last = process.replica.log().last();
     if role == RoleKind::SteppedDown
@@ -32,7 +32,7 @@ pub fn check(world: &World, before: &View, next: &View) {
         && holds(world, &next.primary, last) == Some(false)
     {
         let text = format!(
-            "{next} is recorded, and {} lacks {last} of {}",
+            "{next} is recorded, but {} lacks entry {last} of {}",
             next.primary, process.node
         );
         world.broken("V8", text);

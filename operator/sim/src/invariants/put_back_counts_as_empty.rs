@@ -1,12 +1,13 @@
-//! V11: a node whose log ends before what it once acknowledged is noticed by its peers, who remember what it
-//! acknowledged, and counts as a new, empty volume: nobody takes its word as that of the complete node it was.
+//! V11: peers remember what a node has acknowledged. If its log ends before that, it is treated as
+//! a new, empty volume and no longer as a member of the complete set.
 
 use standby_core::replica::RoleKind;
 use standby_core::{Index, Message};
 
 use crate::world::{ProcRef, Process, World};
 
-/// Checked when `proc` sends `message`: to acknowledge, it must have been taken in by whoever leads.
+/// Checked when `proc` sends `message`. An acknowledgment shows that the primary has accepted the
+/// node.
 pub fn check(world: &World, proc: ProcRef, message: &Message) {
     let (Message::Ack { epoch, .. } | Message::HeartbeatReply { epoch, .. }) = message else {
         return;
@@ -31,8 +32,8 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
     let known = leader.replica.commit();
     if lacks(world, process, known) {
         let text = format!(
-            "{} was put back and lacks {known}, which {} knows to be committed; it acknowledges all the \
-             same, complete in {view}",
+            "{} was rolled back and lacks entry {known}, which {} knows to be committed, but \
+             still acknowledges as a complete node of {view}",
             process.node, leader.node
         );
         world.broken("V11", text);

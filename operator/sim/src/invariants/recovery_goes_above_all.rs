@@ -1,11 +1,11 @@
-//! V10: a view object that is missing, or older than what nodes have adopted, is continued above the
-//! highest epoch that any node of the cluster has adopted.
+//! V10: when the view object is missing or older than what nodes have adopted, recovery continues
+//! above the highest epoch that any node has adopted.
 
 use standby_core::View;
 
 use crate::world::World;
 
-/// Checked when an operator is about to record `next`, a recovered view.
+/// Checked when an operator is about to record `next` as a recovered view.
 pub fn check(world: &World, next: &View) {
     for volume in &world.volumes {
         if volume.gone {
@@ -15,7 +15,7 @@ pub fn check(world: &World, next: &View) {
             && adopted.epoch >= next.epoch
         {
             let text = format!(
-                "{next} is no recovery: {} has adopted {adopted}",
+                "recovered {next} is too low: {} has adopted {adopted}",
                 volume.node
             );
             world.broken("V10", text);

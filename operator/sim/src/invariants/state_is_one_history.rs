@@ -1,5 +1,5 @@
-//! V6: all nodes apply the same entries in the same order and come to the same state, which is the
-//! model's; nothing applied is ever undone.
+//! V6: all nodes apply the same entries in the same order and reach the model's state. An applied
+//! entry is never undone.
 
 use standby_core::Entry;
 use standby_etcd::state::Outcome;
@@ -17,7 +17,7 @@ pub fn check(world: &mut World, proc: ProcRef, entry: &Entry, outcome: &Outcome)
     }
 }
 
-/// Checked after `proc` applied a group.
+/// Checked after `proc` applied a batch of entries.
 pub fn revision(world: &World, proc: ProcRef) {
     let Some(process) = world.proc(proc) else {
         return;
@@ -28,7 +28,7 @@ pub fn revision(world: &World, proc: ProcRef) {
         && is != must
     {
         let text = format!(
-            "{} is at revision {is} after {applied}, not {must}",
+            "{} is at revision {is} after {applied}, expected {must}",
             process.node
         );
         world.broken("V6", text);

@@ -1,5 +1,5 @@
-//! V3, V4, V7, V10: every recorded view may follow the one before it; `alone` only where durability is
-//! `Available`; a first view only for volumes that never had one.
+//! V3, V4, V7, V10: every recorded view is a valid successor of the previous one. `alone` requires
+//! `Available` durability, and a first view requires that no volume has adopted one.
 
 use standby_api::ConsentKind;
 use standby_core::{Epoch, View};
@@ -20,7 +20,7 @@ pub fn check(world: &World, which: usize, view: &View, consent: Option<ConsentKi
     if view.alone && !world.profile.available {
         world.broken(
             "V7",
-            format!("operator {which} records {view} where durability is Strict"),
+            format!("operator {which} records {view}, but durability is Strict"),
         );
     }
     if let Some((known, _)) = world.api.views.get(&view.epoch)
@@ -28,7 +28,7 @@ pub fn check(world: &World, which: usize, view: &View, consent: Option<ConsentKi
         && consent.is_none()
         && adopted_somewhere(world, known)
     {
-        let text = format!("operator {which} records {view}, nodes live by {known}");
+        let text = format!("operator {which} records {view}, but nodes have adopted {known}");
         world.broken("V10", text);
     }
     if before.is_none() && consent.is_none() {
@@ -50,7 +50,7 @@ fn first(world: &World, view: &View) {
             .map_or(Epoch(0), |view| view.epoch);
         if adopted > Epoch(0) {
             let text = format!(
-                "{view} is no first view: {} has adopted {adopted}",
+                "{view} is recorded as the first view, but {} has adopted epoch {adopted}",
                 volume.node
             );
             world.broken("V10", text);

@@ -1,22 +1,22 @@
-//! Ends: of a process, of a host's power; and what the kubelet begins anew.
+//! Process exits, host power failures, and the container restarts that follow.
 
 use crate::disk::Health;
 use crate::net::End;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
-/// A container that ran for so long has no back-off.
+/// The restart backoff is reset once a container has run this long.
 const BACK_OFF_FORGOTTEN: Time = 60 * SECOND;
 
 impl World {
-    /// A process ends; its host lives. The kubelet notices and starts another container.
+    /// Terminates a process on a running host. The kubelet restarts the container after a backoff.
     pub fn process_ends(&mut self, proc: ProcRef, why: &str) {
         let Some(host) = self.proc(proc).map(|process| process.host) else {
             return;
         };
         self.close_all_of(End::Node(proc));
         self.reset_clients(proc);
-        // What the engine has written the host keeps, whatever of it that is.
+        // The engine's unsynced writes may survive in the host's page cache.
         if self.rng.permille(500) {
             self.state_is_kept(proc);
         }
@@ -42,8 +42,8 @@ impl World {
         self.wake_kubelet(host, after);
     }
 
-    /// The state of a process that ends while its host stays is there at the next start, as far as its log
-    /// is: nobody has to apply it again.
+    /// Persists the applied state of an exiting process if its durable log covers that state, so
+    /// that the next process does not have to apply those entries again.
     pub(crate) fn state_is_kept(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
@@ -62,11 +62,11 @@ impl World {
         durable.applied = position;
     }
 
-    /// Takes a process out of the world: what its disk had under way is lost.
+    /// Removes a process, drops its unsynced writes, and returns its pod's UID.
     fn take_process(&mut self, proc: ProcRef, why: &str) -> Option<String> {
         self.proc(proc)?;
         let process = self.procs[proc.slot].take()?;
-        self.note(|| format!("{} run {} ends: {why}", process.node.name, proc.run));
+        self.note(|| format!("{} run {} exits: {why}", process.node.name, proc.run));
         if self.volumes[process.volume].crash(&mut self.rng) {
             self.report.fault("torn write");
         }
@@ -79,12 +79,12 @@ impl World {
         Some(process.pod_uid)
     }
 
-    /// Power fails on a host.
+    /// Powers off a host.
     pub fn host_dies(&mut self, host: usize) {
         if !self.hosts.all[host].up {
             return;
         }
-        self.note(|| format!("host {host} dies"));
+        self.note(|| format!("host {host} loses power"));
         self.hosts.all[host].up = false;
         self.net.dark[host] = true;
         let here: Vec<ProcRef> = self
@@ -93,7 +93,7 @@ impl World {
             .map(|(proc, _)| proc)
             .collect();
         for proc in here {
-            self.take_process(proc, "its host died");
+            self.take_process(proc, "host lost power");
         }
         for which in 0..self.operators.len() {
             if self.operators[which].host == host {
@@ -102,12 +102,12 @@ impl World {
         }
     }
 
-    /// Power returns.
+    /// Powers a host back on.
     pub fn host_returns(&mut self, host: usize) {
         if self.hosts.all[host].up || self.hosts.all[host].lost {
             return;
         }
-        self.note(|| format!("host {host} returns"));
+        self.note(|| format!("host {host} is back"));
         let there = &mut self.hosts.all[host];
         there.up = true;
         there.planned = false;

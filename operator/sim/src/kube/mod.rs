@@ -1,5 +1,4 @@
-//! Machines and their kubelets: as much of Kubernetes as carries pods, each late in its own way. The
-//! scheduler and the control plane's look at its hosts stand in `plane`.
+//! Hosts and their kubelets. The scheduler and the node controller are in `control_plane`.
 
 mod ends;
 mod plane;
@@ -15,65 +14,59 @@ use crate::rng::Rng;
 use crate::time::{Clock, MS, SECOND, Time};
 use crate::world::{Event, Place, ProcRef, Process, World};
 
-/// A pod that is told to end gets so long.
+/// The pod termination grace period.
 const GRACE: Time = 30 * SECOND;
-/// How long a node that leads waits to be relieved when it is told to end.
+/// How long a primary waits for a switchover after SIGTERM.
 const HAND_OVER: Time = 10 * SECOND;
 /// A pod as its kubelet knows it.
 #[derive(Clone, Debug)]
 pub struct LocalPod {
-    /// Its name.
     pub name: String,
-    /// Its address.
     pub ip: u32,
     /// Its volume, once mounted.
     pub volume: Option<usize>,
-    /// The process in its container.
+    /// The running process of its container.
     pub proc: Option<ProcRef>,
-    /// How many containers it has had.
+    /// Number of containers started so far.
     pub serial: u32,
-    /// The container that ended last, and why.
+    /// The serial number and exit reason of the last container that exited.
     pub ended: Option<(u32, String)>,
-    /// When the present container started.
+    /// When the current container started.
     pub started: Time,
-    /// Quick ends in a row.
+    /// Consecutive early exits, which determine the restart backoff.
     pub failures: u32,
-    /// It is told to end.
+    /// The pod is being terminated.
     pub ending: bool,
-    /// A start is planned.
+    /// A container start is scheduled.
     pub starting: bool,
 }
 
-/// A machine.
+/// A Kubernetes Node.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// It has power.
+    /// The host has power.
     pub up: bool,
-    /// It never comes back; another takes its place.
+    /// The host is permanently gone.
     pub lost: bool,
-    /// Its zone.
     pub zone: usize,
-    /// Its clock.
     pub clock: Clock,
-    /// The pods that its kubelet keeps.
+    /// The kubelet's pods, by UID.
     pub pods: BTreeMap<String, LocalPod>,
-    /// When the control plane last heard of it.
+    /// When the control plane last received its heartbeat.
     pub heard: Time,
-    /// A look of the kubelet is planned.
+    /// A kubelet sync is scheduled.
     pub planned: bool,
 }
 
-/// All machines.
+/// All hosts, and the pool of pod IP addresses.
 #[derive(Debug)]
 pub struct Hosts {
-    /// The machines.
     pub all: Vec<Host>,
     next_ip: u32,
     free_ips: Vec<u32>,
 }
 
 impl Hosts {
-    /// The machines of a profile.
     #[must_use]
     pub fn new(profile: &Profile, rng: &mut Rng) -> Self {
         let all = (0..profile.hosts)
@@ -94,7 +87,7 @@ impl Hosts {
         }
     }
 
-    /// The host of the pod that has this address now.
+    /// The running host of the pod that currently has this IP address.
     #[must_use]
     pub fn of_address(&self, ip: u32) -> Option<usize> {
         self.all
@@ -103,7 +96,7 @@ impl Hosts {
     }
 
     fn address(&mut self, rng: &mut Rng) -> u32 {
-        // Addresses are used again, also soon.
+        // Addresses are reused, sometimes immediately.
         if !self.free_ips.is_empty() && rng.permille(300) {
             let at = rng.index(self.free_ips.len());
             return self.free_ips.swap_remove(at);
@@ -113,7 +106,7 @@ impl Hosts {
     }
 }
 
-/// A clock as the profile allows it.
+/// Draws a clock within the profile's drift.
 pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
     let most = profile.most_drift_ppm();
     let ppm = i64::try_from(rng.below(2 * most + 1)).expect("small");
@@ -124,7 +117,7 @@ pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
 }
 
 impl World {
-    /// Lets a kubelet look soon.
+    /// Schedules a kubelet sync unless one is pending.
     pub fn wake_kubelet(&mut self, host: usize, after: Time) {
         let there = &mut self.hosts.all[host];
         if there.up && !there.planned {
@@ -133,7 +126,7 @@ impl World {
         }
     }
 
-    /// Every kubelet hears that pods changed.
+    /// Schedules a sync on every kubelet.
     pub fn pods_changed(&mut self) {
         for host in 0..self.hosts.all.len() {
             let after = self.rng.between(5 * MS, 150 * MS);
@@ -145,7 +138,7 @@ impl World {
         self.hosts.all[host].up && self.api.up && self.net.reaches(host, self.api_site())
     }
 
-    /// A kubelet compares what there should be with what there is, and tells how its pods are.
+    /// Reconciles a host's pods with the API server and reports their status.
     pub(crate) fn kubelet(&mut self, host: usize) {
         self.hosts.all[host].planned = false;
         if !self.hosts.all[host].up {
@@ -198,7 +191,7 @@ impl World {
         }
     }
 
-    /// A process that ended starts again at once, whatever the back-off.
+    /// Restarts the container that uses `volume` without backoff.
     pub fn start_soon(&mut self, volume: usize) {
         for host in 0..self.hosts.all.len() {
             let pods = &self.hosts.all[host].pods;
@@ -233,7 +226,7 @@ impl World {
         );
     }
 
-    /// Ends what the API server does not know, or wants to end; forgets what has ended.
+    /// Terminates the pods that were deleted, and removes those whose process has exited.
     fn drop_pods(&mut self, host: usize) {
         let mut to_end = Vec::new();
         let mut over = Vec::new();
@@ -252,7 +245,7 @@ impl World {
                 over.push((uid.clone(), local.name.clone()));
             }
         }
-        // Deleted before this kubelet ever began with them.
+        // Pods that were deleted before this kubelet started them.
         for (name, pod) in self.api.objects.pods.iter() {
             let unknown = !self.hosts.all[host].pods.contains_key(&pod.uid);
             if pod.host == Some(host) && pod.deleting.is_some() && unknown {
@@ -295,15 +288,15 @@ impl World {
         self.settle(proc, true);
     }
 
-    /// SIGKILL after the grace period.
+    /// Sends SIGKILL at the end of the grace period.
     pub(crate) fn pod_killed(&mut self, host: usize, uid: &str) {
         let proc = self.hosts.all[host].pods.get(uid).and_then(|pod| pod.proc);
         if let Some(proc) = proc {
-            self.process_ends(proc, "its pod was killed");
+            self.process_ends(proc, "killed after the grace period");
         }
     }
 
-    /// Reports containers to the API server.
+    /// Reports container statuses to the API server.
     fn tell_pods(&mut self, host: usize) {
         let mut changed = false;
         for (uid, local) in &self.hosts.all[host].pods {
@@ -314,7 +307,7 @@ impl World {
         }
     }
 
-    /// A container starts, if its volume can be used here.
+    /// Starts a container, or retries later if its volume is unavailable.
     pub(crate) fn container_starts(&mut self, host: usize, uid: &str, serial: u32) {
         let there = &self.hosts.all[host];
         let Some(pod) = there.pods.get(uid) else {
@@ -330,7 +323,7 @@ impl World {
         let volume = pod.volume.or_else(|| self.volume_for(&name, host));
         let usable = volume.filter(|at| self.usable(*at, host));
         let Some(volume) = usable else {
-            // Not attached yet, or another process has it.
+            // The volume is not attached yet, or another process still uses it.
             let event = Event::ContainerStarts {
                 host,
                 uid: uid.to_owned(),
@@ -351,7 +344,7 @@ impl World {
         here && !busy && !kept.gone
     }
 
-    /// The volume of the claim, made when it is first used.
+    /// The volume of the PVC `name`, provisioned on first use.
     fn volume_for(&mut self, name: &str, host: usize) -> Option<usize> {
         let claim = self.api.objects.claims.get(name)?;
         if let Some(volume) = claim.volume {
@@ -410,7 +403,7 @@ impl World {
         self.process_begins(proc);
     }
 
-    /// The place of a volume that is given up gets an empty one under a new identity.
+    /// Replaces a volume with an empty one that has a new identity.
     pub fn renew_volume(&mut self, at: usize) {
         let id = format!("{:016x}", self.rng.draw());
         let volume = &mut self.volumes[at];

@@ -1,17 +1,17 @@
-//! The control plane: which host is ready, whose pods are evicted, and the scheduler.
+//! The Kubernetes node controller and scheduler.
 
 use crate::time::{SECOND, Time};
 use crate::world::{Event, World};
 
-/// A host that the control plane has not heard of for so long is not ready.
+/// A host becomes not ready after this long without a heartbeat.
 const NOT_READY_AFTER: Time = 40 * SECOND;
-/// Pods of a host that has not been ready for so long are deleted.
+/// A host's pods are evicted after this long without a heartbeat.
 const EVICT_AFTER: Time = 300 * SECOND;
-/// How often the control plane looks at its hosts.
+/// Interval of the node controller.
 const HOST_CHECK_EVERY: Time = 5 * SECOND;
 
 impl World {
-    /// The node controller: who is ready, whose pods are evicted, whose pods are collected.
+    /// The node controller: updates the readiness of hosts and evicts the pods of unreachable ones.
     pub(crate) fn host_check(&mut self) {
         self.schedule(HOST_CHECK_EVERY, Event::HostCheck);
         if !self.api.up {
@@ -35,7 +35,7 @@ impl World {
         self.schedule_pods();
     }
 
-    /// The scheduler: gives pods hosts.
+    /// The scheduler: binds each pending pod to the eligible host with the fewest pods.
     pub(crate) fn schedule_pods(&mut self) {
         if !self.api.up {
             return;

@@ -1,4 +1,4 @@
-//! Leader election, as `operator/src/election.rs` carries it out.
+//! Drives the operator's leader election.
 
 use standby_operator_core::lease::{Call, LeaseTimes, Verdict, evaluate};
 
@@ -7,7 +7,7 @@ use crate::api::{Ask, Purpose, Response};
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
 
-/// The pause of a leader after a renewal that failed.
+/// Delay before the leader retries a failed renewal.
 const RETRY: Time = 100 * MS;
 
 impl World {
@@ -26,7 +26,7 @@ impl World {
         self.call(which, purpose, Ask::ReadLease, limit.0);
     }
 
-    /// Decides, and writes where that is due.
+    /// Evaluates the election, and writes the Lease if it is due.
     fn elect(&mut self, which: usize) {
         let now = self.operator_now(which);
         let operator = &self.operators[which];
@@ -75,12 +75,12 @@ impl World {
                 if !operator.leading {
                     operator.leading = true;
                     operator.actor = Some(Box::new(Actor::new()));
-                    self.note(|| format!("operator {which} leads"));
+                    self.note(|| format!("operator {which} becomes the leader"));
                     self.report.leaders += 1;
                     self.wake(which);
                 }
             }
-            // Somebody else, or our own write whose answer was lost.
+            // Either another operator wrote the Lease, or the response to our own write was lost.
             (Purpose::Elect(_), Response::Conflict) if operator.election.is_leader() => {
                 self.read_lease(which);
                 return;

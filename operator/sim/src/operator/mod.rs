@@ -1,5 +1,5 @@
-//! The operator's processes: two replicas, leader election, caches, and the leader's actor, as
-//! `operator/src` has them. What to do is decided by the real `standby-operator-core`.
+//! The two operator replicas: leader election, caches and the leader's actor. All decisions come
+//! from `standby-operator-core`.
 
 mod actor;
 mod election;
@@ -21,24 +21,20 @@ use crate::net::End;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, World};
 
-/// News of the API server for a cache. The first number orders them.
+/// A watch event with the full state of one kind. The first field is a sequence number.
 #[derive(Clone, Debug)]
 pub enum CacheUpdate {
-    /// Pods.
     Pods(u64, Rc<BTreeMap<String, Pod>>),
-    /// Claims.
     Claims(u64, Rc<BTreeMap<String, Claim>>),
-    /// Hosts.
     Hosts(u64, Rc<Vec<HostObject>>),
-    /// The cluster's resource.
     Cluster(u64, Rc<StandbyCluster>),
     /// The epoch of the recorded view.
     View(u64, Option<i64>),
-    /// The version of the read-write slice.
+    /// The resourceVersion of the read-write EndpointSlice.
     Slice(u64, Option<u64>),
 }
 
-/// What an operator's watches brought.
+/// An operator's watch caches, each with the sequence number of its last update.
 #[derive(Debug, Default)]
 pub struct Cache {
     pods: (u64, Rc<BTreeMap<String, Pod>>),
@@ -70,53 +66,49 @@ impl Cache {
     }
 }
 
-/// Something at an operator.
+/// An event addressed to an operator process.
 #[derive(Clone, Debug)]
 pub enum OperatorEvent {
-    /// The caches are asked for.
+    /// Lists all objects to populate the caches.
     List,
-    /// A turn of the election.
+    /// Runs the next step of the leader election.
     Election,
-    /// A turn of the actor, if it is still the planned one.
+    /// Runs a reconcile, unless a later one has been scheduled.
     RolloutStep(u64),
-    /// A stream dials its node.
+    /// Starts connecting to a node.
     Dial(String),
-    /// The dial succeeds, or not.
+    /// A connection attempt completes or fails.
     Dialled(String, u64),
-    /// A stream asks its node.
+    /// Pings a node.
     Ping(String, u64),
-    /// The next piece of work beside.
+    /// Applies the next background action.
     Work,
 }
 
-/// One replica.
+/// An operator replica.
 #[derive(Debug)]
 pub struct Operator {
-    /// Which of the two.
     pub which: usize,
-    /// Its name in the election.
+    /// Its holder identity in the Lease.
     pub name: String,
-    /// Where it runs.
     pub host: usize,
-    /// Its process runs.
     pub up: bool,
-    /// Counts its processes.
+    /// Incremented on every restart.
     pub run: u64,
-    /// Does nothing until then.
+    /// The process is paused (SIGSTOP) until this time.
     pub paused_until: Time,
-    /// Its caches.
     pub cache: Cache,
     listed: bool,
     election: Election,
     lease_version: Option<u64>,
-    /// It believes to lead.
+    /// It considers itself the leader.
     pub leading: bool,
-    /// The leader's work.
+    /// Present while it is the leader.
     pub actor: Option<Box<Actor>>,
 }
 
 impl Operator {
-    /// A replica that does not run yet.
+    /// A replica that has not started yet.
     #[must_use]
     pub fn new(which: usize, host: usize) -> Self {
         Self {
@@ -135,13 +127,13 @@ impl Operator {
         }
     }
 
-    /// Until when it is stopped, if it is.
+    /// When the process resumes, if it is paused.
     #[must_use]
     pub fn asleep(&self, now: Time) -> Option<Time> {
         (self.up && self.paused_until > now).then_some(self.paused_until)
     }
 
-    /// One line, or a few.
+    /// A summary for failure reports.
     #[must_use]
     pub fn describe(&self) -> String {
         let plan = self.actor.as_ref().map(|actor| actor.describe());
@@ -163,13 +155,13 @@ impl World {
             .at(self.now)
     }
 
-    /// Plans something for an operator's present run.
+    /// Schedules an event for the operator's current process.
     pub fn operator_later(&mut self, which: usize, after: Time, event: OperatorEvent) {
         let run = self.operators[which].run;
         self.schedule(after, Event::Operator { which, run, event });
     }
 
-    /// The end of an operator's connections.
+    /// The operator's current process as the end of a connection.
     #[must_use]
     pub fn operator_end(&self, which: usize) -> End {
         End::Operator {
@@ -195,12 +187,12 @@ impl World {
         self.operator_later(which, 60 * MS, OperatorEvent::Election);
     }
 
-    /// An operator's process ends; another starts after so long, if at all.
+    /// Terminates an operator process, and restarts it after `again` if that is set.
     pub fn operator_dies(&mut self, which: usize, again: Option<Time>) {
         if !self.operators[which].up {
             return;
         }
-        self.note(|| format!("operator {which} ends"));
+        self.note(|| format!("operator {which} exits"));
         let end = self.operator_end(which);
         let host = self.operators[which].host;
         if self.hosts.all[host].up {
@@ -231,7 +223,7 @@ impl World {
         }
     }
 
-    /// Fills the caches anew.
+    /// Populates the caches, or retries if the API server is unreachable.
     fn list(&mut self, which: usize) {
         let (host, site) = (self.operators[which].host, self.api_site());
         if !self.api.up || !self.net.reaches(host, site) {
@@ -245,7 +237,7 @@ impl World {
         self.wake(which);
     }
 
-    /// News for a cache arrive, unless the way is cut: then they come when it is open again.
+    /// Delivers a watch event, or postpones it while the watch is interrupted.
     pub(crate) fn cache_update(&mut self, which: usize, run: u64, update: CacheUpdate) {
         let operator = &self.operators[which];
         if !operator.up || operator.run != run {
@@ -265,7 +257,7 @@ impl World {
         }
     }
 
-    /// An answer of the API server.
+    /// Routes an API server response.
     pub fn answered_operator(&mut self, which: usize, purpose: Purpose, response: Response) {
         match purpose {
             Purpose::Look(_) | Purpose::Elect(_) => {

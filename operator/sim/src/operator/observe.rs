@@ -1,5 +1,4 @@
-//! From an operator's caches and streams to an observation, as `operator/src/reconcile/dereference.rs`
-//! makes it.
+//! Builds the planner's observation from an operator's caches and node streams.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -11,7 +10,7 @@ use standby_operator_core::observe::{HostFacts, NodeFacts, Observation, PodFacts
 use super::Actor;
 use crate::world::World;
 
-/// When something was first seen.
+/// When the operator first observed each pod, pod deletion and host state.
 #[derive(Debug, Default)]
 pub struct FirstSeen {
     pods: BTreeMap<String, Micros>,
@@ -27,11 +26,11 @@ fn since(seen: &mut BTreeMap<String, Micros>, uid: &str, now: Micros) -> Micros 
 impl World {
     /// The wall clock, for maintenance windows.
     fn wall(&self) -> Timestamp {
-        let micros = i64::try_from(self.now).expect("a run lasts hours");
-        Timestamp::from_microsecond(1_700_000_000_000_000 + micros).expect("a time of this century")
+        let micros = i64::try_from(self.now).expect("a run lasts only hours");
+        Timestamp::from_microsecond(1_700_000_000_000_000 + micros).expect("valid timestamp")
     }
 
-    /// Every node there is or should be, without streams.
+    /// The facts about every node that has a pod or a PVC, without its stream.
     fn nodes(&self, which: usize, actor: &mut Actor, now: Micros) -> BTreeMap<String, NodeFacts> {
         let cache = &self.operators[which].cache;
         let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
@@ -84,7 +83,7 @@ impl World {
                     let object = cache.hosts.1.get(host);
                     object.is_none_or(|object| object.cordoned || !object.exists)
                 }),
-                // Pods start at once where they are put, and none is given up for what its host says.
+                // Simulated pods start as soon as they are scheduled, so these timers never matter.
                 host_ready_since: Micros(0),
                 sandbox_pending_since: None,
                 since: since(&mut actor.seen.pods, &pod.uid, now),
@@ -116,7 +115,7 @@ impl World {
         *known
     }
 
-    /// Whether another host could take a pod.
+    /// Whether another host has capacity for a pod.
     fn room(&self, which: usize) -> bool {
         let cache = &self.operators[which].cache;
         let taken = |host: usize| cache.pods.1.values().any(|pod| pod.host == Some(host));
@@ -126,7 +125,7 @@ impl World {
         cache.hosts.1.iter().enumerate().any(able)
     }
 
-    /// One stream to each pod that has an address: another pod object is another stream.
+    /// Keeps one stream per pod that has an address. A recreated pod gets a new stream.
     fn dial_pods(&mut self, which: usize, actor: &mut Actor) {
         let pods = self.operators[which].cache.pods.1.clone();
         let target = |name: &String| {
@@ -158,7 +157,7 @@ impl World {
         }
     }
 
-    /// Everything an operator knows. The actor is taken out of the operator meanwhile.
+    /// Builds the observation. The caller has taken `actor` out of the operator.
     pub(super) fn observe(&mut self, which: usize, actor: &mut Actor) -> Option<Observation> {
         let now = self.operator_now(which);
         let facts = actor.facts.clone()?;

@@ -1,4 +1,4 @@
-//! The leader's streams to nodes, as `operator/src/stream.rs` keeps them.
+//! The leader's control streams to the nodes.
 
 use std::rc::Rc;
 
@@ -11,19 +11,18 @@ use crate::net::{ConnId, End};
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Order, Packet, Push, World};
 
-/// The first pause between two tries.
+/// Initial reconnect backoff.
 const RETRY_MIN: Time = 20 * MS;
-/// The longest.
+/// Maximum reconnect backoff.
 const RETRY_MAX: Time = 500 * MS;
-/// How long connecting may take.
 const CONNECT: Time = 500 * MS;
-/// A session in which nothing arrived for so long is dialled anew.
+/// A session that is silent for this long is reconnected.
 const SILENT: Time = 3 * SECOND;
 
-/// What a node shall know.
+/// The commands that a node should currently have.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Orders {
-    /// The recorded view and where everybody is.
+    /// The recorded view and the peer addresses.
     pub push: Option<Rc<Push>>,
     /// Step down in this epoch.
     pub step_down: Option<Epoch>,
@@ -32,22 +31,19 @@ pub struct Orders {
 /// A stream to one pod.
 #[derive(Debug)]
 pub struct NodeStream {
-    /// The pod object and its address.
+    /// The pod's UID and IP address.
     pub target: (String, u32),
-    /// The silence.
     pub detector: Detector,
-    /// Nobody listens there.
+    /// The last connection attempt was refused.
     pub refused: bool,
-    /// The last report.
     pub report: Option<NodeReport>,
-    /// The session's connection.
     pub conn: Option<ConnId>,
     orders: Orders,
     sequence: u64,
     asked: u64,
     pause: Time,
     arrived: Time,
-    /// Sets apart what was planned for an earlier session.
+    /// Invalidates the events scheduled for an earlier session.
     stamp: u64,
     ping: Time,
 }
@@ -70,7 +66,6 @@ impl NodeStream {
         }
     }
 
-    /// How the stream is.
     #[must_use]
     pub fn state(&self, now: Micros, thresholds: &Thresholds) -> Stream {
         if self.refused {
@@ -81,7 +76,7 @@ impl NodeStream {
             .map_or(Stream::Alive, Stream::Lost)
     }
 
-    /// When it will be lost if nothing arrives; none when it is lost already.
+    /// When the stream will count as lost if nothing arrives; `None` if it already does.
     #[must_use]
     pub fn lost_at(&self, now: Micros, thresholds: &Thresholds) -> Option<Micros> {
         let lost = self.refused || self.detector.lost(now, thresholds).is_some();
@@ -99,7 +94,7 @@ impl World {
         self.operators[which].actor.as_mut()?.streams.get_mut(pod)
     }
 
-    /// A stream begins.
+    /// Creates a stream and starts connecting.
     pub(super) fn stream_starts(
         &mut self,
         which: usize,
@@ -204,7 +199,7 @@ impl World {
         }
     }
 
-    /// Sends what the node shall know.
+    /// Sends the current commands, or a ping if there are none.
     fn tell(&mut self, which: usize, pod: &str) {
         let Some(stream) = self.stream(which, pod) else {
             return;
@@ -227,7 +222,7 @@ impl World {
         }
     }
 
-    /// Gives a stream what its node shall know; sent only when it changed.
+    /// Updates a node's commands, and sends them if they changed.
     pub(super) fn give_orders(&mut self, which: usize, pod: &str, orders: Orders) {
         let Some(stream) = self.stream(which, pod) else {
             return;
@@ -273,7 +268,7 @@ impl World {
         self.retry(which, pod);
     }
 
-    /// A stream of this operator ends for good.
+    /// Closes the connection of a removed stream.
     pub(super) fn stream_ends(&mut self, which: usize, conn: Option<ConnId>) {
         let end = self.operator_end(which);
         if let Some(conn) = conn
@@ -283,7 +278,7 @@ impl World {
         }
     }
 
-    /// The connection of a session is gone.
+    /// Reconnects the stream whose connection was closed.
     pub fn stream_closed(&mut self, which: usize, conn: ConnId) {
         let Some(actor) = &self.operators[which].actor else {
             return;
@@ -298,7 +293,7 @@ impl World {
         }
     }
 
-    /// A packet of a node arrives.
+    /// Handles a packet from a node.
     pub fn operator_hears(&mut self, which: usize, conn: ConnId, packet: Packet) {
         let Packet::Report(answers, report) = packet else {
             return;

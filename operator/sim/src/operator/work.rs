@@ -1,4 +1,4 @@
-//! Work beside the actor, one call after the other, as `operator/src/reconcile/apply.rs` does it.
+//! Applies a plan's background actions, one API call at a time.
 
 use standby_operator_core::build::pod;
 use standby_operator_core::plan::{Action, Plan};
@@ -9,13 +9,13 @@ use crate::api::{Ask, Purpose, Response};
 use crate::time::{SECOND, Time};
 use crate::world::World;
 
-/// A usual call.
+/// Timeout of a background API call.
 const USUAL: Time = 5 * SECOND;
-/// The longest pause after failures, in milliseconds.
+/// Maximum retry backoff.
 const RETRY_MAX_MS: u64 = 10_000;
 
 impl World {
-    /// Hands everything that is not hot to the work beside, unless some is under way.
+    /// Queues the plan's background actions, unless earlier ones are still being applied.
     pub(super) fn beside(&mut self, which: usize, plan: &Plan) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
@@ -44,7 +44,7 @@ impl World {
         self.operator_later(which, 0, OperatorEvent::Work);
     }
 
-    /// The next action, or the end.
+    /// Applies the next queued action, or finishes the batch.
     pub(super) fn work_goes_on(&mut self, which: usize) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
@@ -58,7 +58,7 @@ impl World {
             return;
         };
         match action.clone() {
-            // Only a live look tells whether the volume can be spared.
+            // Only an uncached read shows whether the volume is safe to delete.
             Action::DeletePvc { .. } => self.call(which, Purpose::Spare, Ask::ReadView, USUAL),
             action => {
                 if let Some(ask) = asks(&action, which, self) {
@@ -91,7 +91,7 @@ impl World {
                 return;
             }
         }
-        // Deleting what is gone, or creating what is there, is done.
+        // Deleting a missing object or creating an existing one counts as success.
         let done = matches!(
             answer,
             Response::Written(_) | Response::NotFound | Response::Conflict | Response::View(_)
@@ -107,7 +107,7 @@ fn cluster_of(world: &World, which: usize) -> Option<&ValidatedCluster> {
     actor.cluster.as_deref()
 }
 
-/// What to ask the API server for an action; none when there is nothing to ask.
+/// The API request for an action, or `None` if the simulation does not implement it.
 fn asks(action: &Action, which: usize, world: &mut World) -> Option<Ask> {
     Some(match action {
         Action::CreatePvc { node } => {

@@ -1,5 +1,5 @@
-//! A node's control sessions: orders in, reports out, as `node/src/control/session.rs` and the driver's digest
-//! do it.
+//! A node's control sessions, which receive commands from operators and send them reports. Mirrors
+//! `node/src/control`.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -18,13 +18,13 @@ use crate::disk::DiskJob;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 
-/// Shortest time between reports that a node sends by itself.
+/// Minimum interval between unsolicited reports.
 const REPORT_PACE: Time = 5 * MS;
-/// Writes that wait for so long are news.
+/// A write stall of this length triggers a report.
 const STALL_IS_NEWS: Micros = Micros::from_millis(150);
 
 impl World {
-    /// A packet arrives at a node.
+    /// Handles a packet addressed to a node.
     pub fn node_hears(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
         match packet {
             Packet::Core(message) => self.step(proc, Input::Message(SessionId(conn), message)),
@@ -50,18 +50,19 @@ impl World {
             return;
         }
         if !process.replica.begin_snapshot(SessionId(conn)) {
-            // As the product does: what follows it on this connection could not be told apart from it.
+            // Close like the real node, which could not tell the following messages from the
+            // snapshot.
             self.close_session(proc, conn);
             return;
         }
         let state = &mut process.state;
-        state.begin_restore().expect("memory does not fail");
+        state.begin_restore().expect("the in-memory engine does not fail");
         for chunk in chunks {
-            state.restore_chunk(chunk).expect("a whole snapshot");
+            state.restore_chunk(chunk).expect("the snapshot is valid");
         }
         state
             .finish_restore(position)
-            .expect("memory does not fail");
+            .expect("the in-memory engine does not fail");
         process.log.entries.clear();
         process.log.base = position;
         process.commit = process.commit.max(position.index);
@@ -74,7 +75,7 @@ impl World {
         self.disk_begins(proc);
     }
 
-    /// An operator opened a session.
+    /// Registers an operator's new session and sends it a report.
     pub fn session_opens(&mut self, proc: ProcRef, conn: ConnId) {
         if let Some(process) = self.proc_mut(proc) {
             process.controls.push(conn);
@@ -118,7 +119,7 @@ impl World {
         }
     }
 
-    /// Plans a report of its own, when something may have changed that the operator acts on.
+    /// Schedules an unsolicited report if something that the operator acts on may have changed.
     pub(super) fn consider_report(&mut self, proc: ProcRef, news: bool) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
@@ -140,7 +141,7 @@ impl World {
         self.publish(proc);
     }
 
-    /// Looks whether a report is due, and sends it.
+    /// Sends a report to every operator if the digest has changed.
     pub(super) fn publish(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
@@ -248,7 +249,7 @@ fn peer(peer: &PeerStatus) -> Peer {
     }
 }
 
-/// The facts that make a node report by itself, as one number: those of `Digest` in `node/src`.
+/// Hash of the facts whose change triggers a report. Mirrors the real node's `Digest`.
 fn digest(status: &Status, ending: bool) -> u64 {
     let mut hash = DefaultHasher::new();
     std::mem::discriminant(&status.role).hash(&mut hash);

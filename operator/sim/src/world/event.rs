@@ -1,4 +1,4 @@
-//! What can happen, and what travels between processes.
+//! The events of the simulation and the packets that processes exchange.
 
 use std::rc::Rc;
 
@@ -13,173 +13,152 @@ use crate::net::{ConnId, End};
 use crate::operator::{CacheUpdate, OperatorEvent};
 use crate::time::Time;
 
-/// What travels on connections.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "boxed as a whole in every event")]
 pub enum Packet {
-    /// Between nodes.
+    /// A replication message between nodes.
     Core(Message),
-    /// A snapshot of the state.
+    /// A snapshot of the state machine.
     Snapshot {
-        /// What it stands for.
         position: Position,
-        /// The state, in pieces.
         chunks: Vec<bytes::Bytes>,
     },
     /// From the operator to a node.
     Order(Order),
-    /// From a node to the operator; the number of the order it answers, or 0.
+    /// From a node to the operator, with the sequence number of the command it answers, or 0.
     Report(u64, Box<NodeReport>),
-    /// The other side ended the connection.
+    /// The other side closed the connection.
     End,
 }
 
-/// What the operator tells every node.
+/// What the operator pushes to every node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Push {
-    /// The recorded view.
     pub view: Option<View>,
-    /// Whom the primary shall wait for.
+    /// Pending standbys that the primary must wait for.
     pub await_nodes: std::collections::BTreeSet<NodeId>,
-    /// The earlier primaries are proven stopped.
+    /// The previous primary is proven to have stopped.
     pub previous_stopped: bool,
-    /// Where everybody is.
+    /// The name and IP address of every pod.
     pub peers: Vec<(String, u32)>,
 }
 
-/// One order.
+/// A command from the operator to a node. The first field is its sequence number.
 #[derive(Clone, Debug)]
 pub enum Order {
-    /// Say how you are.
+    /// Requests a report.
     Ping(u64),
-    /// The recorded view.
     Push(u64, Rc<Push>),
     /// Step down in this epoch.
     StepDown(u64, Epoch),
 }
 
-/// Something that will happen.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Event {
     /// A packet arrives, sent from `side`.
     Deliver {
-        /// The connection.
         conn: ConnId,
-        /// Who sent it.
         side: usize,
-        /// What.
         packet: Box<Packet>,
     },
-    /// A held packet is tried again.
+    /// `side` retransmits its queued packets.
     Retransmit {
-        /// The connection.
         conn: ConnId,
-        /// Whose packets.
         side: usize,
     },
-    /// An end learns that its connection is gone.
+    /// `end` learns that its connection is closed.
     Closed {
-        /// The connection.
         conn: ConnId,
-        /// Who learns it.
         end: End,
     },
-    /// Something at a node.
+    /// An event addressed to a node process.
     Node(ProcRef, NodeEvent),
-    /// A peer told a view.
+    /// A node receives a view from a peer.
     ViewHeard(ProcRef, Box<View>),
-    /// Something at an operator's run.
+    /// An event addressed to an operator process.
     Operator {
-        /// Which.
         which: usize,
-        /// Its run.
         run: u64,
-        /// What.
         event: OperatorEvent,
     },
-    /// An operator's process starts.
+    /// An operator process starts.
     OperatorStarts(usize),
     /// A call arrives at the API server.
     ApiArrives(u64, Box<Call>),
-    /// The answer arrives.
+    /// The response to a call arrives.
     ApiAnswers(u64, Box<Response>),
-    /// The caller gives up.
+    /// A call times out.
     ApiTimeout(u64),
-    /// News reach an operator's cache.
+    /// A watch event reaches an operator process.
     Cache(usize, u64, Box<CacheUpdate>),
-    /// The kubelet of a host looks at its pods.
+    /// A host's kubelet syncs its pods.
     Kubelet(usize),
     /// A container starts.
     ContainerStarts {
-        /// The host.
         host: usize,
-        /// The pod.
         uid: String,
-        /// The container.
         serial: u32,
     },
-    /// A pod that is told to end has had its time.
+    /// A terminating pod's grace period ends.
     PodKilled {
-        /// The host.
         host: usize,
-        /// The pod.
         uid: String,
     },
-    /// A pod waits for a host.
+    /// The scheduler runs.
     Schedule,
-    /// The control plane looks at its hosts.
+    /// The node controller runs.
     HostCheck,
-    /// The read-write Service leads elsewhere, as clients' hosts see it.
+    /// A change of the read-write EndpointSlice reaches the clients' hosts.
     ServiceChanged,
-    /// A client acts.
+    /// A client sends its next request.
     Client(usize),
     /// A request arrives at a node.
     Asked(ProcRef, Box<Request>),
-    /// An answer arrives at a client.
+    /// A reply arrives at a client.
     Answered(Box<crate::clients::Answer>),
-    /// A client gives up waiting.
+    /// A client's request times out.
     GivesUp(usize, u64),
-    /// Something goes wrong, or is put right.
+    /// A fault ends, or a delayed one starts.
     Fault(Fault),
-    /// A watcher acts.
+    /// A watcher checks its stream.
     Watcher(usize),
-    /// Something arrives at a watcher, on one of its streams.
+    /// A response arrives on a watcher's stream.
     Watched(usize, u64, Box<standby_etcd::watch::Item>),
-    /// The next fault is drawn.
+    /// The next random fault is injected.
     DrawFault,
-    /// People change their minds.
+    /// The administrator checks the cluster.
     People,
-    /// A process that was stopped goes on.
+    /// A paused process resumes.
     Wakes,
 }
 
-/// Something at a node.
+/// An event addressed to a node process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeEvent {
     /// The disk finished a group of jobs.
     DiskDone,
-    /// The core's deadline.
+    /// The replication core's deadline has passed.
     Tick(Time),
-    /// Time to dial the primary.
+    /// Starts connecting to the primary.
     Dial,
-    /// A connection to the primary comes about, or not.
+    /// A connection attempt to this host completes or fails.
     Dialled(usize),
-    /// The commit index has waited long enough for entries to travel with.
+    /// Sends the commit index on its own, since no entries came to carry it.
     Notice(ConnId),
-    /// A report is owed.
+    /// A delayed report is due.
     Publish,
-    /// Time for a checkpoint.
     Checkpoint,
-    /// Leases are looked through.
+    /// Checks for expired etcd leases.
     Leases,
-    /// Others are asked for a later view.
+    /// Asks a peer for a later view.
     AskView,
-    /// A node that was told to end does so now.
+    /// The process finishes its graceful shutdown.
     Exit,
 }
 
 impl Event {
-    /// A number for the trace: what kind it is, and of whom.
+    /// Encodes the event's kind and subject for the trace hash.
     pub(super) fn kind(&self) -> u64 {
         match self {
             Event::Deliver { conn, .. } => 1 + conn * 64,

@@ -1,4 +1,5 @@
-//! How a follower finds its primary, and a later view while it cannot (V9).
+//! Connects a follower to its primary, and asks peers for a later view while the primary is
+//! unreachable (V9).
 
 use standby_core::NodeId;
 use standby_core::replica::{Input, SessionId};
@@ -7,17 +8,16 @@ use super::{Event, NodeEvent, ProcRef, World};
 use crate::net::{ConnId, End};
 use crate::time::{MS, SECOND, Time};
 
-/// The pause between attempts to connect to the primary, at first.
+/// Initial reconnect backoff.
 const REDIAL_FIRST: Time = 10 * MS;
-/// The longest such pause.
+/// Maximum reconnect backoff.
 const REDIAL_LONGEST: Time = 200 * MS;
-/// How long connecting may take.
 const CONNECT: Time = 500 * MS;
-/// How long the primary must be out of reach before others are asked for a view.
+/// How long the primary must be unreachable before a node asks its peers for a view.
 const ASK_AFTER: Time = 2 * SECOND;
 
 impl World {
-    /// A connection of this node is gone.
+    /// Handles a closed connection, and reconnects if it led to the primary.
     pub fn node_lost_connection(&mut self, proc: ProcRef, conn: ConnId) {
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -75,7 +75,7 @@ impl World {
             let known = process.peers.iter().find(|(name, _)| *name == target.name);
             known.map(|(_, ip)| *ip)
         });
-        // Addresses are told anew now and then.
+        // A later push may bring the address.
         let Some(ip) = address else {
             return self.plan_dial(proc, REDIAL_LONGEST);
         };
@@ -128,7 +128,8 @@ impl World {
                 self.step(proc, Input::ConnectRefused);
                 self.plan_dial(proc, pause);
             }
-            // Another pod has the address, or nobody answers the handshake.
+            // Another pod has the address, or the peer is paused and does not complete the
+            // handshake.
             Some((_, named, paused)) if !named || paused > self.now => {
                 self.plan_dial(proc, CONNECT);
             }
@@ -152,7 +153,7 @@ impl World {
         process.redial
     }
 
-    /// Asks another node for a later view while the primary is out of reach (V9).
+    /// Exchanges views with the next peer while the primary is unreachable (V9).
     pub(super) fn ask_view(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
@@ -191,7 +192,7 @@ impl World {
         }
     }
 
-    /// A peer told a view.
+    /// Passes a view to the replication core.
     pub(super) fn view_heard(&mut self, proc: ProcRef, view: standby_core::View) {
         self.step(
             proc,

@@ -1,4 +1,4 @@
-//! The world: what happens, in order, and who it happens to.
+//! The state of the simulation and its event loop.
 
 mod control;
 mod event;
@@ -28,63 +28,50 @@ use crate::rng::Rng;
 use crate::time::{SECOND, Time};
 use crate::watchers::{Watcher, watchers};
 
-/// A run of a node's process.
+/// Identifies one node process. A restarted container gets a new `ProcRef`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcRef {
-    /// Where it stands.
+    /// Index into `World::procs`.
     pub slot: usize,
-    /// Never used twice.
+    /// Unique across all processes.
     pub run: u64,
 }
 
-/// One simulated world.
+/// The entire simulated system.
 pub struct World {
-    /// The time.
     pub now: Time,
-    /// Chance.
     pub rng: Rng,
     queue: Queue<Event>,
-    /// What this seed is about.
     pub profile: Profile,
-    /// Links.
     pub net: Network,
-    /// Machines and their kubelets.
     pub hosts: Hosts,
-    /// Every volume there ever was.
+    /// All volumes, including destroyed ones.
     pub volumes: Vec<Volume>,
-    /// Processes.
+    /// The running node processes. Slots are reused.
     pub procs: Vec<Option<Box<Process>>>,
-    /// Runs of node processes so far.
+    /// Number of node processes started so far.
     pub runs: u64,
-    /// The API server.
     pub api: Api,
-    /// The operators.
     pub operators: Vec<Operator>,
-    /// Clients.
     pub clients: Clients,
-    /// Clients that watch.
     pub watchers: Vec<Watcher>,
-    /// What really happened to the data.
     pub history: History,
-    /// Faults in force.
     pub faults: Faults,
-    /// The rule that is broken on purpose.
     pub mutant: Option<AnyMutant>,
-    /// An act is played: people do only what stands in it.
+    /// A scenario is running, so the administrator approves no recovery on their own.
     pub acting: bool,
-    /// Figures.
     pub report: Report,
-    /// Print every event.
+    /// Print the event log as it is written.
     pub verbose: bool,
     recent: std::collections::VecDeque<String>,
-    /// What happened to those who were stopped, in order.
+    /// Events for paused processes, in order.
     asleep: Vec<Event>,
-    /// When somebody wakes.
+    /// The times at which paused processes resume.
     wakes: std::collections::BTreeSet<Time>,
 }
 
 impl World {
-    /// A world in which nothing has happened.
+    /// A world at time zero, with the first events scheduled.
     #[must_use]
     pub fn new(seed: u64, mutant: Option<AnyMutant>) -> Self {
         let mut rng = Rng::new(seed);
@@ -152,17 +139,17 @@ impl World {
         self.profile.hosts + 1
     }
 
-    /// Plans something.
+    /// Schedules `event` after a delay.
     pub fn schedule(&mut self, after: Time, event: Event) {
         self.queue.push(self.now + after, event);
     }
 
-    /// Plans something for a point in time.
+    /// Schedules `event` at time `at`, or now if that has passed.
     pub fn schedule_at(&mut self, at: Time, event: Event) {
         self.queue.push(at.max(self.now), event);
     }
 
-    /// Notes a line for whoever looks at a failure.
+    /// Appends a line to the event log, whose tail is shown on a failure.
     pub fn note(&mut self, line: impl FnOnce() -> String) {
         const KEPT: usize = 400;
         let line = format!("{:>12.6} {}", crate::time::seconds(self.now), line());
@@ -194,7 +181,7 @@ impl World {
         );
     }
 
-    /// How everything stands.
+    /// The state of all nodes, objects and operators, for failure reports.
     #[must_use]
     pub fn describe(&self) -> Vec<String> {
         let mut lines = vec![format!("profile: {:?}", self.profile)];
@@ -211,7 +198,7 @@ impl World {
             lines.push(format!("pod {name}: {pod:?}"));
         }
         for (name, claim) in self.api.objects.claims.iter() {
-            lines.push(format!("claim {name}: {claim:?}"));
+            lines.push(format!("PVC {name}: {claim:?}"));
         }
         for operator in &self.operators {
             lines.push(operator.describe());
@@ -219,20 +206,20 @@ impl World {
         lines
     }
 
-    /// The process, if that run still runs.
+    /// The process, if it is still running.
     #[must_use]
     pub fn proc(&self, proc: ProcRef) -> Option<&Process> {
         let process = self.procs.get(proc.slot)?.as_deref()?;
         (process.run == proc.run).then_some(process)
     }
 
-    /// The process, if that run still runs.
+    /// The process, if it is still running.
     pub fn proc_mut(&mut self, proc: ProcRef) -> Option<&mut Process> {
         let process = self.procs.get_mut(proc.slot)?.as_deref_mut()?;
         (process.run == proc.run).then_some(process)
     }
 
-    /// Every process that runs.
+    /// All running node processes.
     pub fn running(&self) -> impl Iterator<Item = (ProcRef, &Process)> {
         self.procs.iter().enumerate().filter_map(|(slot, process)| {
             let process = process.as_deref()?;
@@ -241,7 +228,7 @@ impl World {
         })
     }
 
-    /// Lets everything happen until `end`.
+    /// Processes all events before time `end`.
     pub fn run_until(&mut self, end: Time) {
         while self.queue.next_at().is_some_and(|at| at < end) {
             self.run_one();
@@ -249,16 +236,16 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Lets the next thing happen.
+    /// Processes the next event.
     pub fn run_one(&mut self) {
         let Some((at, sequence, event)) = self.queue.pop() else {
-            self.broken("simulation", "nothing is left to happen".into());
+            self.broken("simulation", "the event queue is empty".into());
         };
         self.now = at;
         self.report.events += 1;
         self.report
             .mark(at ^ sequence.rotate_left(32) ^ event.kind());
-        // What waited for somebody who wakes now comes first.
+        // Events deferred for a process that resumes now come first.
         if self.wakes.first().is_some_and(|wake| *wake <= at) {
             self.wake_up();
             self.schedule(0, event);
@@ -274,7 +261,8 @@ impl World {
         self.happen(event);
     }
 
-    /// Somebody may have woken: everything that waited for that comes now, in order, or waits on.
+    /// Requeues all deferred events in order. Those for a process that is still paused are deferred
+    /// again.
     pub fn wake_up(&mut self) {
         while self.wakes.first().is_some_and(|wake| *wake <= self.now) {
             self.wakes.pop_first();
@@ -284,7 +272,7 @@ impl World {
         }
     }
 
-    /// Until when the process is stopped that the event is for.
+    /// When the event's recipient resumes, if it is paused.
     fn asleep_until(&self, event: &Event) -> Option<Time> {
         let proc = match event {
             Event::Node(proc, _) | Event::Asked(proc, _) | Event::ViewHeard(proc, _) => *proc,

@@ -1,4 +1,5 @@
-//! One run of a node's process: the real core, the real state machine, and what its shell keeps.
+//! A node process: the real replication core and state machine, plus the state of their simulated
+//! driver.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,128 +19,114 @@ use crate::net::ConnId;
 use crate::time::{Clock, Time};
 use crate::watchers::Served;
 
-/// Entries in one message to a follower.
+/// Maximum number of entries in one message to a follower.
 const BATCH_ENTRIES: usize = 64;
 
-/// What a stream wants was given up by the log meanwhile.
+/// The entries that a stream needs have been dropped from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Released;
 
-/// A follower's stream.
+/// The replication stream to one follower.
 #[derive(Clone, Debug)]
 pub struct Stream {
     /// The epoch of its messages.
     pub epoch: Epoch,
-    /// Where the next message goes on.
+    /// The position of the last entry sent.
     pub previous: Position,
-    /// How far it may go.
+    /// The last index that may be sent.
     pub upto: Index,
-    /// What to tell as committed.
+    /// The commit index to send.
     pub commit: Index,
-    /// What was told as committed.
+    /// The commit index last sent.
     pub told: Index,
-    /// The commit index is about to be told by itself.
+    /// A message with only the commit index is scheduled.
     pub notice: bool,
 }
 
-/// A process, while it runs.
+/// A running node process.
 pub struct Process {
-    /// Never used twice.
+    /// Unique across all processes.
     pub run: u64,
-    /// Who it is.
     pub node: NodeId,
-    /// The pod object it runs in.
     pub pod_uid: String,
-    /// Its address.
     pub ip: u32,
-    /// Where it runs.
     pub host: usize,
-    /// Its volume.
+    /// Index into `World::volumes`.
     pub volume: usize,
-    /// Its host's clock.
     pub clock: Clock,
-    /// The core.
     pub replica: Replica,
-    /// The log as written, durable or not.
+    /// The log, including entries that are not durable yet.
     pub log: Log,
-    /// The state machine.
     pub state: EtcdState,
-    /// What is read of it.
+    /// Read access to `state`.
     pub view: ReadView,
-    /// Under the state machine.
+    /// The storage engine under `state`.
     pub engine: Arc<MemoryEngine>,
-    /// Leases' times.
     pub lessor: Lessor,
-    /// Every watch here.
     pub hub: WatchHub,
-    /// The streams it serves.
     pub watches: Vec<Served>,
-    /// What may be applied.
+    /// Entries up to this index may be applied.
     pub commit: Index,
     /// Streams to followers.
     pub streams: BTreeMap<ConnId, Stream>,
-    /// Followers that wait for a snapshot, and how new it must be.
+    /// Followers that wait for a snapshot, with the minimum index it must cover.
     pub snapshots_owed: BTreeMap<ConnId, Index>,
     /// The primary to follow.
     pub follow: Option<NodeId>,
-    /// The connection to it.
+    /// The connection to the primary.
     pub outgoing: Option<ConnId>,
-    /// A dial is under way or planned.
+    /// A connection attempt is scheduled or in progress.
     pub dialing: bool,
-    /// The pause before the next dial.
+    /// The current reconnect backoff.
     pub redial: Time,
-    /// Where peers are, as told.
+    /// The peer addresses last pushed by an operator.
     pub peers: Vec<(String, u32)>,
-    /// Commands that wait for their turn.
+    /// Writes that have not been proposed yet.
     pub waiting: VecDeque<(Bytes, Asker)>,
-    /// The ends of groups on their way to the disk.
+    /// The last index of each proposed batch that is not durable yet.
     pub under_way: VecDeque<Index>,
-    /// Who waits for which entry.
+    /// The client request behind each proposed entry.
     pub pending: BTreeMap<Index, Asker>,
-    /// Reads that wait for proof.
+    /// Reads that wait for proof of primacy.
     pub reads: BTreeMap<ReadTicket, Request>,
-    /// The next read's number.
+    /// Number of read tickets issued.
     pub tickets: u64,
-    /// Operators' sessions.
+    /// The operators' control sessions.
     pub controls: Vec<ConnId>,
-    /// What was last reported by itself.
+    /// The digest of the last unsolicited report.
     pub digest: u64,
-    /// The earliest time of the next such report.
+    /// The earliest time for the next unsolicited report.
     pub digest_due: Time,
-    /// A report is planned.
+    /// An unsolicited report is scheduled.
     pub digest_owed: bool,
-    /// When the core's deadline is planned.
+    /// The time of the scheduled tick.
     pub tick_at: Time,
-    /// Does nothing (SIGSTOP) until then.
+    /// The process is paused (SIGSTOP) until this time.
     pub paused_until: Time,
-    /// It was told to end, and asks for a switchover until then.
+    /// After SIGTERM, the time until which the process waits for a switchover.
     pub ending: Option<Time>,
-    /// The primary is out of reach since.
+    /// Since when the primary has been unreachable.
     pub lonely_since: Option<Time>,
-    /// Whom to ask next for a view.
+    /// Round-robin index of the peer to ask for a view.
     pub ask_next: usize,
-    /// A checkpoint is under way.
+    /// A checkpoint is in progress.
     pub checkpointing: bool,
 }
 
 /// Where a process starts.
 pub struct Place {
-    /// Never used twice.
+    /// Unique across all processes.
     pub run: u64,
-    /// The pod object.
     pub pod_uid: String,
-    /// Its address.
     pub ip: u32,
-    /// The host.
     pub host: usize,
-    /// The volume's number.
+    /// Index into `World::volumes`.
     pub volume: usize,
-    /// The host's clock.
     pub clock: Clock,
 }
 
 impl Process {
-    /// Starts on what the volume holds.
+    /// Starts a process from the durable state of `volume`.
     #[must_use]
     pub fn start(
         place: Place,
@@ -167,7 +154,7 @@ impl Process {
             replica.mutate(mutant);
         }
         let engine = Arc::new(MemoryEngine::with_content(durable.engine.clone()));
-        let mut state = EtcdState::open(engine.clone()).expect("an engine in memory does not fail");
+        let mut state = EtcdState::open(engine.clone()).expect("the in-memory engine does not fail");
         let hub = WatchHub::new(state.view().current_revision());
         state.set_event_sink(Arc::new(hub.clone()));
         Self {
@@ -212,13 +199,13 @@ impl Process {
         }
     }
 
-    /// How far the state is applied.
+    /// The position of the last applied entry.
     #[must_use]
     pub fn applied(&self) -> Position {
         self.state.applied()
     }
 
-    /// Entries that are committed and not applied.
+    /// The committed entries that have not been applied yet.
     #[must_use]
     pub fn to_apply(&self) -> Vec<Entry> {
         let mut entries = Vec::new();
@@ -233,7 +220,7 @@ impl Process {
         entries
     }
 
-    /// The next message of a stream; an error when what it wants was given up meanwhile.
+    /// The next message of a stream, if there are entries to send.
     pub fn next_batch(&mut self, session: ConnId) -> Result<Option<Message>, Released> {
         let Some(stream) = self.streams.get(&session) else {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! What a node answers to clients, as `node/etcd/src/services` does: writes go through the log, reads
-//! wait for proof of primacy, leases' times live on the primary.
+//! A node's client API, mirroring `node/etcd/src/services`. Writes go through the log, linearizable
+//! reads wait for proof of primacy, and the primary tracks lease expiry.
 
 use bytes::Bytes;
 use standby_core::replica::{Input, ReadTicket};
@@ -14,7 +14,7 @@ use standby_etcd::pb::etcdserverpb::{
 use super::{ProcRef, World};
 use crate::clients::{Asker, Failure, Reply, Request, What};
 
-/// The log's payload for a request that writes.
+/// The log payload of a write; `None` for other operations.
 fn payload(what: &What) -> Option<Bytes> {
     let put = |key: &Bytes, value: u64, lease: i64| PutRequest {
         key: key.clone(),
@@ -63,10 +63,10 @@ fn payload(what: &What) -> Option<Bytes> {
 }
 
 impl World {
-    /// A request arrives.
+    /// Handles a client request.
     pub(super) fn asked(&mut self, proc: ProcRef, request: Request) {
         let Some(process) = self.proc_mut(proc) else {
-            // The host says at once that nobody has this connection any more, if it runs.
+            // The process is gone, so its host resets the connection.
             return self.reset(proc, request.asker);
         };
         if let Some(payload) = payload(&request.what) {
@@ -114,7 +114,7 @@ impl World {
         self.step(proc, Input::Read(ticket));
     }
 
-    /// A read has proof of primacy; what it must see is applied.
+    /// Serves a read that has its proof of primacy. Everything it must see is already applied.
     pub(super) fn read_ready(&mut self, proc: ProcRef, ticket: ReadTicket) {
         let request = self.proc_mut(proc).and_then(|p| p.reads.remove(&ticket));
         if let Some(request) = request {
@@ -135,7 +135,7 @@ impl World {
                 };
                 match process.view.range(&range) {
                     Ok(response) => Reply::Range(response),
-                    // While a snapshot is taken in there is nothing to read.
+                    // Reads fail while a snapshot is being installed.
                     Err(_) => Reply::Failed(Failure::Refused),
                 }
             }
@@ -145,7 +145,7 @@ impl World {
         self.answer(proc, request.asker, reply);
     }
 
-    // === leases ===
+    // Promotes or demotes the lessor to match the node's role.
 
     fn attend_lessor(&mut self, proc: ProcRef) {
         let now = self.now;
@@ -176,7 +176,7 @@ impl World {
         }
     }
 
-    /// Leases that ran out are ended by an entry each; a compaction's deletions go on.
+    /// Proposes an entry for each expired lease, and the next steps of a running compaction.
     pub(super) fn look_at_leases(&mut self, proc: ProcRef) {
         self.attend_lessor(proc);
         let now = self.now;

@@ -1,5 +1,5 @@
-//! The node's shell: carries out what the core commands, with a simulated disk and network. It decides
-//! nothing that `node/src` does not decide in the same way.
+//! The node's driver: executes the replication core's outputs against the simulated disk and
+//! network. It must make no decision that `node/src` does not make in the same way.
 
 use standby_core::replica::{Input, Output, ReadTicket, RoleKind};
 use standby_core::{Index, Message};
@@ -10,17 +10,15 @@ use crate::disk::DiskJob;
 use crate::invariants;
 use crate::time::{MS, SECOND, Time};
 
-/// The pause between such questions.
+/// Interval between requests to peers for a later view.
 const ASK_EVERY: Time = SECOND;
-/// How often leases are looked through.
+/// Interval between checks for expired leases.
 const LEASE_TICK: Time = 500 * MS;
-/// How often the state is made durable.
 const CHECKPOINT_EVERY: Time = 30 * SECOND;
-/// Groups of commands on their way to the disk at once.
+/// Maximum number of proposed batches that are not durable yet.
 const GROUPS_UNDER_WAY: usize = 2;
 
 impl World {
-    /// Something at a node.
     pub(super) fn node_event(&mut self, proc: ProcRef, event: NodeEvent) {
         if self.proc(proc).is_none() {
             return;
@@ -46,12 +44,12 @@ impl World {
             }
             NodeEvent::Exit => {
                 self.state_is_kept(proc);
-                self.process_ends(proc, "it was told to");
+                self.process_ends(proc, "graceful shutdown");
             }
         }
     }
 
-    /// A process that was just put into its slot begins.
+    /// Handles a new process's first outputs and starts its timers.
     pub fn process_begins(&mut self, proc: ProcRef) {
         self.settle(proc, true);
         self.schedule(CHECKPOINT_EVERY, Event::Node(proc, NodeEvent::Checkpoint));
@@ -59,7 +57,7 @@ impl World {
         self.schedule(ASK_EVERY, Event::Node(proc, NodeEvent::AskView));
     }
 
-    /// One input for the core, and everything that follows at once.
+    /// Passes one input to the replication core and executes its outputs.
     pub fn step(&mut self, proc: ProcRef, input: Input) {
         let now = self.now;
         let quiet = matches!(
@@ -77,7 +75,7 @@ impl World {
         self.settle(proc, !quiet);
     }
 
-    /// Carries out what the core commanded. `news`: something may have changed that is reported.
+    /// Executes the core's pending outputs. `news` means that the reported status may have changed.
     pub fn settle(&mut self, proc: ProcRef, news: bool) {
         loop {
             let Some(process) = self.proc_mut(proc) else {
@@ -107,7 +105,8 @@ impl World {
             return;
         };
         let at = now + process.clock.wait(now, process.replica.next_deadline());
-        // A follower's deadline moves on with everything it hears: the planned tick finds out.
+        // A follower's deadline moves forward with every message, so keep the earlier tick and let
+        // it reschedule.
         if process.tick_at <= now || at < process.tick_at {
             process.tick_at = at;
             self.schedule_at(at, Event::Node(proc, NodeEvent::Tick(at)));
@@ -119,7 +118,8 @@ impl World {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        // A paused process finds its deadline late.
+        // Ignore a superseded tick. Compare with the scheduled time, since a paused process gets
+        // its tick late.
         if process.tick_at != planned {
             return;
         }
@@ -198,7 +198,7 @@ impl World {
         }
     }
 
-    /// Hands waiting commands to the core, unless enough is on its way to the disk.
+    /// Proposes the waiting writes, unless too many batches are in flight.
     pub fn propose_waiting(&mut self, proc: ProcRef) {
         let now = self.now;
         loop {
@@ -252,7 +252,8 @@ impl World {
         self.clients_cut_off(proc);
     }
 
-    /// A node that was told to end does so when it leads no more, or has waited long enough.
+    /// After SIGTERM, a node exits once it is no longer the primary or has timed out waiting for
+    /// that.
     fn consider_exit(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
@@ -267,7 +268,7 @@ impl World {
         }
     }
 
-    /// A number for a read that needs proof.
+    /// Issues a ticket for a read that needs proof of primacy.
     pub fn ticket(&mut self, proc: ProcRef) -> Option<ReadTicket> {
         let process = self.proc_mut(proc)?;
         process.tickets += 1;

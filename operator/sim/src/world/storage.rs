@@ -1,4 +1,4 @@
-//! A node's disk, log and state: what is written, synced, applied and made durable, and when.
+//! A node's storage path: writing and syncing the log, applying entries, and checkpoints.
 
 use standby_core::Index;
 use standby_core::replica::Input;
@@ -32,7 +32,7 @@ impl World {
         self.disk_begins(proc);
     }
 
-    /// Begins to sync what waits, unless a group is under way or the disk hangs.
+    /// Starts syncing the waiting jobs, unless a sync is in progress or the disk hangs.
     pub fn disk_begins(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
@@ -42,7 +42,7 @@ impl World {
         if !volume.under_way.is_empty() || volume.waiting.is_empty() {
             return;
         }
-        // Without room entries wait; what stands behind them does too.
+        // On a full disk an append blocks, along with the jobs behind it.
         let blocked = volume.full && matches!(volume.waiting.front(), Some(DiskJob::Append(_)));
         if blocked {
             return;
@@ -64,7 +64,7 @@ impl World {
         let at = process.volume;
         let volume = &mut self.volumes[at];
         if volume.health == Health::Hung {
-            // Whoever heals it begins anew.
+            // Requeue the jobs. They restart when the disk heals.
             let jobs = std::mem::take(&mut volume.under_way);
             for job in jobs.into_iter().rev() {
                 volume.waiting.push_front(job);
@@ -72,14 +72,14 @@ impl World {
             return;
         }
         if std::mem::take(&mut volume.fails) {
-            // Nothing is known about the file any more: the process ends.
+            // After a failed fsync the file's content is unknown, so the process exits.
             self.report.fault("failed sync");
-            self.process_ends(proc, "a sync failed");
+            self.process_ends(proc, "fsync failed");
             return;
         }
         if std::mem::take(&mut volume.tears) {
             self.tell_fault("crash in a write");
-            self.process_ends(proc, "it crashed in the middle of a write");
+            self.process_ends(proc, "crashed during a write");
             return;
         }
         let jobs = std::mem::take(&mut volume.under_way);
@@ -117,7 +117,7 @@ impl World {
         self.disk_begins(proc);
     }
 
-    /// Applies what is committed, and answers who waited for it.
+    /// Applies the committed entries and replies to their clients.
     pub(super) fn apply(&mut self, proc: ProcRef) {
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -172,7 +172,7 @@ impl World {
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
         let peers = connected.map(|peer| peer.durable).min();
         let through = peers.unwrap_or(position.index).min(position.index);
-        // What connected peers lack is kept for a while longer, but not for ever.
+        // Retain the entries that connected peers still need, up to a limit.
         let floor = Index(position.index.0.saturating_sub(4 * keep));
         let release = Index(through.0.saturating_sub(keep)).max(floor);
         let release = (release > process.log.base.index).then_some(release);
@@ -188,20 +188,21 @@ impl World {
         );
     }
 
-    /// The volume lost what it had acknowledged: the node goes on as a new, empty one (V11).
+    /// Discards a volume that lost acknowledged entries. The node restarts empty with a new
+    /// identity (V11).
     pub(super) fn discard(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
         };
         let at = process.volume;
-        // What somebody consented to give up is given up by whoever holds it.
+        // After an approved data loss, a node that holds the lost entries discards its volume too.
         let given_up = !self.api.losses.is_empty();
         if !self.volumes[at].spoiled && !given_up {
-            let text = format!("{} gives up a sound volume", process.node);
+            let text = format!("{} discards an intact volume", process.node);
             self.broken("V11", text);
         }
         self.report.discards += 1;
         self.renew_volume(at);
-        self.process_ends(proc, "it gave up its volume");
+        self.process_ends(proc, "volume discarded");
     }
 }

@@ -1,4 +1,4 @@
-//! What a primary sends to its followers: the log as far as each may have it, and snapshots.
+//! A primary's replication streams: log entries up to each follower's limit, and snapshots.
 
 use standby_core::{Index, Message};
 use standby_interface::StateMachine;
@@ -7,7 +7,7 @@ use super::{Event, NodeEvent, Packet, ProcRef, World};
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 
-/// How long the commit index may wait for entries to travel with.
+/// How long a new commit index waits for entries to carry it.
 const NOTICE_AFTER: Time = 3 * MS;
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    /// The commit index is told by itself.
+    /// Sends the commit index without entries.
     pub(super) fn notice(&mut self, proc: ProcRef, session: ConnId) {
         let Some(stream) = self
             .proc_mut(proc)
@@ -49,7 +49,7 @@ impl World {
         self.send_core(proc, session, Packet::Core(message));
     }
 
-    /// Sends what streams may send, and snapshots that can be taken.
+    /// Sends all pending entries and snapshots.
     pub(super) fn pump(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
@@ -93,9 +93,9 @@ impl World {
                 return;
             };
             process.snapshots_owed.remove(&session);
-            let mut source = process.state.snapshot().expect("memory does not fail");
+            let mut source = process.state.snapshot().expect("the in-memory engine does not fail");
             let mut chunks = Vec::new();
-            while let Some(chunk) = source.next_chunk().expect("memory does not fail") {
+            while let Some(chunk) = source.next_chunk().expect("the in-memory engine does not fail") {
                 chunks.push(chunk);
             }
             self.report.snapshots += 1;

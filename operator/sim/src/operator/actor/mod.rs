@@ -1,6 +1,6 @@
-//! The leader's actor, as `operator/src/actor` runs it: observe, plan, carry out the hot part, hand the
-//! rest to the work beside. Where the product waits for the API server, the actor here stands in a
-//! [`Wait`] and takes nothing in until the answer comes. Recording views and telling of them stand beside.
+//! The leader's reconcile loop: observe, plan, apply the urgent actions and queue the rest. Where
+//! the real actor awaits the API server, this one stays in a [`Wait`] state until the response
+//! arrives.
 
 mod record;
 mod tell;
@@ -25,37 +25,37 @@ use crate::mutant::AnyMutant;
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
 
-/// A call on the hot path.
+/// Timeout of an API call on the failover path.
 const HOT: Time = 2 * SECOND;
-/// A view that the cache does not show is looked for live this often.
+/// Interval of uncached reads while the cache lacks the view.
 const MISSING_VIEW_LOOK: Micros = Micros::from_millis(5_000);
-/// While nodes report a higher epoch, the view is read live this often.
+/// Interval of uncached reads while nodes report a higher epoch.
 const AHEAD_LOOK: Micros = Micros::from_millis(500);
-/// Views recorded within one turn.
+/// Maximum number of views recorded in one reconcile.
 const RECORDS_PER_TURN_MAX: u32 = 4;
-/// The first pause after a failed turn, in milliseconds.
+/// Initial retry backoff.
 const RETRY_MIN_MS: u64 = 200;
-/// The longest such pause on the hot path, in milliseconds.
+/// Maximum retry backoff on the failover path.
 const HOT_RETRY_MAX_MS: u64 = 1_000;
-/// Objects are applied anew this often.
+/// Interval at which unchanged objects are applied again.
 const APPLY_EVERY: Micros = Micros::from_millis(600_000);
 
-/// What a turn waits for.
+/// The API response that a reconcile is waiting for.
 #[derive(Debug)]
 enum Wait {
-    /// Nothing: no turn is under way.
+    /// No reconcile is in progress.
     Idle,
-    /// The live view, before planning.
+    /// Reading the view before planning.
     Prepare,
-    /// The live view, before recording what was planned.
+    /// Reading the view before recording the planned one.
     Compare(Box<(Observation, Plan)>),
-    /// The record.
+    /// Writing the view.
     Record(Box<(Observation, Plan)>),
-    /// The live view, since something else was recorded.
+    /// Reading the view after a write conflict.
     Again,
 }
 
-/// A lane's pause after failures.
+/// Retry backoff.
 #[derive(Debug, Default)]
 pub struct Retry {
     failures: u32,
@@ -63,7 +63,7 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// Takes in an outcome.
+    /// Records the outcome of an attempt.
     pub fn note(&mut self, done: bool, now: Micros, max_ms: u64) {
         if done {
             self.failures = 0;
@@ -74,7 +74,7 @@ impl Retry {
         self.not_before = now.plus(Micros::from_millis(pause.min(max_ms)));
     }
 
-    /// Whether to try.
+    /// Whether the next attempt is due.
     #[must_use]
     pub fn may(&self, now: Micros) -> bool {
         self.failures == 0 || now >= self.not_before
@@ -85,54 +85,50 @@ impl Retry {
     }
 }
 
-/// The leader's work on the cluster.
+/// The leader's state for the cluster.
 #[derive(Debug)]
 pub struct Actor {
     /// Streams by pod.
     pub streams: BTreeMap<String, NodeStream>,
-    /// Streams to begin once the actor is back in its place.
+    /// Streams to start once the actor has been returned to its operator.
     pub new_streams: Vec<(String, (String, u32), Micros)>,
-    /// When things were first seen.
     pub seen: FirstSeen,
-    /// The planner's memory.
     pub memory: Tracker,
-    /// What is recorded, as far as is known.
+    /// The recorded view, as far as the actor knows.
     pub recorded: Recorded,
-    /// The specification in force.
+    /// The last valid spec.
     pub cluster: Option<Rc<ValidatedCluster>>,
-    /// The resource it came from.
+    /// The latest cached `StandbyCluster`.
     pub object: Option<Rc<StandbyCluster>>,
-    /// What the planner is told of both.
+    /// The planner's input derived from `cluster` and `object`.
     pub facts: Option<ClusterFacts>,
     looked: Option<Micros>,
-    /// The view object's version as it was read live or written last: a change based on it is refused
-    /// if anything has changed since.
+    /// The view and resourceVersion last read or written. A write based on them fails if the object
+    /// has changed since.
     held: Option<(View, u64)>,
     wait: Wait,
     rounds: u32,
     failures: u32,
     woken: bool,
     stamp: u64,
-    /// The last plan's phase and reason, and since when it stands there.
+    /// The last plan's phase and reason, and when that phase was entered.
     pub phase: Option<(Phase, String, Time)>,
-    /// What the last turn ended with, and when: the product makes its status of that.
+    /// The observation, plan and time of the last reconcile, from which the status is computed.
     last_turn: Option<(Observation, Plan, Micros)>,
     announced: Option<(Target, Micros)>,
     announcing: Option<Target>,
     announce_retry: Retry,
     slice_version: Option<u64>,
-    /// Work under way beside.
+    /// Queued background actions.
     pub work: VecDeque<Action>,
-    /// Some is.
+    /// Background actions are being applied.
     pub busy: bool,
-    /// After failures of it.
     pub work_retry: Retry,
-    /// Something of it failed.
+    /// An action of the current batch failed.
     pub work_failed: bool,
 }
 
 impl Actor {
-    /// Knows nothing.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -164,7 +160,7 @@ impl Actor {
         }
     }
 
-    /// One line.
+    /// A summary for failure reports.
     #[must_use]
     pub fn describe(&self) -> String {
         format!(
@@ -173,7 +169,7 @@ impl Actor {
         )
     }
 
-    /// The status as people would read it; none before a turn has ended.
+    /// The cluster's status; `None` before the first reconcile.
     #[must_use]
     pub fn status(&self) -> Option<StandbyClusterStatus> {
         let (observation, plan, now) = self.last_turn.as_ref()?;
@@ -207,7 +203,7 @@ impl Actor {
             }
             (Recorded::View(view), _) if self.reported_above(view.epoch) => due(AHEAD_LOOK),
             (Recorded::View(_), None) => due(MISSING_VIEW_LOOK),
-            // The cache may be behind; or something older was put back.
+            // Either the cache is behind, or an older view was restored.
             (Recorded::View(view), Some(epoch))
                 if u64::try_from(epoch).is_ok_and(|epoch| epoch < view.epoch.0) =>
             {
@@ -233,7 +229,7 @@ fn settings() -> Settings {
 }
 
 impl World {
-    /// Something may have changed: the actor looks soon.
+    /// Schedules a reconcile.
     pub fn wake(&mut self, which: usize) {
         let Some(actor) = &mut self.operators[which].actor else {
             return;
@@ -297,7 +293,7 @@ impl World {
         self.drive(which, false);
     }
 
-    /// Observes, plans and carries out the hot part.
+    /// Observes, plans and applies the urgent actions.
     fn drive(&mut self, which: usize, failed: bool) {
         let now = self.operator_now(which);
         let Some(mut actor) = self.operators[which].actor.take() else {
@@ -334,7 +330,7 @@ impl World {
             let Some(actor) = &mut self.operators[which].actor else {
                 return;
             };
-            // What was read or written last spares the read before the write.
+            // A known resourceVersion saves the read before the write.
             if let Some(held) = actor.held.take() {
                 return self.compare(which, planned, Some(held));
             }
@@ -385,7 +381,7 @@ impl World {
                 let (next, precondition) = planned.1.view_to_record().expect("it was planned");
                 let next = next.clone();
                 if precondition.is_recovery() {
-                    // The Service's slice was put back too.
+                    // The restore also reverted the EndpointSlice.
                     actor.announced = None;
                 }
                 actor.memory.view_recorded(&next, now);
@@ -398,11 +394,11 @@ impl World {
                 self.superseded(which);
             }
             (Purpose::Record, Wait::Record(planned), Response::Invalid(why)) => {
-                // The rules of views caught what the planner should not have planned.
+                // The planner produced a view that the validation rules reject.
                 let plan = planned.1.to_string();
                 self.broken(
                     "rules",
-                    format!("the API server refuses a view: {why}\n{plan}"),
+                    format!("the API server rejected a view: {why}\n{plan}"),
                 );
             }
             (Purpose::Compare, Wait::Compare(_), _)

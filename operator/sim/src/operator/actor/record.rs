@@ -1,4 +1,4 @@
-//! Recording a planned view: by compare-and-swap on exactly what it was planned on.
+//! Records a planned view by compare-and-swap on the view that the plan was based on.
 
 use standby_api::StandbyViewSpec;
 use standby_core::View;
@@ -19,7 +19,7 @@ impl World {
         self.call(which, Purpose::Again, Ask::ReadView, HOT);
     }
 
-    /// The live view is known: records what was planned, if it is still based on that.
+    /// Writes the planned view if `found` is still the view it was based on.
     pub(super) fn compare(
         &mut self,
         which: usize,
@@ -32,7 +32,7 @@ impl World {
             return self.superseded(which);
         }
         if let Err(error) = check_record(precondition, next) {
-            self.broken("rules", format!("a planned view breaks a rule: {error}"));
+            self.broken("rules", format!("a planned view is invalid: {error}"));
         }
         let mut spec = StandbyViewSpec::from(next);
         if let Some(consent) = precondition.approval(next) {

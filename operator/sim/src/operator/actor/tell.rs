@@ -1,4 +1,4 @@
-//! Telling of what is planned: orders to nodes, and the read-write address.
+//! Sends a plan's commands to the nodes and publishes the read-write endpoint.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use crate::api::{Ask, Purpose, Response, Target};
 use crate::operator::stream::Orders;
 use crate::world::{Push, World};
 
-/// The view as nodes are told it: with what was ever given up.
+/// The view as pushed to nodes, including the approved data losses.
 fn told(view: &View, observation: &Observation) -> View {
     View {
         loss: loss_summary(&observation.losses),
@@ -86,7 +86,7 @@ impl World {
             && actor.slice_version.is_some()
             && stands > actor.slice_version
         {
-            // Somebody else wrote it: another operator may have moved on.
+            // Another operator wrote the EndpointSlice, and may have changed the view too.
             (actor.announced, actor.slice_version) = (None, stands);
             actor.recorded = Recorded::Unknown;
             return self.wake(which);
@@ -127,10 +127,10 @@ impl World {
             }
             failed => {
                 if !matches!(failed, Response::Timeout) {
-                    // Somebody else wrote it, or took it away.
+                    // Another writer changed or deleted the EndpointSlice.
                     actor.slice_version = None;
                 }
-                // It may have been written, without an answer: what stands there is not known.
+                // The write may have succeeded, so the current content is unknown.
                 actor.announced = None;
                 actor.announce_retry.note(false, now, HOT_RETRY_MAX_MS);
             }
