@@ -6,7 +6,7 @@ use bytes::Bytes;
 use standby_etcd::pb::etcdserverpb::RangeResponse;
 use standby_etcd::state::Outcome;
 
-use crate::acts::stays;
+use crate::scenarios::stays;
 use crate::history::Told;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};

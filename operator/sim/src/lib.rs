@@ -15,7 +15,7 @@
     reason = "a simulation tells of a broken rule by a panic, wherever it is found"
 )]
 
-mod acts;
+mod scenarios;
 pub mod api;
 pub mod clients;
 pub mod disk;
@@ -26,7 +26,7 @@ pub mod kube;
 mod mutant;
 pub mod net;
 pub mod operator;
-mod people;
+mod admin;
 pub mod profile;
 pub mod queue;
 pub mod report;
@@ -36,7 +36,7 @@ pub mod time;
 pub mod watchers;
 pub mod world;
 
-pub use acts::Act;
+pub use scenarios::Act;
 pub use mutant::{AnyMutant, OperatorMutant};
 pub use report::Report;
 pub use run::{Run, catches, run, run_many};

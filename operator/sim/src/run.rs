@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::acts::Act;
+use crate::scenarios::Act;
 use crate::invariants::healed;
 use crate::mutant::AnyMutant;
 use crate::report::Report;

@@ -317,10 +317,10 @@ impl World {
         self.report.views += 1;
         let before = self.api.recorded();
         if consent == Some(ConsentKind::Recovery) {
-            invariants::recovery_goes_above_all::check(self, &view);
+            invariants::recovery_uses_higher_epoch::check(self, &view);
         }
         if let Some(before) = before.as_ref().filter(|_| planned_move) {
-            invariants::planned_move_stops_first::check(self, before, &view);
+            invariants::switchover_stops_primary_first::check(self, before, &view);
         }
         if before.is_none_or(|before| before.primary != view.primary) {
             self.report.promotions += 1;
@@ -334,7 +334,7 @@ impl World {
         self.api
             .given_up
             .extend(earlier.filter(|earlier| *earlier != view));
-        invariants::complete_has_everything::check(self);
+        invariants::complete_nodes_are_in_sync::check(self);
         Response::Written(version)
     }
 

@@ -1,11 +1,11 @@
 //! Fault injection. A storm is a period of random faults. They often come in quick succession, so
 //! that they hit transitions in progress.
 
-mod ambush;
-mod draw;
+mod transitions;
+mod random;
 mod volumes;
 
-pub use ambush::Strike;
+pub use transitions::Strike;
 use standby_operator_core::plan::Phase;
 
 use crate::disk::Health;

@@ -3,12 +3,12 @@
 
 pub mod acknowledged_is_durable;
 pub mod adopted_epoch_is_kept;
-pub mod committed_is_never_cut;
-pub mod complete_has_everything;
+pub mod committed_is_never_truncated;
+pub mod complete_nodes_are_in_sync;
 pub mod healed;
-pub mod planned_move_stops_first;
-pub mod put_back_counts_as_empty;
-pub mod recovery_goes_above_all;
-pub mod state_is_one_history;
+pub mod switchover_stops_primary_first;
+pub mod rollback_is_detected;
+pub mod recovery_uses_higher_epoch;
+pub mod single_history;
 pub mod views_are_safe;
-pub mod writes_go_on_undirected;
+pub mod writes_survive_outage;

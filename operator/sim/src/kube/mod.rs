@@ -1,7 +1,7 @@
 //! Hosts and their kubelets. The scheduler and the node controller are in `control_plane`.
 
-mod ends;
-mod plane;
+mod exits;
+mod control_plane;
 
 use std::collections::BTreeMap;
 

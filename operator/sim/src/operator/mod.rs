@@ -5,7 +5,7 @@ mod actor;
 mod election;
 mod observe;
 mod stream;
-mod work;
+mod background;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -2,10 +2,10 @@
 
 mod control;
 mod event;
-mod following;
+mod dialer;
 mod process;
 mod serve;
-mod shell;
+mod driver;
 mod storage;
 mod streams;
 

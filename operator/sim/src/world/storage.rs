@@ -11,7 +11,7 @@ use crate::invariants;
 
 impl World {
     pub(super) fn truncate(&mut self, proc: ProcRef, index: Index) {
-        invariants::committed_is_never_cut::check(self, proc, index);
+        invariants::committed_is_never_truncated::check(self, proc, index);
         if let Some(process) = self.proc_mut(proc) {
             process.log.truncate_after(index);
         }
@@ -137,7 +137,7 @@ impl World {
             }
         }
         for (entry, outcome) in entries.iter().zip(outcomes) {
-            invariants::state_is_one_history::check(self, proc, entry, &outcome);
+            invariants::single_history::check(self, proc, entry, &outcome);
             let index = entry.position.index;
             let asker = self.proc_mut(proc).and_then(|p| p.pending.remove(&index));
             if let Some(asker) = asker {
@@ -145,7 +145,7 @@ impl World {
                 self.answer(proc, asker, Reply::Written(outcome));
             }
         }
-        invariants::state_is_one_history::revision(self, proc);
+        invariants::single_history::revision(self, proc);
         self.pump_watches(proc);
         self.send_snapshots(proc);
     }

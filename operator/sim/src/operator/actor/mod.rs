@@ -3,7 +3,7 @@
 //! arrives.
 
 mod record;
-mod tell;
+mod commands;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

@@ -1,6 +1,6 @@
 //! The API server and all operators are down. Writes must continue in the current view (V9).
 
-use crate::invariants::writes_go_on_undirected;
+use crate::invariants::writes_survive_outage;
 use crate::time::SECOND;
 use crate::world::World;
 
@@ -17,7 +17,7 @@ pub(super) fn play(world: &mut World) {
     let end = world.now + world.rng.between(20 * SECOND, 90 * SECOND);
     while world.now < end {
         let written = world.report.acknowledged;
-        world.run_until(world.now + writes_go_on_undirected::SPAN);
-        writes_go_on_undirected::check(world, &view, written);
+        world.run_until(world.now + writes_survive_outage::SPAN);
+        writes_survive_outage::check(world, &view, written);
     }
 }

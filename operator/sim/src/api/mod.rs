@@ -2,7 +2,7 @@
 //! operators' caches.
 
 mod calls;
-mod news;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -1,13 +1,13 @@
 //! Multi-step failures that random faults would almost never produce. A run includes at most one,
 //! between two storms, and the cluster must heal from it.
 
-mod accepted_loss;
-mod nobody_directs;
-mod old_primary_lives;
-mod older_view;
-mod primary_put_back;
+mod approved_data_loss;
+mod control_plane_outage;
+mod force_deleted_primary;
+mod restored_view;
+mod primary_rollback;
 
-pub(crate) use old_primary_lives::stays;
+pub(crate) use force_deleted_primary::stays;
 use standby_operator_core::plan::Phase;
 
 use crate::time::{MS, Time};
@@ -54,11 +54,11 @@ impl Act {
         world.note(|| format!("scenario: {self:?}"));
         world.acting = true;
         match self {
-            Self::NobodyDirects => nobody_directs::play(world),
-            Self::AcceptedLoss => accepted_loss::play(world, &cast),
-            Self::OlderView => older_view::play(world, &cast),
-            Self::OldPrimaryLives => old_primary_lives::play(world, &cast),
-            Self::PrimaryPutBack => primary_put_back::play(world, &cast),
+            Self::NobodyDirects => control_plane_outage::play(world),
+            Self::AcceptedLoss => approved_data_loss::play(world, &cast),
+            Self::OlderView => restored_view::play(world, &cast),
+            Self::OldPrimaryLives => force_deleted_primary::play(world, &cast),
+            Self::PrimaryPutBack => primary_rollback::play(world, &cast),
         }
         world.calm();
         world.people_relent();
