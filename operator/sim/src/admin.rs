@@ -7,24 +7,22 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::{StandbyClusterSpec, names};
 use standby_operator_core::plan::Phase;
 
+use crate::report::FaultKind;
 use crate::time::SECOND;
 use crate::world::{Event, World};
 
 impl World {
     /// `spec.instances`.
-    #[must_use]
     pub fn wanted(&self) -> usize {
         usize::try_from(self.api.objects.cluster.spec.instances).unwrap_or(0)
     }
 
     /// Whether the deletion policy keeps the volumes.
-    #[must_use]
-    pub fn retains(&self) -> bool {
+    pub fn retains_volumes(&self) -> bool {
         self.api.objects.cluster.spec.storage.deletion_policy == standby_api::Deletion::Retain
     }
 
     /// The cluster's phase according to the leading operator.
-    #[must_use]
     pub fn phase(&self) -> Option<Phase> {
         let operator = &self.operators[self.leading_operator()?];
         let seen = operator.actor.as_ref()?.phase.as_ref();
@@ -32,35 +30,35 @@ impl World {
     }
 
     /// Checks the cluster every few seconds and may intervene.
-    pub(crate) fn people_act(&mut self) {
+    pub(crate) fn admin_step(&mut self) {
         let after = self.rng.between(SECOND, 8 * SECOND);
-        self.schedule(after, Event::People);
+        self.schedule(after, Event::Admin);
         if !self.api.up {
             return;
         }
         let phase = self.phase();
         if phase == Some(Phase::AwaitingManualFailover) && self.rng.permille(500) {
-            return self.order_promotion();
+            return self.request_promotion();
         }
         if self.api.objects.cluster.spec.hibernated && self.rng.permille(250) {
-            return self.sleeps(false);
+            return self.set_hibernated(false);
         }
         // Only the administrator can declare that an unreachable node will never return (V10).
-        let unasked = phase == Some(Phase::RecoveryBlocked) && !self.faults.active;
-        if unasked && !self.acting && self.rng.permille(700) {
-            return self.consent_to_recovery();
+        let recovery_blocked = phase == Some(Phase::RecoveryBlocked) && !self.faults.active;
+        if recovery_blocked && !self.in_scenario && self.rng.permille(700) {
+            return self.approve_recovery();
         }
-        let people = self.profile.people;
-        if self.faults.active && self.rng.permille(people) {
-            self.change_minds();
+        let admin_permille = self.profile.admin_permille;
+        if self.faults.active && self.rng.permille(admin_permille) {
+            self.make_random_request();
         }
     }
 
     /// Makes or withdraws a random request.
-    fn change_minds(&mut self) {
+    fn make_random_request(&mut self) {
         let epoch = self.api.newest().map_or(0, |view| view.epoch.0);
         match self.rng.below(14) {
-            12.. => self.sleeps(true),
+            12.. => self.set_hibernated(true),
             0..3 => {
                 let node = match self.rng.below(10) {
                     0..4 => self.some_replica(),
@@ -68,7 +66,7 @@ impl World {
                     _ => None,
                 };
                 let node = node.unwrap_or_else(|| "any".into());
-                self.report.fault("order: switchover");
+                self.report.fault(FaultKind::SwitchoverRequest);
                 self.annotate(names::ANNOTATION_SWITCHOVER, &format!("{node}@{epoch}"));
             }
             3..5 => {
@@ -79,17 +77,17 @@ impl World {
                     .iter()
                     .map(|(name, pod)| format!("{name}@{}", pod.uid))
                     .collect();
-                self.report.fault("order: restart");
+                self.report.fault(FaultKind::RestartRequest);
                 self.annotate(names::ANNOTATION_RESTART, &pods.join(","));
             }
             5..7 => {
                 let Some(pod) = self.some_pod() else { return };
-                self.report.fault("order: fence");
+                self.report.fault(FaultKind::FenceRequest);
                 self.annotate(names::ANNOTATION_FENCE, &pod);
             }
             7..8 => self.withdraw(names::ANNOTATION_FENCE),
             8 => {
-                self.report.fault("order: pause");
+                self.report.fault(FaultKind::PauseRequest);
                 self.annotate(names::ANNOTATION_PAUSED, "true");
             }
             9 => self.withdraw(names::ANNOTATION_PAUSED),
@@ -98,15 +96,15 @@ impl World {
     }
 
     /// Sets `spec.hibernated`.
-    pub(crate) fn sleeps(&mut self, sleeps: bool) {
-        if self.api.objects.cluster.spec.hibernated == sleeps {
+    pub(crate) fn set_hibernated(&mut self, hibernated: bool) {
+        if self.api.objects.cluster.spec.hibernated == hibernated {
             return;
         }
-        if sleeps {
-            self.report.fault("order: hibernate");
+        if hibernated {
+            self.report.fault(FaultKind::HibernateRequest);
         }
-        self.note(|| format!("admin: hibernated {sleeps}"));
-        self.change_spec(|spec| spec.hibernated = sleeps);
+        self.note(|| format!("admin: hibernated {hibernated}"));
+        self.change_spec(|spec| spec.hibernated = hibernated);
     }
 
     fn change_spec(&mut self, change: impl FnOnce(&mut StandbyClusterSpec)) {
@@ -131,40 +129,40 @@ impl World {
     }
 
     fn scale(&mut self) {
-        let is = self.wanted();
+        let current = self.wanted();
         // A single instance has different durability guarantees, so it is never scaled.
-        if is < 2 {
+        if current < 2 {
             return;
         }
         let to = if self.rng.permille(500) {
-            is + 1
+            current + 1
         } else {
-            is - 1
+            current - 1
         };
         let to = to.clamp(2, 5);
-        if to == is {
+        if to == current {
             return;
         }
-        self.report.fault(if to > is {
-            "order: scale up"
+        self.report.fault(if to > current {
+            FaultKind::ScaleUp
         } else {
-            "order: scale down"
+            FaultKind::ScaleDown
         });
-        self.note(|| format!("admin: instances {is} to {to}"));
+        self.note(|| format!("admin: instances {current} to {to}"));
         let to = i32::try_from(to).expect("small");
         self.change_spec(|spec| spec.instances = to);
     }
 
     /// Undoes everything that keeps the cluster from healing: fencing, pausing and hibernation.
-    pub fn people_relent(&mut self) {
+    pub fn withdraw_blocking_requests(&mut self) {
         self.withdraw(names::ANNOTATION_FENCE);
         self.withdraw(names::ANNOTATION_PAUSED);
-        self.sleeps(false);
+        self.set_hibernated(false);
     }
 
     pub(crate) fn withdraw(&mut self, name: &str) {
-        let there = self.api.objects.cluster.metadata.annotations.as_ref();
-        if !there.is_some_and(|all| all.contains_key(name)) {
+        let annotations = self.api.objects.cluster.metadata.annotations.as_ref();
+        if !annotations.is_some_and(|all| all.contains_key(name)) {
             return;
         }
         self.note(|| format!("admin: remove {name}"));
@@ -176,7 +174,7 @@ impl World {
     }
 
     /// Deletes the `StandbyCluster`.
-    pub fn people_delete_the_cluster(&mut self) {
+    pub fn delete_cluster(&mut self) {
         self.note(|| "admin: delete the cluster".into());
         let cluster = Rc::make_mut(&mut self.api.objects.cluster);
         let now = jiff::Timestamp::from_second(1_700_000_000).expect("valid timestamp");
@@ -184,35 +182,35 @@ impl World {
         self.objects_changed();
     }
 
-    fn consent_to_recovery(&mut self) {
+    fn approve_recovery(&mut self) {
         let adopted = self
             .running()
             .filter_map(|(_, process)| process.replica.view());
         let Some(epoch) = adopted.map(|view| view.epoch.0).max() else {
             return;
         };
-        let consent = serde_json::json!({
-            "cluster": "apps/db", "epoch": epoch, "by": "people", "why": "a volume is permanently lost",
+        let approval = serde_json::json!({
+            "cluster": "apps/db", "epoch": epoch, "by": "admin", "why": "a volume is permanently lost",
         });
-        self.report.fault("order: accept recovery");
-        self.annotate(names::ANNOTATION_ACCEPT_RECOVERY, &consent.to_string());
+        self.report.fault(FaultKind::RecoveryApproval);
+        self.annotate(names::ANNOTATION_ACCEPT_RECOVERY, &approval.to_string());
     }
 
-    fn order_promotion(&mut self) {
+    fn request_promotion(&mut self) {
         let Some(view) = self.api.newest().cloned() else {
             return;
         };
-        let able: Vec<String> = self
+        let candidates: Vec<String> = self
             .running()
             .filter(|(_, process)| view.complete.contains(&process.node))
             .map(|(_, process)| process.node.name.clone())
             .collect();
-        if able.is_empty() {
+        if candidates.is_empty() {
             return;
         }
-        let node = &able[self.rng.index(able.len())];
-        let order = format!("{node}@{}", view.epoch);
-        self.annotate(names::ANNOTATION_PROMOTE, &order);
+        let node = &candidates[self.rng.index(candidates.len())];
+        let request = format!("{node}@{}", view.epoch);
+        self.annotate(names::ANNOTATION_PROMOTE, &request);
     }
 
     /// Sets an annotation on the `StandbyCluster`.
@@ -225,8 +223,8 @@ impl World {
     }
 
     /// Deletes a pod gracefully.
-    pub fn people_delete_pod(&mut self, name: &str, uid: &str) {
-        let ask = crate::api::Ask::DeletePod(name.to_owned(), uid.to_owned(), false);
-        self.by_hand(ask);
+    pub fn admin_deletes_pod(&mut self, name: &str, uid: &str) {
+        let request = crate::api::ApiRequest::DeletePod(name.to_owned(), uid.to_owned(), false);
+        self.apply_as_admin(request);
     }
 }

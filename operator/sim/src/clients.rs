@@ -6,29 +6,30 @@ use bytes::Bytes;
 use standby_etcd::pb::etcdserverpb::RangeResponse;
 use standby_etcd::state::Outcome;
 
-use crate::scenarios::stays;
-use crate::history::Told;
+use crate::history::Check;
+use crate::invariants::Invariant;
+use crate::scenarios::keeps_connection;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 /// Number of distinct keys that clients use.
 pub const KEYS: usize = 6;
 /// How long a client waits for a response.
-const PATIENCE: Time = 5 * SECOND;
+const REQUEST_TIMEOUT: Time = 5 * SECOND;
 /// Delay before a client reconnects.
-const RECONNECT: Time = 150 * MS;
+const RECONNECT_DELAY: Time = 150 * MS;
 
 /// Identifies a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct RequestId {
     pub client: usize,
     /// Unique across all clients.
     pub op: u64,
 }
 
-impl Asker {
+impl RequestId {
     /// Marks an entry that the node proposes itself, for which no client waits.
-    pub const NOBODY: Self = Self {
+    pub const INTERNAL: Self = Self {
         client: usize::MAX,
         op: 0,
     };
@@ -36,7 +37,7 @@ impl Asker {
 
 /// An etcd operation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub enum Operation {
     Put {
         key: Bytes,
         /// Unique, so that the write can be recognized in the log.
@@ -47,10 +48,10 @@ pub enum What {
     Delete {
         key: Bytes,
     },
-    /// A transaction that writes the key if its mod revision is `was`, and otherwise reads it.
+    /// A transaction that writes the key if its mod revision is `mod_revision`, and otherwise reads it.
     Swap {
         key: Bytes,
-        was: i64,
+        mod_revision: i64,
         /// Unique, so that the write can be recognized in the log.
         value: u64,
     },
@@ -80,13 +81,13 @@ pub enum What {
 
 #[derive(Clone, Debug)]
 pub struct Request {
-    pub asker: Asker,
-    pub what: What,
+    pub request_id: RequestId,
+    pub operation: Operation,
 }
 
 /// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum RequestError {
     /// The node is not the primary. The request had no effect.
     NotPrimary,
     /// The request was refused for another reason and had no effect.
@@ -103,13 +104,13 @@ pub enum Reply {
     Range(RangeResponse),
     /// The lease's new TTL in seconds, or 0 if it no longer exists.
     Renewed(i64),
-    Failed(Failure),
+    Failed(RequestError),
 }
 
 /// A reply in transit to a client.
 #[derive(Clone, Debug)]
-pub struct Answer {
-    pub asker: Asker,
+pub struct ClientResponse {
+    pub request_id: RequestId,
     pub from: ProcRef,
     pub reply: Reply,
 }
@@ -117,7 +118,7 @@ pub struct Answer {
 #[derive(Clone, Debug)]
 struct Pending {
     op: u64,
-    what: What,
+    operation: Operation,
     invoked: Time,
     floor: i64,
 }
@@ -142,24 +143,22 @@ pub struct Clients {
     pub stopped: bool,
     /// The address of a deposed primary. While set, half of the clients keep their connection and
     /// only read. The others reconnect for every request and avoid this address.
-    pub parted: Option<u32>,
+    pub deposed_primary: Option<u32>,
 }
 
 impl Clients {
-    #[must_use]
     pub fn new(count: usize) -> Self {
         Self {
             all: vec![Client::default(); count],
             next_op: 0,
             service: None,
             stopped: false,
-            parted: None,
+            deposed_primary: None,
         }
     }
 }
 
 /// The key with index `at`.
-#[must_use]
 pub fn key(at: usize) -> Bytes {
     Bytes::from(format!("k{at}"))
 }
@@ -170,21 +169,24 @@ fn key_number(key: &Bytes) -> usize {
 
 impl World {
     /// Sends the client's next request, or connects it first.
-    pub(crate) fn client_acts(&mut self, which: usize) {
+    pub(crate) fn client_step(&mut self, which: usize) {
         if self.clients.stopped || self.clients.all[which].pending.is_some() {
             return;
         }
         let connected = self.clients.all[which].connected;
         let Some(to) = connected.filter(|proc| self.proc(*proc).is_some()) else {
-            return self.client_connects(which);
+            return self.connect_client(which);
         };
-        let what = self.draw_question(which);
-        self.ask(which, to, what);
+        let operation = self.draw_operation(which);
+        self.send_request(which, to, operation);
     }
 
-    fn client_connects(&mut self, which: usize) {
+    fn connect_client(&mut self, which: usize) {
         let site = self.client_site();
-        let avoided = self.clients.parted.filter(|_| !stays(which));
+        let avoided = self
+            .clients
+            .deposed_primary
+            .filter(|_| !keeps_connection(which));
         let service = self.clients.service.filter(|ip| Some(*ip) != avoided);
         let found = service.and_then(|ip| {
             let proc = self.running().find(|(_, process)| process.ip == ip);
@@ -195,15 +197,15 @@ impl World {
         let after = match (reached, avoided) {
             (Some(_), _) => MS,
             (None, Some(_)) => 5 * MS,
-            (None, None) => RECONNECT + self.rng.below(RECONNECT),
+            (None, None) => RECONNECT_DELAY + self.rng.below(RECONNECT_DELAY),
         };
         self.schedule(after, Event::Client(which));
     }
 
-    fn draw_question(&mut self, which: usize) -> What {
+    fn draw_operation(&mut self, which: usize) -> Operation {
         let at = self.rng.index(KEYS);
-        if self.clients.parted.is_some() && stays(which) {
-            return What::Range {
+        if self.clients.deposed_primary.is_some() && keeps_connection(which) {
+            return Operation::Range {
                 key: key(at),
                 end: Bytes::new(),
                 serializable: false,
@@ -213,44 +215,44 @@ impl World {
         let client = &self.clients.all[which];
         let (lease, known) = (client.lease, client.known[at]);
         match self.rng.below(100) {
-            0..34 => What::Put {
+            0..34 => Operation::Put {
                 key: key(at),
                 value,
                 lease: 0,
             },
-            34..46 => What::Swap {
+            34..46 => Operation::Swap {
                 key: key(at),
-                was: known,
+                mod_revision: known,
                 value,
             },
-            46..50 => What::Delete { key: key(at) },
-            50..80 => What::Range {
+            46..50 => Operation::Delete { key: key(at) },
+            50..80 => Operation::Range {
                 key: key(at),
                 end: Bytes::new(),
                 serializable: false,
             },
-            80..88 => What::Range {
+            80..88 => Operation::Range {
                 key: key(0),
                 end: Bytes::from_static(b"l"),
                 serializable: self.rng.permille(300),
             },
             88..97 => match lease {
-                None => What::Grant {
+                None => Operation::Grant {
                     id: i64::try_from(value).expect("small"),
                     ttl: i64::try_from(self.rng.between(2, 8)).expect("small"),
                 },
-                Some((id, _)) if self.rng.permille(100) => What::Revoke { id },
-                Some((id, _)) if self.rng.permille(300) => What::Put {
+                Some((id, _)) if self.rng.permille(100) => Operation::Revoke { id },
+                Some((id, _)) if self.rng.permille(300) => Operation::Put {
                     key: key(at),
                     value,
                     lease: id,
                 },
-                Some((id, _)) => What::KeepAlive { id },
+                Some((id, _)) => Operation::KeepAlive { id },
             },
-            97 => What::Compact {
+            97 => Operation::Compact {
                 revision: (self.history.floor - 200).max(1),
             },
-            _ => What::Put {
+            _ => Operation::Put {
                 key: key(at),
                 value,
                 lease: lease.map_or(0, |(id, _)| id),
@@ -258,17 +260,17 @@ impl World {
         }
     }
 
-    fn ask(&mut self, which: usize, to: ProcRef, what: What) {
+    fn send_request(&mut self, which: usize, to: ProcRef, operation: Operation) {
         self.clients.next_op += 1;
         let op = self.clients.next_op;
         let floor = self.history.floor;
         self.history.invoked(op, floor);
-        self.report.asked += 1;
-        let asker = Asker { client: which, op };
+        self.report.requests += 1;
+        let request_id = RequestId { client: which, op };
         // Serializable reads go to a random node.
         let serializable = matches!(
-            what,
-            What::Range {
+            operation,
+            Operation::Range {
                 serializable: true,
                 ..
             }
@@ -280,21 +282,24 @@ impl World {
         };
         self.clients.all[which].pending = Some(Pending {
             op,
-            what: what.clone(),
+            operation: operation.clone(),
             invoked: self.now,
             floor,
         });
-        self.schedule(PATIENCE, Event::GivesUp(which, op));
+        self.schedule(REQUEST_TIMEOUT, Event::ClientTimeout(which, op));
         let site = self.client_site();
         let Some(host) = self.proc(to).map(|process| process.host) else {
             return;
         };
-        if self.net.cuts(site, host) {
+        if self.net.is_blocked(site, host) {
             return;
         }
         let after = self.net.latency(site, host, &mut self.rng);
-        let request = Request { asker, what };
-        self.schedule(after, Event::Asked(to, Box::new(request)));
+        let request = Request {
+            request_id,
+            operation,
+        };
+        self.schedule(after, Event::ClientRequest(to, Box::new(request)));
     }
 
     /// A random running node.
@@ -304,31 +309,35 @@ impl World {
     }
 
     /// Sends a node's reply to the client.
-    pub fn answer(&mut self, from: ProcRef, asker: Asker, reply: Reply) {
-        if asker == Asker::NOBODY {
+    pub fn respond(&mut self, from: ProcRef, request_id: RequestId, reply: Reply) {
+        if request_id == RequestId::INTERNAL {
             return;
         }
         let site = self.client_site();
         let Some(host) = self.proc(from).map(|process| process.host) else {
             return;
         };
-        if self.net.cuts(host, site) {
+        if self.net.is_blocked(host, site) {
             return;
         }
         let after = self.net.latency(host, site, &mut self.rng);
-        let answer = Answer { asker, from, reply };
-        self.schedule(after, Event::Answered(Box::new(answer)));
+        let response = ClientResponse {
+            request_id,
+            from,
+            reply,
+        };
+        self.schedule(after, Event::ClientResponse(Box::new(response)));
     }
 
     /// Fails a request with a connection reset, because the process that received it is gone.
-    pub fn reset(&mut self, from: ProcRef, asker: Asker) {
-        let answer = Answer {
-            asker,
+    pub fn reset(&mut self, from: ProcRef, request_id: RequestId) {
+        let response = ClientResponse {
+            request_id,
             from,
-            reply: Reply::Failed(Failure::Unknown),
+            reply: Reply::Failed(RequestError::Unknown),
         };
         let after = self.rng.between(MS, 5 * MS);
-        self.schedule(after, Event::Answered(Box::new(answer)));
+        self.schedule(after, Event::ClientResponse(Box::new(response)));
     }
 
     /// Resets all client connections to `proc`.
@@ -340,18 +349,13 @@ impl World {
             }
             client.connected = None;
             if let Some(op) = client.pending.as_ref().map(|pending| pending.op) {
-                self.reset(proc, Asker { client: which, op });
+                self.reset(proc, RequestId { client: which, op });
             }
         }
     }
 
-    /// A node leads no more, and closes its clients' connections.
-    pub fn clients_cut_off(&mut self, proc: ProcRef) {
-        self.reset_clients(proc);
-    }
-
     /// Abandons request `op` if it is still pending.
-    pub(crate) fn client_gives_up(&mut self, which: usize, op: u64) {
+    pub(crate) fn on_client_timeout(&mut self, which: usize, op: u64) {
         let client = &mut self.clients.all[which];
         if client
             .pending
@@ -363,57 +367,57 @@ impl World {
         client.pending = None;
         client.connected = None;
         client.lease = None;
-        self.report.gave_up += 1;
-        self.schedule(RECONNECT, Event::Client(which));
+        self.report.timed_out += 1;
+        self.schedule(RECONNECT_DELAY, Event::Client(which));
     }
 
     /// Delivers a reply to its client.
-    pub(crate) fn answered(&mut self, answer: &Answer) {
-        let which = answer.asker.client;
+    pub(crate) fn on_client_response(&mut self, response: &ClientResponse) {
+        let which = response.request_id.client;
         let client = &mut self.clients.all[which];
         let op = client.pending.as_ref().map(|pending| pending.op);
-        if op != Some(answer.asker.op) {
+        if op != Some(response.request_id.op) {
             return;
         }
         let pending = client.pending.take().expect("checked above");
         let mut after = self
             .rng
-            .between(self.profile.think / 4, self.profile.think * 2);
-        if self.clients.parted.is_some() {
+            .between(self.profile.think_time / 4, self.profile.think_time * 2);
+        if self.clients.deposed_primary.is_some() {
             after = self.rng.between(MS, 8 * MS);
-            if !stays(which) {
+            if !keeps_connection(which) {
                 self.clients.all[which].connected = None;
             }
         }
-        if let Reply::Failed(failure) = answer.reply {
+        if let Reply::Failed(failure) = response.reply {
             self.clients.all[which].connected = None;
-            if failure == Failure::Unknown {
+            if failure == RequestError::Unknown {
                 self.clients.all[which].lease = None;
             }
             self.report.refused += 1;
-            self.schedule(RECONNECT, Event::Client(which));
+            self.schedule(RECONNECT_DELAY, Event::Client(which));
             return;
         }
         self.schedule(after, Event::Client(which));
-        self.take_in(which, &pending, &answer.reply);
+        self.check_reply(which, &pending, &response.reply);
     }
 
-    fn take_in(&mut self, which: usize, pending: &Pending, reply: &Reply) {
+    fn check_reply(&mut self, which: usize, pending: &Pending, reply: &Reply) {
         self.report.answered += 1;
-        let tolerant = self.profile.wild_clocks;
-        let told = match reply {
+        let tolerant = self.profile.excessive_drift;
+        let check = match reply {
             Reply::Written(outcome) => {
                 self.report.acknowledged += 1;
-                self.note_written(which, pending, outcome);
+                self.track_write(which, pending, outcome);
                 self.history.written(pending.op, pending.floor, outcome)
             }
             Reply::Range(response) => {
                 self.report.reads += 1;
-                if let What::Range {
+                if let Operation::Range {
                     key,
                     end,
                     serializable,
-                } = &pending.what
+                } = &pending.operation
                 {
                     let floor = if *serializable { 0 } else { pending.floor };
                     if end.is_empty() {
@@ -422,46 +426,48 @@ impl World {
                     }
                     self.history.read(key, end, floor, *serializable, response)
                 } else {
-                    Told::Fine
+                    Check::Valid
                 }
             }
             Reply::Renewed(ttl) => {
-                if let What::KeepAlive { id } = pending.what {
+                if let Operation::KeepAlive { id } = pending.operation {
                     if *ttl == 0 {
                         self.clients.all[which].lease = None;
                     } else {
                         self.history.renewed(id, pending.invoked, *ttl);
                     }
                 }
-                Told::Fine
+                Check::Valid
             }
-            Reply::Failed(_) => Told::Fine,
+            Reply::Failed(_) => Check::Valid,
         };
-        match told {
-            Told::Fine => {}
+        match check {
+            Check::Valid => {}
             // Read leases are only safe while clock drift stays within the documented bound.
-            Told::Stale(_) if tolerant => self.report.stale_with_wild_clocks += 1,
-            Told::Stale(what) => {
-                let text = format!("stale response to client {which}: {what} ({pending:?})");
-                self.broken("V5", text);
+            Check::Stale(_) if tolerant => self.report.stale_with_excessive_drift += 1,
+            Check::Stale(problem) => {
+                let text = format!("stale response to client {which}: {problem} ({pending:?})");
+                self.violated(Invariant::NoStaleResponses, text);
             }
-            Told::Wrong(what) => {
-                let text = format!("client {which}: {what} ({pending:?})");
-                self.broken("linearizable", text);
+            Check::Incorrect(problem) => {
+                let text = format!("client {which}: {problem} ({pending:?})");
+                self.violated(Invariant::ResponsesMatchModel, text);
             }
         }
     }
 
-    fn note_written(&mut self, which: usize, pending: &Pending, outcome: &Outcome) {
+    fn track_write(&mut self, which: usize, pending: &Pending, outcome: &Outcome) {
         let client = &mut self.clients.all[which];
-        match (&pending.what, outcome) {
-            (What::Grant { id, ttl }, Outcome::GrantLease(Ok(_))) => {
+        match (&pending.operation, outcome) {
+            (Operation::Grant { id, ttl }, Outcome::GrantLease(Ok(_))) => {
                 client.lease = Some((*id, *ttl));
                 self.history.renewed(*id, pending.invoked, *ttl);
             }
-            (What::Revoke { .. }, _) => client.lease = None,
-            (What::Put { lease, .. }, Outcome::Put(Err(_))) if *lease != 0 => client.lease = None,
-            (What::Put { key, .. }, Outcome::Put(Ok(response))) => {
+            (Operation::Revoke { .. }, _) => client.lease = None,
+            (Operation::Put { lease, .. }, Outcome::Put(Err(_))) if *lease != 0 => {
+                client.lease = None
+            }
+            (Operation::Put { key, .. }, Outcome::Put(Ok(response))) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 client.known[key_number(key)] = revision;
             }

@@ -22,21 +22,18 @@ pub struct Log {
 
 impl Log {
     /// The position of the last entry, or the base if there is none.
-    #[must_use]
     pub fn last(&self) -> Position {
         self.entries
             .back()
             .map_or(self.base, |entry| entry.position)
     }
 
-    #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         let at = index.0.checked_sub(self.base.index.0 + 1)?;
         self.entries.get(usize::try_from(at).ok()?)
     }
 
     /// The epoch of the entry at `index`, if the log covers it.
-    #[must_use]
     pub fn epoch_at(&self, index: Index) -> Option<Epoch> {
         if index == self.base.index {
             return Some(self.base.epoch);
@@ -70,7 +67,6 @@ impl Log {
     }
 
     /// The summary that the replication core starts from.
-    #[must_use]
     pub fn outline(&self) -> LogOutline {
         let mut epochs: Vec<(Epoch, Index)> = Vec::new();
         for entry in &self.entries {
@@ -170,16 +166,16 @@ pub struct Volume {
     pub durable: Durable,
     pub waiting: VecDeque<DiskJob>,
     /// The jobs of the sync in progress.
-    pub under_way: Vec<DiskJob>,
+    pub in_flight: Vec<DiskJob>,
     pub health: Health,
     /// The disk has no space for more entries.
     pub full: bool,
     /// The next sync fails.
-    pub fails: bool,
+    pub fail_next_sync: bool,
     /// The process crashes in the middle of the next write.
-    pub tears: bool,
+    pub crash_on_write: bool,
     /// The volume was rolled back or corrupted, and has not been discarded or repaired yet.
-    pub spoiled: bool,
+    pub lost_entries: bool,
     /// The corruption that log recovery will report at the next start.
     pub damage: Option<String>,
     /// Permanently lost.
@@ -192,18 +188,17 @@ pub struct Volume {
 
 impl Volume {
     /// An empty volume.
-    #[must_use]
     pub fn new(node: NodeId, host: Option<usize>) -> Self {
         Self {
             node,
             durable: Durable::default(),
             waiting: VecDeque::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             health: Health::Good,
             full: false,
-            fails: false,
-            tears: false,
-            spoiled: false,
+            fail_next_sync: false,
+            crash_on_write: false,
+            lost_entries: false,
             damage: None,
             gone: false,
             host,
@@ -215,7 +210,7 @@ impl Volume {
     /// case real log recovery would find the last valid entry by its checksum.
     pub fn crash(&mut self, rng: &mut Rng) -> bool {
         self.waiting.clear();
-        let jobs = std::mem::take(&mut self.under_way);
+        let jobs = std::mem::take(&mut self.in_flight);
         let keep = rng.index(jobs.len() + 1);
         for (at, job) in jobs.into_iter().enumerate() {
             if at < keep {
@@ -235,8 +230,7 @@ impl Volume {
     }
 
     /// Whether the volume still holds everything that was synced to it.
-    #[must_use]
-    pub fn sound(&self) -> bool {
-        !self.gone && !self.spoiled
+    pub fn is_intact(&self) -> bool {
+        !self.gone && !self.lost_entries
     }
 }

@@ -10,33 +10,32 @@
 //! faults by a fixed sequence of steps. This crate is only for testing; see `docs/simulation.md`.
 
 #![forbid(unsafe_code)]
-#![allow(
-    clippy::missing_panics_doc,
-    reason = "a simulation tells of a broken rule by a panic, wherever it is found"
-)]
 
-mod scenarios;
-pub mod api;
-pub mod clients;
-pub mod disk;
-pub mod faults;
-pub mod history;
-pub mod invariants;
-pub mod kube;
-mod mutant;
-pub mod net;
-pub mod operator;
 mod admin;
-pub mod profile;
-pub mod queue;
-pub mod report;
-pub mod rng;
+mod api;
+mod clients;
+mod disk;
+mod failure;
+mod faults;
+mod history;
+mod invariants;
+mod kube;
+mod mutant;
+mod net;
+mod operator;
+mod profile;
+mod queue;
+mod report;
+mod rng;
 mod run;
-pub mod time;
-pub mod watchers;
-pub mod world;
+mod scenarios;
+mod time;
+mod watchers;
+mod world;
 
-pub use scenarios::Act;
+pub use failure::Failure;
+pub use invariants::Invariant;
 pub use mutant::{AnyMutant, OperatorMutant};
-pub use report::Report;
-pub use run::{Run, catches, run, run_many};
+pub use report::{Coverage, FaultKind, Report};
+pub use run::{RunOptions, run};
+pub use scenarios::Scenario;

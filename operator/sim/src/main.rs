@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use standby_system_sim::{AnyMutant, Report, Run, run_many};
+use standby_system_sim::{AnyMutant, Failure, Report, RunOptions, run};
 
 /// With the system allocator, a quarter of the run time is spent on allocation.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Interval between progress reports.
-const SAID_EVERY: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Simulates the whole system.
 #[derive(Parser)]
@@ -48,9 +48,9 @@ struct Arguments {
 struct Total {
     report: Report,
     seeds: u64,
-    failed: Vec<(u64, String)>,
-    begun: Instant,
-    said: Instant,
+    failed: Vec<Failure>,
+    started: Instant,
+    last_progress: Instant,
 }
 
 impl Total {
@@ -59,14 +59,14 @@ impl Total {
             report: Report::new(first_seed),
             seeds: 0,
             failed: Vec::new(),
-            begun: Instant::now(),
-            said: Instant::now(),
+            started: Instant::now(),
+            last_progress: Instant::now(),
         }
     }
 
     /// Writes the JSON report to `file`, or to stderr.
     fn write(&self, file: Option<&Path>) -> Result<()> {
-        let failing: Vec<u64> = self.failed.iter().map(|(seed, _)| *seed).collect();
+        let failing: Vec<u64> = self.failed.iter().map(|failure| failure.seed).collect();
         let json = self.report.json(&failing, self.seeds);
         let text = serde_json::to_string_pretty(&json).context("cannot serialize the report")?;
         let Some(path) = file else {
@@ -78,14 +78,14 @@ impl Total {
     }
 
     /// Prints progress and saves the report so far, so that an interrupted run still leaves one.
-    fn tell(&mut self, arguments: &Arguments) {
-        if self.said.elapsed() < SAID_EVERY {
+    fn report_progress(&mut self, arguments: &Arguments) {
+        if self.last_progress.elapsed() < PROGRESS_INTERVAL {
             return;
         }
-        self.said = Instant::now();
+        self.last_progress = Instant::now();
         let hours = self.report.hours();
         let left = if arguments.runs.is_none() && hours > 0.0 {
-            let seconds = self.begun.elapsed().as_secs_f64() * (arguments.hours / hours - 1.0);
+            let seconds = self.started.elapsed().as_secs_f64() * (arguments.hours / hours - 1.0);
             format!(", {:.0} minutes left", seconds.max(0.0) / 60.0)
         } else {
             String::new()
@@ -104,8 +104,8 @@ impl Total {
 }
 
 fn main() -> Result<ExitCode> {
-    let clean = run(&Arguments::parse())?;
-    Ok(if clean {
+    let passed = run_all(&Arguments::parse())?;
+    Ok(if passed {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -113,8 +113,7 @@ fn main() -> Result<ExitCode> {
 }
 
 /// Returns whether every seed passed.
-fn run(arguments: &Arguments) -> Result<bool> {
-    std::panic::set_hook(Box::new(|_| {}));
+fn run_all(arguments: &Arguments) -> Result<bool> {
     let next = AtomicU64::new(arguments.seed);
     let total = Mutex::new(Total::new(arguments.seed));
     std::thread::scope(|scope| {
@@ -123,9 +122,11 @@ fn run(arguments: &Arguments) -> Result<bool> {
         }
     });
     let mut total = total.into_inner().expect("no worker thread panicked");
-    total.failed.sort();
-    for (seed, text) in &total.failed {
-        eprintln!("seed {seed} failed:\n{text}\n");
+    total.failed.sort_by_key(|failure| failure.seed);
+    for failure in &total.failed {
+        let seed = failure.seed;
+        eprintln!("{failure}");
+        eprintln!("replay with: cargo xtask sim --seed {seed} --runs 1 --verbose\n");
     }
     total.write(arguments.json.as_deref())?;
     eprintln!(
@@ -139,9 +140,9 @@ fn run(arguments: &Arguments) -> Result<bool> {
 
 fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
     const FAILURES_MAX: usize = 20;
-    let how = Run {
+    let options = RunOptions {
         mutant: arguments.mutant,
-        act: None,
+        scenario: None,
         verbose: arguments.verbose,
     };
     loop {
@@ -152,22 +153,22 @@ fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
                 Some(runs) => seed >= arguments.seed + runs,
                 None => total.report.hours() >= arguments.hours,
             };
-            let most = if arguments.mutant.is_some() {
+            let max_failures = if arguments.mutant.is_some() {
                 1
             } else {
                 FAILURES_MAX
             };
-            if enough || total.failed.len() >= most {
+            if enough || total.failed.len() >= max_failures {
                 return;
             }
         }
-        let outcome = run_many(seed, how);
+        let outcome = run(seed, options);
         let mut total = total.lock().expect("no worker thread panicked");
         total.seeds += 1;
         match outcome {
             Ok(report) => total.report.add(&report),
-            Err(text) => total.failed.push((seed, text)),
+            Err(failure) => total.failed.push(failure),
         }
-        total.tell(arguments);
+        total.report_progress(arguments);
     }
 }

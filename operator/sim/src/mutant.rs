@@ -17,21 +17,21 @@ pub enum OperatorMutant {
     /// A node with a new volume is mistaken for the earlier node of the same name (V3, V11).
     NameIsNode,
     /// A new leader acts on the recorded view before any node has reported (V10).
-    NobodyHeardFirst,
+    NoTakeoverGrace,
     /// The new primary is notified that its predecessor has stopped, without proof (V5).
-    EndUnproven,
+    StopUnproven,
 }
 
 impl OperatorMutant {
-    pub const ALL: [Self; 4] = [
+    const ALL: [Self; 4] = [
         Self::ConnectedIsComplete,
         Self::NameIsNode,
-        Self::NobodyHeardFirst,
-        Self::EndUnproven,
+        Self::NoTakeoverGrace,
+        Self::StopUnproven,
     ];
 
     /// Alters the planner's input.
-    pub(crate) fn mislead(self, observation: &mut Observation, memory: &mut Tracker) {
+    pub(crate) fn alter_input(self, observation: &mut Observation, tracker: &mut Tracker) {
         let Some(view) = observation.view().cloned() else {
             return;
         };
@@ -51,19 +51,19 @@ impl OperatorMutant {
                     }
                 }
             }
-            Self::NobodyHeardFirst => memory.recorded_epoch = Some(view.epoch),
-            Self::EndUnproven => {}
+            Self::NoTakeoverGrace => tracker.recorded_epoch = Some(view.epoch),
+            Self::StopUnproven => {}
         }
     }
 
     /// Alters the planner's output.
-    pub(crate) fn distort(self, plan: &mut Plan) {
+    pub(crate) fn alter_output(self, plan: &mut Plan) {
         for planned in &mut plan.actions {
             if let Action::PushView {
                 previous_stopped, ..
             } = &mut planned.action
             {
-                *previous_stopped |= self == Self::EndUnproven;
+                *previous_stopped |= self == Self::StopUnproven;
             }
         }
     }
@@ -79,21 +79,55 @@ pub enum AnyMutant {
 }
 
 impl AnyMutant {
-    pub(crate) fn of_nodes(self) -> Option<Mutant> {
+    pub(crate) fn for_nodes(self) -> Option<Mutant> {
         match self {
             Self::Node(mutant) => Some(mutant),
             Self::Operator(_) => None,
         }
     }
 
-    pub(crate) fn of_operators(self) -> Option<OperatorMutant> {
+    pub(crate) fn for_operators(self) -> Option<OperatorMutant> {
         match self {
             Self::Node(_) => None,
             Self::Operator(mutant) => Some(mutant),
         }
     }
 
-    fn all() -> impl Iterator<Item = Self> {
+    /// The mutant's value for `--mutant`. These strings are released and must not change.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Node(mutant) => match mutant {
+                Mutant::AppendFromLowerEpoch => "AppendOfLowerEpoch",
+                Mutant::ServeBeforeLeaseExpiry => "ServeBeforeLeaseIsOver",
+                Mutant::AcknowledgeOnOwnDisk => "AcknowledgeOnOwnDisk",
+                Mutant::ResumeInSameEpoch => "ResumeInSameEpoch",
+                Mutant::LeadUnseenView => "LeadUnseenView",
+                Mutant::RunIgnored => "RunOverlooked",
+                Mutant::CommitInBareView => "CommitInBareView",
+                Mutant::PendingStandbyIgnored => "PromiseIgnored",
+                Mutant::CompleteWithPartialLog => "CompleteWithPartOfLog",
+                Mutant::StaleWelcomeAccepted => "AnswerToEarlierHello",
+                Mutant::GrantWhileStoring => "GrantWhileStoring",
+                Mutant::LeaseBySynchronousOnly => "LeaseBySynchronousOnly",
+                Mutant::StopProofClearsAllGrants => "ProofTakenForAll",
+                Mutant::TruncateCommitted => "CutCommitted",
+                Mutant::AcknowledgementGrantsNothing => "AcknowledgementGrantsNothing",
+                Mutant::AcknowledgedForgotten => "AcknowledgedForgotten",
+                Mutant::DamagedMayLead => "DamagedMayLead",
+                Mutant::CompleteNodeUnchecked => "CompleteTakenOnTrust",
+                Mutant::ConflictIgnored => "ConflictOverlooked",
+            },
+            Self::Operator(mutant) => match mutant {
+                OperatorMutant::ConnectedIsComplete => "ConnectedIsComplete",
+                OperatorMutant::NameIsNode => "NameIsNode",
+                OperatorMutant::NoTakeoverGrace => "NobodyHeardFirst",
+                OperatorMutant::StopUnproven => "EndUnproven",
+            },
+        }
+    }
+
+    /// Every mutant.
+    pub fn all() -> impl Iterator<Item = Self> {
         let nodes = Mutant::ALL.into_iter().map(Self::Node);
         nodes.chain(OperatorMutant::ALL.map(Self::Operator))
     }
@@ -113,10 +147,7 @@ impl From<OperatorMutant> for AnyMutant {
 
 impl fmt::Display for AnyMutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(mutant) => write!(f, "{mutant:?}"),
-            Self::Operator(mutant) => write!(f, "{mutant:?}"),
-        }
+        f.write_str(self.name())
     }
 }
 
@@ -124,9 +155,9 @@ impl FromStr for AnyMutant {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::all().find(|mutant| mutant.to_string() == name);
+        let found = Self::all().find(|mutant| mutant.name() == name);
         found.ok_or_else(|| {
-            let names: Vec<String> = Self::all().map(|mutant| mutant.to_string()).collect();
+            let names: Vec<&str> = Self::all().map(Self::name).collect();
             format!("must be one of {}", names.join(", "))
         })
     }

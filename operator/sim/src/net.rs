@@ -11,9 +11,9 @@ use crate::world::{Event, Packet, ProcRef, World};
 pub type ConnId = u64;
 
 /// How long a packet is retransmitted before the connection times out.
-const DEAD_AFTER: Time = 15 * SECOND;
+const CONNECTION_TIMEOUT: Time = 15 * SECOND;
 /// Initial retransmission backoff.
-const RETRANSMIT_FIRST: Time = 200 * MS;
+const RETRANSMIT_MIN: Time = 200 * MS;
 /// Maximum retransmission backoff.
 const RETRANSMIT_MAX: Time = 3 * SECOND;
 
@@ -49,14 +49,14 @@ pub struct Conn {
 #[derive(Debug)]
 pub struct Network {
     sites: usize,
-    cut: Vec<bool>,
+    blocked_links: Vec<bool>,
     loss: Vec<u16>,
     slow: Vec<Time>,
     /// Sites below this index are hosts. Packets between two hosts take at least `distance`.
     hosts: usize,
     distance: Time,
     /// Sites without power, which neither send nor receive.
-    pub dark: Vec<bool>,
+    pub powered_off: Vec<bool>,
     /// Connections that are open, or not yet known to be dead.
     pub conns: BTreeMap<ConnId, Conn>,
     next: ConnId,
@@ -64,17 +64,16 @@ pub struct Network {
 
 impl Network {
     /// A fully connected network of `hosts` hosts, the API server and the clients.
-    #[must_use]
     pub fn new(hosts: usize, distance: Time) -> Self {
         let sites = hosts + 2;
         Self {
             hosts,
             distance,
             sites,
-            cut: vec![false; sites * sites],
+            blocked_links: vec![false; sites * sites],
             loss: vec![0; sites * sites],
             slow: vec![0; sites * sites],
-            dark: vec![false; sites],
+            powered_off: vec![false; sites],
             conns: BTreeMap::new(),
             next: 0,
         }
@@ -85,21 +84,21 @@ impl Network {
     }
 
     /// Whether packets from `from` to `to` are dropped. A site with power always reaches itself.
-    #[must_use]
-    pub fn cuts(&self, from: usize, to: usize) -> bool {
-        self.dark[from] || self.dark[to] || (from != to && self.cut[self.at(from, to)])
+    pub fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.powered_off[from]
+            || self.powered_off[to]
+            || (from != to && self.blocked_links[self.at(from, to)])
     }
 
     /// Whether packets pass in both directions.
-    #[must_use]
     pub fn reaches(&self, one: usize, other: usize) -> bool {
-        !self.cuts(one, other) && !self.cuts(other, one)
+        !self.is_blocked(one, other) && !self.is_blocked(other, one)
     }
 
     /// Blocks or unblocks one direction of a link.
-    pub fn set_cut(&mut self, from: usize, to: usize, cut: bool) {
+    pub fn set_blocked(&mut self, from: usize, to: usize, blocked_links: bool) {
         let at = self.at(from, to);
-        self.cut[at] = cut;
+        self.blocked_links[at] = blocked_links;
     }
 
     /// Sets the packet loss rate in one direction.
@@ -116,7 +115,7 @@ impl Network {
 
     /// Clears all link faults.
     pub fn heal(&mut self) {
-        self.cut.fill(false);
+        self.blocked_links.fill(false);
         self.loss.fill(0);
         self.slow.fill(0);
     }
@@ -169,7 +168,7 @@ impl World {
             sites,
             arrives: [self.now; 2],
             held: [VecDeque::new(), VecDeque::new()],
-            pause: [RETRANSMIT_FIRST; 2],
+            pause: [RETRANSMIT_MIN; 2],
             blocked: [None; 2],
             closed: [false; 2],
             refused: false,
@@ -198,16 +197,16 @@ impl World {
             return;
         };
         let (from, to) = (conn.sites[side], conn.sites[1 - side]);
-        let lost = self.net.cuts(from, to) || self.net.loses(from, to, &mut self.rng);
+        let lost = self.net.is_blocked(from, to) || self.net.loses(from, to, &mut self.rng);
         if lost {
-            self.hold_back(id, side);
+            self.schedule_retransmit(id, side);
             return;
         }
         loop {
             let latency = self.net.latency(from, to, &mut self.rng);
             let conn = self.net.conns.get_mut(&id).expect("looked up above");
             conn.blocked[side] = None;
-            conn.pause[side] = RETRANSMIT_FIRST;
+            conn.pause[side] = RETRANSMIT_MIN;
             let Some(packet) = conn.held[side].pop_front() else {
                 return;
             };
@@ -222,7 +221,7 @@ impl World {
         }
     }
 
-    fn hold_back(&mut self, id: ConnId, side: usize) {
+    fn schedule_retransmit(&mut self, id: ConnId, side: usize) {
         let now = self.now;
         let conn = self
             .net
@@ -232,7 +231,7 @@ impl World {
         let since = *conn.blocked[side].get_or_insert(now);
         let pause = conn.pause[side];
         conn.pause[side] = (pause * 2).min(RETRANSMIT_MAX);
-        if now >= since + DEAD_AFTER {
+        if now >= since + CONNECTION_TIMEOUT {
             self.abandon(id);
             return;
         }
@@ -240,12 +239,12 @@ impl World {
     }
 
     pub fn retransmit(&mut self, id: ConnId, side: usize) {
-        let waits = self
+        let is_waiting = self
             .net
             .conns
             .get(&id)
             .is_some_and(|conn| conn.blocked[side].is_some());
-        if waits {
+        if is_waiting {
             self.transmit(id, side);
         }
     }
@@ -265,7 +264,7 @@ impl World {
 
     /// Closes one side of a connection. Packets that it has already sent still arrive.
     pub fn close(&mut self, id: ConnId, side: usize) {
-        self.send(id, side, Packet::End);
+        self.send(id, side, Packet::Fin);
         if let Some(conn) = self.net.conns.get_mut(&id) {
             conn.closed[side] = true;
         }
@@ -279,13 +278,13 @@ impl World {
 
     /// Closes all connections of an exited process, as its host's kernel does.
     pub fn close_all_of(&mut self, end: End) {
-        let mut mine = Vec::new();
+        let mut owned = Vec::new();
         for (id, conn) in &self.net.conns {
             if let Some(side) = conn.ends.iter().position(|known| *known == end) {
-                mine.push((*id, side));
+                owned.push((*id, side));
             }
         }
-        for (id, side) in mine {
+        for (id, side) in owned {
             self.close(id, side);
         }
     }
@@ -296,22 +295,22 @@ impl World {
             return;
         };
         let (to, sites) = (conn.ends[1 - side], conn.sites);
-        let deaf = conn.closed[1 - side];
-        if self.site_of(to).is_none() || deaf {
+        let receiver_closed = conn.closed[1 - side];
+        if self.site_of(to).is_none() || receiver_closed {
             // A reachable host responds with a connection reset.
-            if !self.net.cuts(sites[1 - side], sites[side]) {
+            if !self.net.is_blocked(sites[1 - side], sites[side]) {
                 self.refuse(id, side);
             }
             return;
         }
-        if matches!(packet, Packet::End) {
+        if matches!(packet, Packet::Fin) {
             self.net.conns.remove(&id);
-            self.closed(id, to);
+            self.on_closed(id, to);
             return;
         }
         match to {
-            End::Node(proc) => self.node_hears(proc, id, packet),
-            End::Operator { which, .. } => self.operator_hears(which, id, packet),
+            End::Node(proc) => self.on_node_packet(proc, id, packet),
+            End::Operator { which, .. } => self.on_operator_packet(which, id, packet),
         }
     }
 
@@ -337,7 +336,7 @@ impl World {
     }
 
     /// Notifies `end` that its connection is closed.
-    pub fn closed(&mut self, id: ConnId, end: End) {
+    pub fn on_closed(&mut self, id: ConnId, end: End) {
         let refused = self.net.conns.get(&id).is_some_and(|conn| {
             let side = conn.ends.iter().position(|known| *known == end);
             conn.refused && side.is_some_and(|side| !conn.closed[side])

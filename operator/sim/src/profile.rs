@@ -5,10 +5,7 @@ use crate::time::{MS, SECOND, Time};
 
 /// Parameters drawn from the seed at the start of a run.
 #[derive(Clone, Debug)]
-#[allow(
-    clippy::struct_excessive_bools,
-    reason = "independent parameters"
-)]
+#[allow(clippy::struct_excessive_bools, reason = "independent parameters")]
 pub struct Profile {
     /// The UID of the `StandbyCluster`.
     pub cluster_id: String,
@@ -19,7 +16,7 @@ pub struct Profile {
     pub zones: usize,
     pub clients: usize,
     /// Scales the delay between a client's requests.
-    pub think: Time,
+    pub think_time: Time,
     /// `durability: Available`.
     pub available: bool,
     /// `failover.mode: Manual`.
@@ -29,35 +26,34 @@ pub struct Profile {
     /// Maximum fsync latency of a healthy disk.
     pub sync: Time,
     /// Number of log entries retained for followers.
-    pub log_kept: u64,
+    pub retained_entries: u64,
     /// Maximum restart backoff of a crashing container.
-    pub back_off: Time,
+    pub restart_backoff: Time,
     /// Maximum delay of an API server watch event.
     pub watch_lag: Time,
     /// Maximum clock drift, in parts per million.
     pub drift_ppm: u64,
     /// Clocks may drift by more than read leases tolerate. Stale reads are then possible; lost
     /// writes are not.
-    pub wild_clocks: bool,
+    pub excessive_drift: bool,
     /// Typical interval between faults.
-    pub fault_every: Time,
+    pub fault_interval: Time,
     /// The duration of each storm.
-    pub stormy: Time,
+    pub storm_duration: Time,
     /// Per mille chance that the administrator makes a request on each visit during a storm.
-    pub people: u64,
+    pub admin_permille: u64,
     /// The cluster is created with `hibernated: true`.
-    pub sleeps_first: bool,
+    pub starts_hibernated: bool,
     /// Faults are injected while the first view is being recorded.
-    pub disturbed_beginning: bool,
+    pub faults_during_bootstrap: bool,
     /// Minimum latency between two hosts; zero in most runs.
     pub distance: Time,
 }
 
 impl Profile {
     /// The maximum drift of any clock in this run, in parts per million.
-    #[must_use]
-    pub fn most_drift_ppm(&self) -> u64 {
-        if self.wild_clocks {
+    pub fn max_drift_ppm(&self) -> u64 {
+        if self.excessive_drift {
             250_000
         } else {
             self.drift_ppm
@@ -65,7 +61,6 @@ impl Profile {
     }
 
     /// Draws the profile for `seed`.
-    #[must_use]
     pub fn draw(seed: u64, rng: &mut Rng) -> Self {
         let instances = match rng.below(10) {
             0 => 1,
@@ -84,15 +79,15 @@ impl Profile {
             hosts,
             zones: rng.index(hosts.min(3)) + 1,
             clients: rng.index(4) + 2,
-            think: rng.between(40 * MS, 800 * MS),
+            think_time: rng.between(40 * MS, 800 * MS),
             available: single || rng.permille(250),
             manual: rng.permille(120),
             local_volumes: rng.permille(500),
             sync: rng.between(400, 3 * MS),
-            log_kept: *[20, 100, 1_000, 10_000]
+            retained_entries: *[20, 100, 1_000, 10_000]
                 .get(rng.index(4))
                 .expect("index is in range"),
-            back_off: *[SECOND, 5 * SECOND, 20 * SECOND]
+            restart_backoff: *[SECOND, 5 * SECOND, 20 * SECOND]
                 .get(rng.index(3))
                 .expect("index is in range"),
             watch_lag: *[20 * MS, 100 * MS, 2 * SECOND]
@@ -101,12 +96,12 @@ impl Profile {
             drift_ppm: *[200, 5_000, 40_000]
                 .get(rng.index(3))
                 .expect("index is in range"),
-            wild_clocks: rng.permille(60),
-            fault_every: rng.between(SECOND, 20 * SECOND),
-            stormy: rng.between(30 * SECOND, 150 * SECOND),
-            people: rng.below(120),
-            sleeps_first: rng.permille(40),
-            disturbed_beginning: rng.permille(150),
+            excessive_drift: rng.permille(60),
+            fault_interval: rng.between(SECOND, 20 * SECOND),
+            storm_duration: rng.between(30 * SECOND, 150 * SECOND),
+            admin_permille: rng.below(120),
+            starts_hibernated: rng.permille(40),
+            faults_during_bootstrap: rng.permille(150),
             distance: if rng.permille(80) {
                 rng.between(5 * MS, 130 * MS)
             } else {

@@ -67,7 +67,6 @@ impl<E> Queue<E> {
     }
 
     /// The time of the next event.
-    #[must_use]
     pub fn next_at(&self) -> Option<u64> {
         self.heap.peek().map(|Reverse(key)| key.parts().0)
     }

@@ -6,7 +6,6 @@
 pub struct Rng(u64);
 
 impl Rng {
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 0xD1B5_4A32_D192_ED03)
     }

@@ -9,7 +9,6 @@ pub const MS: Time = 1_000;
 pub const SECOND: Time = 1_000 * MS;
 
 /// Converts to seconds for display.
-#[must_use]
 #[allow(clippy::cast_precision_loss, reason = "only for display")]
 pub fn seconds(time: Time) -> f64 {
     time as f64 / 1e6
@@ -26,14 +25,12 @@ pub struct Clock {
 
 impl Clock {
     /// The clock's reading at simulated time `now`.
-    #[must_use]
     pub fn at(self, now: Time) -> Micros {
         let gained = i64::try_from(now).expect("a run lasts only hours") * self.ppm / 1_000_000;
         Micros((now + self.base).saturating_add_signed(gained))
     }
 
     /// Simulated time from `now` until the clock reads `until`; at least one microsecond.
-    #[must_use]
     pub fn wait(self, now: Time, until: Micros) -> Time {
         let left = i128::from(until.since(self.at(now)).0);
         let real = left * 1_000_000 / (1_000_000 + i128::from(self.ppm));

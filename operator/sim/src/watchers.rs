@@ -9,11 +9,12 @@ use standby_etcd::pb::mvccpb::event::EventType;
 use standby_etcd::watch::{History as _, Item, ItemKind, WatchStream};
 
 use crate::clients::{KEYS, key};
+use crate::invariants::Invariant;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 /// The node's side of a watch.
-pub struct Served {
+pub struct ServedWatch {
     /// Index of the watcher.
     pub watcher: usize,
     pub stream_number: u64,
@@ -47,7 +48,6 @@ impl Watcher {
 }
 
 /// One watcher for all keys and one for a single key.
-#[must_use]
 pub fn watchers() -> Vec<Watcher> {
     let one = |key: Bytes, end: Bytes| Watcher {
         key,
@@ -66,7 +66,7 @@ pub fn watchers() -> Vec<Watcher> {
 impl World {
     /// Requests a progress notification, or opens a stream on a random node if there is none.
     /// Occasionally switches nodes anyway.
-    pub(crate) fn watcher_acts(&mut self, which: usize) {
+    pub(crate) fn watcher_step(&mut self, which: usize) {
         let again = self.rng.between(SECOND, 20 * SECOND);
         self.schedule(again, Event::Watcher(which));
         let at = self.watchers[which]
@@ -74,7 +74,7 @@ impl World {
             .filter(|proc| self.proc(*proc).is_some());
         let stays = at.is_some() && !self.rng.permille(100);
         if stays {
-            return self.ask_progress(which);
+            return self.request_progress(which);
         }
         let Some(to) = self.any_node() else { return };
         let (Some(host), site) = (
@@ -106,7 +106,7 @@ impl World {
         process.watches.retain(|served| served.watcher != which);
         let stream = process.hub.open();
         stream.create(&request);
-        process.watches.push(Served {
+        process.watches.push(ServedWatch {
             watcher: which,
             stream_number,
             stream,
@@ -115,7 +115,7 @@ impl World {
         self.pump_watches(to);
     }
 
-    fn ask_progress(&mut self, which: usize) {
+    fn request_progress(&mut self, which: usize) {
         let Some(to) = self.watchers[which].at else {
             return;
         };
@@ -163,7 +163,7 @@ impl World {
             if watcher.stream_number != stream_number {
                 continue;
             }
-            if self.net.cuts(host, site) {
+            if self.net.is_blocked(host, site) {
                 // The stream breaks, and the watcher will resume on another node.
                 watcher.at = None;
                 watcher.stream_number += 1;
@@ -171,28 +171,32 @@ impl World {
             }
             watcher.arrives = watcher.arrives.max(self.now + latency);
             let at = watcher.arrives;
-            self.schedule_at(at, Event::Watched(which, stream_number, Box::new(item)));
+            self.schedule_at(
+                at,
+                Event::WatchResponse(which, stream_number, Box::new(item)),
+            );
         }
     }
 
     /// Delivers a watch response.
-    pub(crate) fn watched(&mut self, which: usize, stream_number: u64, item: Item) {
+    pub(crate) fn on_watch_response(&mut self, which: usize, stream_number: u64, item: Item) {
         let watcher = self.watchers[which].clone();
         if watcher.stream_number != stream_number {
             return;
         }
         match item.kind {
             ItemKind::Created | ItemKind::Canceled => {}
-            ItemKind::Refused(why) => {
-                self.broken("watch", format!("watcher {which}: refused: {why}"))
-            }
+            ItemKind::Refused(why) => self.violated(
+                Invariant::WatchDelivery,
+                format!("watcher {which}: refused: {why}"),
+            ),
             ItemKind::Compacted(at) => {
                 if watcher.next >= self.history.model.compacted.max(2) {
                     let text = format!(
                         "watcher {which} at revision {} was canceled by a compaction at {at}",
                         watcher.next
                     );
-                    self.broken("watch", text);
+                    self.violated(Invariant::WatchDelivery, text);
                 }
                 self.report.watches_compacted += 1;
                 let watcher = &mut self.watchers[which];
@@ -201,7 +205,7 @@ impl World {
                 watcher.stream_number += 1;
                 self.schedule(MS, Event::Watcher(which));
             }
-            ItemKind::Progress => self.watcher_saw(which, &watcher, &[], item.revision),
+            ItemKind::Progress => self.check_watch_events(which, &watcher, &[], item.revision),
             ItemKind::Events(_, events) => {
                 let seen: Vec<(i64, Bytes, bool)> = events
                     .iter()
@@ -213,32 +217,32 @@ impl World {
                     .collect();
                 let last = seen.last().map_or(0, |(revision, ..)| *revision);
                 self.report.events_watched += seen.len() as u64;
-                self.watcher_saw(which, &watcher, &seen, last);
+                self.check_watch_events(which, &watcher, &seen, last);
             }
         }
     }
 
     /// Checks that `seen` is exactly what the watcher had left to see up to revision `through`.
-    fn watcher_saw(
+    fn check_watch_events(
         &mut self,
         which: usize,
         watcher: &Watcher,
         seen: &[(i64, Bytes, bool)],
         through: i64,
     ) {
-        let must: Vec<(i64, Bytes, bool)> = self
+        let expected: Vec<(i64, Bytes, bool)> = self
             .history
             .model
             .events_between(watcher.next, through)
             .filter(|(_, key, _)| watcher.covers(key))
             .cloned()
             .collect();
-        if must != seen {
+        if expected != seen {
             let text = format!(
-                "watcher {which}, revisions {} to {through}: expected {must:?}, received {seen:?}",
+                "watcher {which}, revisions {} to {through}: expected {expected:?}, received {seen:?}",
                 watcher.next
             );
-            self.broken("watch", text);
+            self.violated(Invariant::WatchDelivery, text);
         }
         let watcher = &mut self.watchers[which];
         watcher.next = watcher.next.max(through + 1);

@@ -1,102 +1,171 @@
-//! The simulation's teeth: a rule is broken on purpose in every node or operator, and some seed must notice. Those
-//! that need a moment which chance meets too rarely are left to the scripts of `node/sim`.
+//! Mutation tests on randomized runs. Each enables one deliberate bug and searches for a seed that
+//! violates the invariant which the bug breaks.
 
 use standby_core::replica::Mutant;
-use standby_system_sim::{Act, OperatorMutant, Run, catches, run};
+use standby_system_sim::{
+    AnyMutant, Failure, Invariant, OperatorMutant, RunOptions, Scenario, run,
+};
 
-#[test]
-fn an_acknowledgement_by_the_primary_alone_is_noticed() {
-    assert!(catches(Mutant::AcknowledgeOnOwnDisk, None, 5));
-}
+/// The search stops at the first hit, so a generous limit only costs time when a test fails.
+const SEEDS_MAX: u64 = 200;
 
-#[test]
-fn a_commit_with_nobody_is_noticed() {
-    assert!(catches(Mutant::CommitInBareView, None, 5));
-}
-
-#[test]
-fn a_restarted_primary_that_goes_on_is_noticed() {
-    assert!(catches(Mutant::ResumeInSameEpoch, None, 20));
-}
-
-#[test]
-fn entries_of_a_lower_epoch_are_noticed() {
-    assert!(catches(Mutant::AppendFromLowerEpoch, None, 20));
-}
-
-#[test]
-fn a_promise_that_is_not_kept_is_noticed() {
-    assert!(catches(Mutant::PendingStandbyIgnored, None, 20));
-}
-
-#[test]
-fn a_node_complete_with_a_part_is_noticed() {
-    assert!(catches(Mutant::CompleteWithPartialLog, None, 20));
-}
-
-#[test]
-fn an_answer_to_an_earlier_presentation_is_noticed() {
-    assert!(catches(Mutant::StaleWelcomeAccepted, None, 30));
-}
-
-#[test]
-fn a_damaged_node_that_leads_is_noticed() {
-    assert!(catches(Mutant::DamagedMayLead, None, 20));
-}
-
-#[test]
-fn a_cut_of_what_is_committed_is_noticed() {
-    let act = Some(Act::PrimaryPutBack);
-    assert!(catches(Mutant::TruncateCommitted, act, 20));
-}
-
-#[test]
-fn acknowledgements_that_are_forgotten_are_noticed() {
-    // One seed in some fifty meets it, and the first that does ends the search.
-    assert!(catches(Mutant::AcknowledgedForgotten, None, 300));
-}
-
-#[test]
-fn a_new_primary_that_does_not_wait_for_leases_is_noticed() {
-    let act = Some(Act::OldPrimaryLives);
-    assert!(catches(Mutant::ServeBeforeLeaseExpiry, act, 20));
-}
-
-#[test]
-fn a_node_that_is_recorded_before_it_has_everything_is_noticed() {
-    assert!(catches(OperatorMutant::ConnectedIsComplete, None, 20));
-}
-
-#[test]
-fn a_new_volume_that_is_taken_for_the_old_one_is_noticed() {
-    assert!(catches(OperatorMutant::NameIsNode, None, 20));
-}
-
-#[test]
-fn an_operator_that_trusts_a_view_that_was_put_back_is_noticed() {
-    let act = Some(Act::OlderView);
-    assert!(catches(OperatorMutant::NobodyHeardFirst, act, 40));
-}
-
-#[test]
-fn an_end_that_is_told_without_a_proof_is_noticed() {
-    let act = Some(Act::OldPrimaryLives);
-    assert!(catches(OperatorMutant::EndUnproven, act, 20));
-}
-
-/// Without a broken rule the acts end well.
-#[test]
-fn the_acts_that_notice_it_pass_with_every_rule_kept() {
-    for act in [Act::PrimaryPutBack, Act::OldPrimaryLives] {
-        for seed in 0..6 {
-            let act = Some(act);
-            let _ = run(
-                seed,
-                Run {
-                    act,
-                    ..Run::default()
-                },
-            );
+/// A bug can break several invariants, so seeds that violate another one first are skipped.
+#[track_caller]
+fn assert_violates(mutant: impl Into<AnyMutant>, scenario: Option<Scenario>, expected: Invariant) {
+    let mutant = mutant.into();
+    let options = RunOptions {
+        mutant: Some(mutant),
+        scenario,
+        verbose: false,
+    };
+    let mut others = Vec::new();
+    for seed in 0..SEEDS_MAX {
+        match run(seed, options) {
+            Err(failure) if failure.invariant == Some(expected) => {
+                println!("{mutant}: seed {seed}: {}", failure.message);
+                return;
+            }
+            Err(failure) => others.push(failure.invariant),
+            Ok(_) => {}
         }
     }
+    panic!("{mutant} did not violate {expected:?} in {SEEDS_MAX} seeds, only {others:?}");
+}
+
+#[test]
+fn detects_acknowledging_without_the_standby() {
+    assert_violates(
+        Mutant::AcknowledgeOnOwnDisk,
+        None,
+        Invariant::AcknowledgedIsDurable,
+    );
+}
+
+#[test]
+fn detects_committing_in_a_view_without_a_standby() {
+    assert_violates(
+        Mutant::CommitInBareView,
+        None,
+        Invariant::AcknowledgedIsDurable,
+    );
+}
+
+#[test]
+fn detects_resuming_as_primary_after_a_restart() {
+    assert_violates(Mutant::ResumeInSameEpoch, None, Invariant::SingleHistory);
+}
+
+#[test]
+fn detects_accepting_entries_from_a_lower_epoch() {
+    assert_violates(
+        Mutant::AppendFromLowerEpoch,
+        None,
+        Invariant::AdoptedEpochIsKept,
+    );
+}
+
+#[test]
+fn detects_ignoring_a_pending_standby() {
+    assert_violates(
+        Mutant::PendingStandbyIgnored,
+        None,
+        Invariant::CompleteNodesAreInSync,
+    );
+}
+
+#[test]
+fn detects_reporting_a_partial_log_as_complete() {
+    assert_violates(
+        Mutant::CompleteWithPartialLog,
+        None,
+        Invariant::CompleteNodesAreInSync,
+    );
+}
+
+#[test]
+fn detects_accepting_a_stale_handshake_reply() {
+    assert_violates(
+        Mutant::StaleWelcomeAccepted,
+        None,
+        Invariant::CommittedIsNeverTruncated,
+    );
+}
+
+#[test]
+fn detects_promoting_a_node_with_a_corrupt_log() {
+    assert_violates(Mutant::DamagedMayLead, None, Invariant::SingleHistory);
+}
+
+#[test]
+fn detects_truncating_committed_entries() {
+    assert_violates(
+        Mutant::TruncateCommitted,
+        Some(Scenario::PrimaryRollback),
+        Invariant::CommittedIsNeverTruncated,
+    );
+}
+
+#[test]
+fn detects_serving_before_leases_expire() {
+    assert_violates(
+        Mutant::ServeBeforeLeaseExpiry,
+        Some(Scenario::ForceDeletedPrimary),
+        Invariant::NoStaleResponses,
+    );
+}
+
+#[test]
+fn detects_recording_a_lagging_node_as_complete() {
+    assert_violates(
+        OperatorMutant::ConnectedIsComplete,
+        None,
+        Invariant::CompleteNodesAreInSync,
+    );
+}
+
+#[test]
+fn detects_mistaking_a_new_volume_for_the_old_one() {
+    assert_violates(OperatorMutant::NameIsNode, None, Invariant::SingleHistory);
+}
+
+#[test]
+fn detects_trusting_a_restored_view_after_takeover() {
+    assert_violates(
+        OperatorMutant::NoTakeoverGrace,
+        Some(Scenario::RestoredView),
+        Invariant::EpochIsNotReused,
+    );
+}
+
+#[test]
+fn detects_claiming_without_proof_that_the_primary_stopped() {
+    assert_violates(
+        OperatorMutant::StopUnproven,
+        Some(Scenario::ForceDeletedPrimary),
+        Invariant::NoStaleResponses,
+    );
+}
+
+#[test]
+fn detects_forgetting_acknowledgments() {
+    assert_violates(
+        Mutant::AcknowledgedForgotten,
+        None,
+        Invariant::RollbackIsDetected,
+    );
+}
+
+/// Random runs never draw these scenarios, so only this test runs them on the correct code.
+#[test]
+fn scenarios_pass_without_a_mutant() -> Result<(), Failure> {
+    for scenario in [Scenario::PrimaryRollback, Scenario::ForceDeletedPrimary] {
+        let options = RunOptions {
+            scenario: Some(scenario),
+            ..RunOptions::default()
+        };
+        for seed in 0..6 {
+            run(seed, options)?;
+        }
+    }
+    Ok(())
 }

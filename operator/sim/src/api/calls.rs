@@ -4,28 +4,29 @@
 use standby_api::{ConsentKind, StandbyViewSpec, view::check_change};
 use standby_core::{Micros, View};
 
-use super::{Claim, Losses, Pod, Target, ViewObject};
+use super::{Losses, Pod, Pvc, Target, ViewObject};
 use crate::invariants;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, World};
 
 /// A view to write.
 #[derive(Clone, Debug)]
-pub struct Recording {
+pub struct ViewWrite {
     pub spec: StandbyViewSpec,
     /// The approved data losses stored with the view.
     pub losses: Losses,
     /// The view completes a switchover.
-    pub planned_move: bool,
+    pub is_switchover: bool,
 }
 
 /// A request to the API server.
 #[derive(Clone, Debug)]
-pub enum Ask {
+pub enum ApiRequest {
     /// Reads the view, bypassing the cache.
     ReadView,
     /// Replaces the view at the given resourceVersion, or creates it.
-    WriteView(Option<u64>, Box<Recording>),
+    WriteView(Option<u64>, Box<ViewWrite>),
     ReadLease,
     /// Writes the Lease: expected resourceVersion, holder and duration.
     WriteLease(Option<u64>, String, Micros),
@@ -53,9 +54,9 @@ pub enum Ask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Reading the Lease, with the send time on the caller's clock.
-    Look(Micros),
+    ReadLease(Micros),
     /// Writing the Lease, with the send time on the caller's clock.
-    Elect(Micros),
+    WriteLease(Micros),
     /// Reading the view before planning.
     Prepare,
     /// Reading the view before writing it.
@@ -63,13 +64,13 @@ pub enum Purpose {
     /// Writing the view.
     Record,
     /// Reading the view after a write conflict.
-    Again,
+    Reread,
     /// Writing the read-write EndpointSlice.
-    Announce,
+    PublishEndpoint,
     /// Reading the view before deleting a PVC.
-    Spare,
+    CheckPvc,
     /// Applying a background action.
-    Work,
+    Background,
 }
 
 /// A call whose caller still waits for the response.
@@ -84,9 +85,9 @@ pub(super) struct Pending {
 }
 
 /// Per mille of calls that arrive twice, because the first response is lost and a proxy retries.
-const CALLS_TWICE: u64 = 3;
+const DUPLICATE_CALL_PERMILLE: u64 = 3;
 /// The ID of a call whose response is lost.
-const NOBODY_WAITS: u64 = 0;
+const UNANSWERED_CALL: u64 = 0;
 
 /// A call in transit to the API server.
 #[derive(Clone, Debug)]
@@ -96,7 +97,7 @@ pub struct Call {
     /// The operator process that made the call.
     pub run: u64,
     pub purpose: Purpose,
-    pub ask: Ask,
+    pub request: ApiRequest,
 }
 
 /// A response from the API server.
@@ -118,7 +119,7 @@ pub enum Response {
 
 impl World {
     /// Sends a request from operator `which` that times out after `limit`.
-    pub fn call(&mut self, which: usize, purpose: Purpose, ask: Ask, limit: Time) {
+    pub fn call(&mut self, which: usize, purpose: Purpose, request: ApiRequest, limit: Time) {
         self.api.next_call += 1;
         let id = self.api.next_call;
         let (run, host) = (self.operators[which].run, self.operators[which].host);
@@ -131,7 +132,7 @@ impl World {
         self.api.calls.insert(id, pending);
         self.schedule(limit, Event::ApiTimeout(id));
         let site = self.api_site();
-        if self.net.cuts(host, site) || self.net.loses(host, site, &mut self.rng) {
+        if self.net.is_blocked(host, site) || self.net.loses(host, site, &mut self.rng) {
             return;
         }
         let slow = self.api.slow;
@@ -141,39 +142,39 @@ impl World {
             which,
             run,
             purpose,
-            ask,
+            request,
         };
-        if self.faults.active && self.rng.permille(CALLS_TWICE) {
-            self.report.fault("call arrives twice");
+        if self.faults.active && self.rng.permille(DUPLICATE_CALL_PERMILLE) {
+            self.report.fault(FaultKind::DuplicateCall);
             self.schedule(
                 after,
-                Event::ApiArrives(NOBODY_WAITS, Box::new(call.clone())),
+                Event::ApiCall(UNANSWERED_CALL, Box::new(call.clone())),
             );
             after += self.rng.below(SECOND);
         }
-        self.schedule(after, Event::ApiArrives(id, Box::new(call)));
+        self.schedule(after, Event::ApiCall(id, Box::new(call)));
     }
 
     /// Handles a call, even if its caller has timed out.
-    pub(crate) fn api_arrives(&mut self, id: u64, call: Call) {
+    pub(crate) fn on_api_call(&mut self, id: u64, call: Call) {
         let response = if self.api.up {
-            self.execute(call.which, call.ask)
+            self.execute(call.which, call.request)
         } else if self.api.hung {
             return;
         } else {
             Response::Unavailable
         };
         let (host, site) = (self.operators[call.which].host, self.api_site());
-        if self.net.cuts(site, host) || self.net.loses(site, host, &mut self.rng) {
+        if self.net.is_blocked(site, host) || self.net.loses(site, host, &mut self.rng) {
             return;
         }
         let work = self.rng.between(MS, 6 * MS);
         let after = work + self.net.latency(site, host, &mut self.rng);
-        self.schedule(after, Event::ApiAnswers(id, Box::new(response)));
+        self.schedule(after, Event::ApiResponse(id, Box::new(response)));
     }
 
     /// Delivers a response or a timeout to the caller.
-    pub(crate) fn api_answers(&mut self, id: u64, response: Response) {
+    pub(crate) fn on_api_response(&mut self, id: u64, response: Response) {
         let Some(call) = self.api.calls.remove(&id) else {
             return;
         };
@@ -184,33 +185,35 @@ impl World {
             sent,
         } = call;
         // A restart of the API server broke the connection, so the outcome is unknown.
-        let broken = sent <= self.api.ended && self.api.ended > 0;
-        let response = if broken {
+        let connection_lost = sent <= self.api.restarted_at && self.api.restarted_at > 0;
+        let response = if connection_lost {
             Response::Unavailable
         } else {
             response
         };
         if self.operators[which].up && self.operators[which].run == run {
-            self.answered_operator(which, purpose, response);
+            self.route_api_response(which, purpose, response);
         }
     }
 
-    pub(super) fn execute(&mut self, which: usize, ask: Ask) -> Response {
-        let response = match ask {
-            Ask::ReadView => {
+    pub(super) fn execute(&mut self, which: usize, request: ApiRequest) -> Response {
+        let response = match request {
+            ApiRequest::ReadView => {
                 let object = self.api.objects.view.as_ref().map(|object| object.version);
                 return Response::View(self.api.recorded().zip(object));
             }
-            Ask::ReadLease => return Response::Lease(self.api.objects.lease.clone()),
-            Ask::WriteView(over, recording) => self.write_view(which, over, *recording),
-            Ask::WriteLease(over, holder, duration) => {
+            ApiRequest::ReadLease => return Response::Lease(self.api.objects.lease.clone()),
+            ApiRequest::WriteView(expected_version, write) => {
+                self.write_view(which, expected_version, *write)
+            }
+            ApiRequest::WriteLease(expected_version, holder, duration) => {
                 if self
                     .api
                     .objects
                     .lease
                     .as_ref()
                     .map(|(.., version)| *version)
-                    != over
+                    != expected_version
                 {
                     return Response::Conflict;
                 }
@@ -218,9 +221,13 @@ impl World {
                 self.api.objects.lease = Some((holder, duration, version));
                 return Response::Written(version);
             }
-            Ask::WriteSlice(target, over) => self.write_slice(target, over),
-            Ask::CreatePvc(..) | Ask::ExpandPvc(..) | Ask::OwnPvc(..) => self.change_claim(ask),
-            Ask::CreatePod(name, built_from) => {
+            ApiRequest::WriteSlice(target, expected_version) => {
+                self.write_slice(target, expected_version)
+            }
+            ApiRequest::CreatePvc(..) | ApiRequest::ExpandPvc(..) | ApiRequest::OwnPvc(..) => {
+                self.change_pvc(request)
+            }
+            ApiRequest::CreatePod(name, built_from) => {
                 if self.api.objects.pods.contains_key(&name) {
                     return Response::Conflict;
                 }
@@ -235,14 +242,14 @@ impl World {
                 self.schedule(after, Event::Schedule);
                 Response::Written(self.api.bump())
             }
-            Ask::Release => {
+            ApiRequest::Release => {
                 self.api.objects.view = None;
                 self.api.released = true;
                 Response::Written(self.api.bump())
             }
-            Ask::DeletePod(name, uid, force) => self.delete_pod(&name, &uid, force),
-            Ask::DeletePvc(name, uid) => self.delete_claim(&name, &uid),
-            Ask::LabelPod(name, role) => match self.api.pods().get_mut(&name) {
+            ApiRequest::DeletePod(name, uid, force) => self.delete_pod(&name, &uid, force),
+            ApiRequest::DeletePvc(name, uid) => self.delete_pvc(&name, &uid),
+            ApiRequest::LabelPod(name, role) => match self.api.pods().get_mut(&name) {
                 None => Response::NotFound,
                 Some(pod) => {
                     pod.role = Some(role);
@@ -254,32 +261,32 @@ impl World {
         response
     }
 
-    pub(super) fn change_claim(&mut self, ask: Ask) -> Response {
-        match ask {
-            Ask::CreatePvc(name, owned, bytes) => {
-                if !self.api.objects.claims.contains_key(&name) {
-                    let uid = self.api.uid("claim");
-                    let claim = Claim {
+    pub(super) fn change_pvc(&mut self, request: ApiRequest) -> Response {
+        match request {
+            ApiRequest::CreatePvc(name, owned, bytes) => {
+                if !self.api.objects.pvcs.contains_key(&name) {
+                    let uid = self.api.uid("pvc");
+                    let pvc = Pvc {
                         uid,
                         owned,
                         bytes,
-                        ..Claim::default()
+                        ..Pvc::default()
                     };
-                    self.api.claims().insert(name, claim);
+                    self.api.pvcs().insert(name, pvc);
                 }
                 Response::Written(self.api.bump())
             }
-            Ask::ExpandPvc(name, bytes) => match self.api.claims().get_mut(&name) {
+            ApiRequest::ExpandPvc(name, bytes) => match self.api.pvcs().get_mut(&name) {
                 None => Response::NotFound,
-                Some(claim) => {
-                    claim.bytes = bytes;
+                Some(pvc) => {
+                    pvc.bytes = bytes;
                     Response::Written(self.api.bump())
                 }
             },
-            Ask::OwnPvc(name, own) => match self.api.claims().get_mut(&name) {
+            ApiRequest::OwnPvc(name, own) => match self.api.pvcs().get_mut(&name) {
                 None => Response::NotFound,
-                Some(claim) => {
-                    claim.owned = own;
+                Some(pvc) => {
+                    pvc.owned = own;
                     Response::Written(self.api.bump())
                 }
             },
@@ -288,23 +295,23 @@ impl World {
     }
 
     /// Applies a request from the administrator immediately.
-    pub fn by_hand(&mut self, ask: Ask) {
-        let _ = self.execute(usize::MAX, ask);
+    pub fn apply_as_admin(&mut self, request: ApiRequest) {
+        let _ = self.execute(usize::MAX, request);
     }
 
     pub(super) fn write_view(
         &mut self,
         which: usize,
-        over: Option<u64>,
-        recording: Recording,
+        expected_version: Option<u64>,
+        write: ViewWrite,
     ) -> Response {
-        let Recording {
+        let ViewWrite {
             spec,
             losses,
-            planned_move,
-        } = recording;
+            is_switchover,
+        } = write;
         let known = self.api.objects.view.as_ref();
-        if known.map(|object| object.version) != over {
+        if known.map(|object| object.version) != expected_version {
             return Response::Conflict;
         }
         if let Err(error) = check_change(known.map(|object| &object.spec), &spec) {
@@ -319,7 +326,7 @@ impl World {
         if consent == Some(ConsentKind::Recovery) {
             invariants::recovery_uses_higher_epoch::check(self, &view);
         }
-        if let Some(before) = before.as_ref().filter(|_| planned_move) {
+        if let Some(before) = before.as_ref().filter(|_| is_switchover) {
             invariants::switchover_stops_primary_first::check(self, before, &view);
         }
         if before.is_none_or(|before| before.primary != view.primary) {
@@ -332,14 +339,18 @@ impl World {
         let earlier = self.api.views.insert(view.epoch, (view.clone(), now));
         let earlier = earlier.map(|(earlier, _)| earlier);
         self.api
-            .given_up
+            .superseded_views
             .extend(earlier.filter(|earlier| *earlier != view));
         invariants::complete_nodes_are_in_sync::check(self);
         Response::Written(version)
     }
 
-    pub(super) fn write_slice(&mut self, target: Target, over: Option<u64>) -> Response {
-        if over.is_some() && over != self.api.objects.slice_version() {
+    pub(super) fn write_slice(
+        &mut self,
+        target: Target,
+        expected_version: Option<u64>,
+    ) -> Response {
+        if expected_version.is_some() && expected_version != self.api.objects.slice_version() {
             return Response::Conflict;
         }
         self.note(|| format!("the read-write slice is {target:?}"));
@@ -368,14 +379,14 @@ impl World {
     }
 
     /// Marks a PVC for deletion. Its volume is destroyed once no pod uses it.
-    pub fn delete_claim(&mut self, name: &str, uid: &str) -> Response {
-        match self.api.objects.claims.get(name) {
+    pub fn delete_pvc(&mut self, name: &str, uid: &str) -> Response {
+        match self.api.objects.pvcs.get(name) {
             None => return Response::NotFound,
-            Some(claim) if claim.uid != uid => return Response::Conflict,
+            Some(pvc) if pvc.uid != uid => return Response::Conflict,
             Some(_) => {}
         }
-        if let Some(claim) = self.api.claims().get_mut(name) {
-            claim.deleting = true;
+        if let Some(pvc) = self.api.pvcs().get_mut(name) {
+            pvc.deleting = true;
         }
         Response::Written(self.api.bump())
     }

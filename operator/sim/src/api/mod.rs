@@ -18,7 +18,7 @@ use crate::time::Time;
 use crate::world::World;
 
 use calls::Pending;
-pub use calls::{Ask, Call, Purpose, Recording, Response};
+pub use calls::{ApiRequest, Call, Purpose, Response, ViewWrite};
 
 /// A Pod object.
 #[derive(Clone, Debug, Default)]
@@ -33,14 +33,14 @@ pub struct Pod {
     pub role: Option<String>,
     pub container: Container,
     /// The phase is `Succeeded` or `Failed`.
-    pub over: bool,
+    pub finished: bool,
     /// Hash of the spec it was created from.
     pub built_from: Option<String>,
 }
 
 /// A PersistentVolumeClaim object.
 #[derive(Clone, Debug, Default)]
-pub struct Claim {
+pub struct Pvc {
     pub uid: String,
     /// Index into `World::volumes`, once bound.
     pub volume: Option<usize>,
@@ -82,7 +82,7 @@ pub struct Objects {
     /// The leader election Lease: holder, duration and resourceVersion.
     pub lease: Option<(String, standby_core::Micros, u64)>,
     pub pods: Rc<BTreeMap<String, Pod>>,
-    pub claims: Rc<BTreeMap<String, Claim>>,
+    pub pvcs: Rc<BTreeMap<String, Pvc>>,
     pub hosts: Rc<Vec<HostObject>>,
     /// The read-write EndpointSlice and its resourceVersion.
     pub slice: Option<(Target, u64)>,
@@ -94,7 +94,6 @@ pub type Losses = Vec<DataLoss>;
 
 impl Objects {
     /// The resourceVersion of the read-write EndpointSlice.
-    #[must_use]
     pub fn slice_version(&self) -> Option<u64> {
         self.slice.as_ref().map(|(_, version)| *version)
     }
@@ -114,12 +113,12 @@ pub struct Api {
     /// What lists return from the watch cache while watches are stuck.
     stale: Option<[CacheUpdate; 6]>,
     /// The time of the last restart. Responses to earlier calls are lost.
-    ended: Time,
+    restarted_at: Time,
     pub objects: Objects,
     /// The last view recorded in each epoch, with the time of the write.
     pub views: BTreeMap<Epoch, (View, Time)>,
     /// Views whose epoch was reused after a restore of the store.
-    pub given_up: Vec<View>,
+    pub superseded_views: Vec<View>,
     pub losses: Losses,
     /// The operator has removed its finalizer from the cluster.
     pub released: bool,
@@ -128,8 +127,8 @@ pub struct Api {
     calls: BTreeMap<u64, Pending>,
     next_call: u64,
     next_uid: u64,
-    news: u64,
-    told: Option<Objects>,
+    watch_sequence: u64,
+    notified: Option<Objects>,
 }
 
 fn resource(profile: &Profile) -> StandbyCluster {
@@ -153,7 +152,7 @@ fn resource(profile: &Profile) -> StandbyCluster {
             "durability": durability,
             "failover": {"mode": mode},
             "storage": {"size": "1Gi"},
-            "hibernated": profile.sleeps_first,
+            "hibernated": profile.starts_hibernated,
         },
     });
     serde_json::from_value(object).expect("the simulated StandbyCluster is valid")
@@ -161,7 +160,6 @@ fn resource(profile: &Profile) -> StandbyCluster {
 
 impl Api {
     /// An API server that stores the `StandbyCluster` and the hosts.
-    #[must_use]
     pub fn new(profile: &Profile) -> Self {
         let host = HostObject {
             exists: true,
@@ -174,43 +172,40 @@ impl Api {
             slow: 0,
             watches_stuck: false,
             stale: None,
-            ended: 0,
+            restarted_at: 0,
             objects: Objects {
                 version: 1,
                 cluster: Rc::new(resource(profile)),
                 view: None,
                 lease: None,
                 pods: Rc::default(),
-                claims: Rc::default(),
+                pvcs: Rc::default(),
                 hosts: Rc::new(vec![host; profile.hosts]),
                 slice: None,
             },
             views: BTreeMap::new(),
-            given_up: Vec::new(),
+            superseded_views: Vec::new(),
             losses: Losses::new(),
             released: false,
             backup: None,
             calls: BTreeMap::new(),
             next_call: 0,
             next_uid: 0,
-            news: 0,
-            told: None,
+            watch_sequence: 0,
+            notified: None,
         }
     }
 
     /// The view with the highest epoch ever recorded, even if a restore has since removed it.
-    #[must_use]
     pub fn newest(&self) -> Option<&View> {
         self.views.last_key_value().map(|(_, (view, _))| view)
     }
 
     /// The operator that is waiting for call `id`.
-    #[must_use]
     pub fn caller(&self, id: u64) -> Option<usize> {
         self.calls.get(&id).map(|call| call.which)
     }
 
-    #[must_use]
     pub fn recorded(&self) -> Option<View> {
         let object = self.objects.view.as_ref()?;
         Some(View::try_from(&object.spec).expect("the API server only admits valid views"))
@@ -230,28 +225,25 @@ impl Api {
         Rc::make_mut(&mut self.objects.pods)
     }
 
-    fn claims(&mut self) -> &mut BTreeMap<String, Claim> {
-        Rc::make_mut(&mut self.objects.claims)
+    fn pvcs(&mut self) -> &mut BTreeMap<String, Pvc> {
+        Rc::make_mut(&mut self.objects.pvcs)
     }
 
     /// Names of the pods that wait for a host.
-    #[must_use]
     pub fn unscheduled(&self) -> Vec<String> {
-        let waits = |pod: &Pod| pod.host.is_none() && pod.deleting.is_none();
+        let is_pending = |pod: &Pod| pod.host.is_none() && pod.deleting.is_none();
         let pods = self.objects.pods.iter();
-        pods.filter(|(_, pod)| waits(pod))
+        pods.filter(|(_, pod)| is_pending(pod))
             .map(|(name, _)| name.clone())
             .collect()
     }
 
     /// Whether pods can be scheduled on `host`.
-    #[must_use]
     pub fn host_ready(&self, host: usize) -> bool {
         let object = &self.objects.hosts[host];
         object.exists && object.ready && !object.cordoned
     }
 
-    #[must_use]
     pub fn pods_on(&self, host: usize) -> usize {
         self.objects
             .pods
@@ -266,10 +258,10 @@ impl Api {
         }
     }
 
-    pub fn bind_claim(&mut self, name: &str, uid: &str, volume: usize, host: Option<usize>) {
-        if let Some(claim) = self.claims().get_mut(name).filter(|claim| claim.uid == uid) {
-            claim.volume = Some(volume);
-            claim.host = host;
+    pub fn bind_pvc(&mut self, name: &str, uid: &str, volume: usize, host: Option<usize>) {
+        if let Some(pvc) = self.pvcs().get_mut(name).filter(|pvc| pvc.uid == uid) {
+            pvc.volume = Some(volume);
+            pvc.host = host;
         }
     }
 
@@ -285,11 +277,11 @@ impl Api {
         };
         let id = |serial: u32| format!("{uid}-{serial}");
         let mut container = Container::default();
-        if let Some((serial, why)) = &local.ended {
+        if let Some((serial, reason)) = &local.last_exit {
             container.terminated = BTreeSet::from([id(*serial)]);
             if local.proc.is_none() {
                 container.exited = true;
-                container.exit_reason.clone_from(why);
+                container.exit_reason.clone_from(reason);
             }
         }
         if local.proc.is_some() {
@@ -331,8 +323,8 @@ impl Api {
 
     /// Marks the pods of an unreachable host for deletion. Returns whether there were any.
     pub fn evict(&mut self, host: usize, now: Time) -> bool {
-        let stays = |pod: &&Pod| pod.host == Some(host) && pod.deleting.is_none();
-        if !self.objects.pods.values().any(|pod| stays(&pod)) {
+        let evictable = |pod: &&Pod| pod.host == Some(host) && pod.deleting.is_none();
+        if !self.objects.pods.values().any(|pod| evictable(&pod)) {
             return false;
         }
         for pod in self.pods().values_mut() {
@@ -344,12 +336,12 @@ impl Api {
     }
 
     /// Restores the view, the Lease and the EndpointSlice from `backup`. With `lost`, the view is
-    /// deleted instead. With `versions_too`, the resourceVersion counter goes back as well.
-    pub fn restore(&mut self, backup: &Objects, lost: bool, versions_too: bool) {
+    /// deleted instead. With `reset_version`, the resourceVersion counter goes back as well.
+    pub fn restore(&mut self, backup: &Objects, lost: bool, reset_version: bool) {
         self.objects.view = if lost { None } else { backup.view.clone() };
         self.objects.lease.clone_from(&backup.lease);
         self.objects.slice.clone_from(&backup.slice);
-        if versions_too {
+        if reset_version {
             self.objects.version = backup.version;
         } else {
             self.objects.version += 1_000;
@@ -357,19 +349,19 @@ impl Api {
     }
 
     /// Removes deleted PVCs that no pod uses any more, and returns their volumes.
-    fn finished_claims(&mut self) -> Vec<usize> {
+    fn remove_unused_pvcs(&mut self) -> Vec<usize> {
         let pods = &self.objects.pods;
-        let over: Vec<String> = self
+        let unused: Vec<String> = self
             .objects
-            .claims
+            .pvcs
             .iter()
-            .filter(|(name, claim)| claim.deleting && !pods.contains_key(*name))
+            .filter(|(name, pvc)| pvc.deleting && !pods.contains_key(*name))
             .map(|(name, _)| name.clone())
             .collect();
         let mut volumes = Vec::new();
-        for name in over {
-            let claim = self.claims().remove(&name).expect("just listed");
-            volumes.extend(claim.volume);
+        for name in unused {
+            let pvc = self.pvcs().remove(&name).expect("just listed");
+            volumes.extend(pvc.volume);
         }
         volumes
     }
@@ -378,8 +370,8 @@ impl Api {
 impl World {
     /// Restarts the API server. Calls in flight may or may not take effect, and their responses are
     /// lost.
-    pub fn api_restarts(&mut self) {
-        self.api.ended = self.now;
+    pub fn restart_api_server(&mut self) {
+        self.api.restarted_at = self.now;
     }
 
     /// Destroys a volume permanently.

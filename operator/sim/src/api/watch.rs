@@ -5,23 +5,24 @@ use std::rc::Rc;
 
 use super::{Api, Objects};
 use crate::operator::CacheUpdate;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND};
 use crate::world::{Event, World};
 
 /// Per mille of watch events that are delivered a second time.
-const WATCH_EVENTS_TWICE: u64 = 20;
+const DUPLICATE_EVENT_PERMILLE: u64 = 20;
 
 impl World {
     /// Stalls all watches. Lists return the state as of this moment.
-    pub fn watches_stick(&mut self) {
+    pub fn stall_watches(&mut self) {
         self.api.watches_stuck = true;
         if self.api.stale.is_none() {
-            self.api.stale = Some(self.api.everything());
+            self.api.stale = Some(self.api.current_state());
         }
     }
 
     /// Resumes the watches and makes lists current again.
-    pub fn watches_flow(&mut self) {
+    pub fn resume_watches(&mut self) {
         self.api.watches_stuck = false;
         if self.api.stale.take().is_none() {
             return;
@@ -29,7 +30,7 @@ impl World {
         // Catch up the operators that listed stale data.
         for which in 0..self.operators.len() {
             let run = self.operators[which].run;
-            for update in self.api.everything() {
+            for update in self.api.current_state() {
                 let lag = self.rng.between(MS, self.profile.watch_lag);
                 self.schedule(lag, Event::Cache(which, run, Box::new(update)));
             }
@@ -38,15 +39,15 @@ impl World {
 
     /// Notifies the kubelets and the operators' caches of changed objects, each after a delay.
     pub fn objects_changed(&mut self) {
-        for volume in self.api.finished_claims() {
+        for volume in self.api.remove_unused_pvcs() {
             self.destroy_volume(volume);
         }
-        let pods_moved = self
+        let pods_changed = self
             .api
-            .told
+            .notified
             .as_ref()
-            .is_none_or(|told| !Rc::ptr_eq(&told.pods, &self.api.objects.pods));
-        if pods_moved {
+            .is_none_or(|notified| !Rc::ptr_eq(&notified.pods, &self.api.objects.pods));
+        if pods_changed {
             self.pods_changed();
         }
         let updates = self.api.updates();
@@ -55,8 +56,8 @@ impl World {
                 let run = self.operators[which].run;
                 let lag = self.rng.between(MS, self.profile.watch_lag);
                 self.schedule(lag, Event::Cache(which, run, Box::new(update.clone())));
-                if self.faults.active && self.rng.permille(WATCH_EVENTS_TWICE) {
-                    self.report.fault("watch event twice");
+                if self.faults.active && self.rng.permille(DUPLICATE_EVENT_PERMILLE) {
+                    self.report.fault(FaultKind::DuplicateWatchEvent);
                     let again = lag + self.rng.below(5 * SECOND);
                     self.schedule(again, Event::Cache(which, run, Box::new(update.clone())));
                 }
@@ -69,51 +70,49 @@ impl Api {
     /// The changes since the previous call.
     fn updates(&mut self) -> Vec<CacheUpdate> {
         let now = &self.objects;
-        let told = self.told.as_ref();
+        let notified = self.notified.as_ref();
         let mut updates = Vec::new();
-        self.news += 1;
-        let news = self.news;
-        if told.is_none_or(|told| !Rc::ptr_eq(&told.pods, &now.pods)) {
-            updates.push(CacheUpdate::Pods(news, now.pods.clone()));
+        self.watch_sequence += 1;
+        let watch_sequence = self.watch_sequence;
+        if notified.is_none_or(|notified| !Rc::ptr_eq(&notified.pods, &now.pods)) {
+            updates.push(CacheUpdate::Pods(watch_sequence, now.pods.clone()));
         }
-        if told.is_none_or(|told| !Rc::ptr_eq(&told.claims, &now.claims)) {
-            updates.push(CacheUpdate::Claims(news, now.claims.clone()));
+        if notified.is_none_or(|notified| !Rc::ptr_eq(&notified.pvcs, &now.pvcs)) {
+            updates.push(CacheUpdate::Pvcs(watch_sequence, now.pvcs.clone()));
         }
-        if told.is_none_or(|told| !Rc::ptr_eq(&told.hosts, &now.hosts)) {
-            updates.push(CacheUpdate::Hosts(news, now.hosts.clone()));
+        if notified.is_none_or(|notified| !Rc::ptr_eq(&notified.hosts, &now.hosts)) {
+            updates.push(CacheUpdate::Hosts(watch_sequence, now.hosts.clone()));
         }
-        if told.is_none_or(|told| !Rc::ptr_eq(&told.cluster, &now.cluster)) {
-            updates.push(CacheUpdate::Cluster(news, now.cluster.clone()));
+        if notified.is_none_or(|notified| !Rc::ptr_eq(&notified.cluster, &now.cluster)) {
+            updates.push(CacheUpdate::Cluster(watch_sequence, now.cluster.clone()));
         }
         let epoch = |objects: &Objects| objects.view.as_ref().map(|view| view.spec.epoch);
-        if told.is_none_or(|told| epoch(told) != epoch(now)) {
-            updates.push(CacheUpdate::View(news, epoch(now)));
+        if notified.is_none_or(|notified| epoch(notified) != epoch(now)) {
+            updates.push(CacheUpdate::View(watch_sequence, epoch(now)));
         }
-        if told.is_none_or(|told| told.slice_version() != now.slice_version()) {
-            updates.push(CacheUpdate::Slice(news, now.slice_version()));
+        if notified.is_none_or(|notified| notified.slice_version() != now.slice_version()) {
+            updates.push(CacheUpdate::Slice(watch_sequence, now.slice_version()));
         }
-        self.told = Some(self.objects.clone());
+        self.notified = Some(self.objects.clone());
         updates
     }
 
     /// The result of listing every kind, which is stale while watches are stuck.
-    #[must_use]
     pub fn listed(&self) -> [CacheUpdate; 6] {
-        self.stale.clone().unwrap_or_else(|| self.everything())
+        self.stale.clone().unwrap_or_else(|| self.current_state())
     }
 
     /// The current state of every kind.
-    #[must_use]
-    pub fn everything(&self) -> [CacheUpdate; 6] {
-        let (now, news) = (&self.objects, self.news);
+    pub fn current_state(&self) -> [CacheUpdate; 6] {
+        let (now, watch_sequence) = (&self.objects, self.watch_sequence);
         let epoch = now.view.as_ref().map(|view| view.spec.epoch);
         [
-            CacheUpdate::Pods(news, now.pods.clone()),
-            CacheUpdate::Claims(news, now.claims.clone()),
-            CacheUpdate::Hosts(news, now.hosts.clone()),
-            CacheUpdate::Cluster(news, now.cluster.clone()),
-            CacheUpdate::View(news, epoch),
-            CacheUpdate::Slice(news, now.slice_version()),
+            CacheUpdate::Pods(watch_sequence, now.pods.clone()),
+            CacheUpdate::Pvcs(watch_sequence, now.pvcs.clone()),
+            CacheUpdate::Hosts(watch_sequence, now.hosts.clone()),
+            CacheUpdate::Cluster(watch_sequence, now.cluster.clone()),
+            CacheUpdate::View(watch_sequence, epoch),
+            CacheUpdate::Slice(watch_sequence, now.slice_version()),
         ]
     }
 }

@@ -1,15 +1,16 @@
 //! Random faults, biased toward the primary and the standby.
 
-use super::Fault;
-use crate::api::Ask;
+use super::FaultEvent;
+use crate::api::ApiRequest;
 use crate::disk::Health;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 impl World {
     /// Picks the process to hit with a fault.
     pub(super) fn victim(&mut self) -> Option<ProcRef> {
-        let leader = self.leader();
+        let primary_proc = self.primary();
         let standby = self.standby();
         let all: Vec<ProcRef> = self.running().map(|(proc, _)| proc).collect();
         if all.is_empty() {
@@ -17,7 +18,7 @@ impl World {
         }
         let any = all[self.rng.index(all.len())];
         match self.rng.below(10) {
-            0..5 => leader.or(Some(any)),
+            0..5 => primary_proc.or(Some(any)),
             5..7 => standby.or(Some(any)),
             _ => Some(any),
         }
@@ -53,44 +54,48 @@ impl World {
             self.rng.between(every / 4, every * 2)
         };
         self.schedule(after, Event::DrawFault);
-        if self.now < self.faults.calm_until {
+        if self.now < self.faults.suspended_until {
             return;
         }
-        let anew = if self.faults.ambush.is_none() {
+        let retarget_permille = if self.faults.target_phase.is_none() {
             300
         } else {
             100
         };
-        if self.rng.permille(anew) {
-            self.lie_in_wait();
+        if self.rng.permille(retarget_permille) {
+            self.choose_target_phase();
         }
-        self.fault_of_any_kind();
+        self.inject_random_fault();
     }
 
-    pub(super) fn fault_of_any_kind(&mut self) {
+    pub(super) fn inject_random_fault(&mut self) {
         match self.rng.below(100) {
-            0..36 => self.fault_of_a_process(),
-            36..57 => self.fault_of_a_link(),
-            57..70 => self.fault_of_the_api(),
-            70..79 => self.fault_of_an_operator(),
-            79..88 => self.fault_of_a_disk(),
-            88..93 => self.fault_of_objects(),
-            93..98 => self.fault_of_a_volume(),
-            _ => self.restore_the_api(),
+            0..36 => self.inject_process_fault(),
+            36..57 => self.inject_link_fault(),
+            57..70 => self.inject_api_fault(),
+            70..79 => self.inject_operator_fault(),
+            79..88 => self.inject_disk_fault(),
+            88..93 => self.inject_pod_fault(),
+            93..98 => self.inject_volume_fault(),
+            _ => self.back_up_or_restore_api(),
         }
     }
 
-    fn fault_of_a_process(&mut self) {
+    fn inject_process_fault(&mut self) {
         let Some(proc) = self.victim() else { return };
         match self.rng.below(20) {
             0..9 => {
-                self.tell_fault("crash");
-                self.process_ends(proc, "crashed");
+                self.record_fault(FaultKind::Crash);
+                self.terminate_process(proc, "crashed");
             }
             9..14 => {
                 // A long pause outlasts every lease and timeout.
                 let long = self.rng.permille(150);
-                self.tell_fault(if long { "long pause" } else { "pause" });
+                self.record_fault(if long {
+                    FaultKind::LongPause
+                } else {
+                    FaultKind::Pause
+                });
                 let span = if long {
                     self.rng.between(10 * SECOND, 40 * SECOND)
                 } else {
@@ -102,10 +107,10 @@ impl World {
                 }
             }
             14..16 => {
-                self.tell_fault("all crash");
+                self.record_fault(FaultKind::AllNodesCrash);
                 let all: Vec<ProcRef> = self.running().map(|(proc, _)| proc).collect();
                 for proc in all {
-                    self.process_ends(proc, "all crash");
+                    self.terminate_process(proc, "crashed");
                 }
             }
             kind => {
@@ -113,20 +118,24 @@ impl World {
                     return;
                 };
                 let zone = self.hosts.all[host].zone;
-                let whole = kind == 19 && self.rng.permille(300);
-                self.tell_fault(if whole { "zone dies" } else { "host dies" });
+                let whole_zone = kind == 19 && self.rng.permille(300);
+                self.record_fault(if whole_zone {
+                    FaultKind::ZoneFailure
+                } else {
+                    FaultKind::HostFailure
+                });
                 let span = self.span();
                 for at in 0..self.hosts.all.len() {
-                    if at == host || (whole && self.hosts.all[at].zone == zone) {
-                        self.host_dies(at);
-                        self.schedule(span, Event::Fault(Fault::HostReturns(at)));
+                    if at == host || (whole_zone && self.hosts.all[at].zone == zone) {
+                        self.power_off(at);
+                        self.schedule(span, Event::Fault(FaultEvent::HostReturns(at)));
                     }
                 }
             }
         }
     }
 
-    fn fault_of_a_link(&mut self) {
+    fn inject_link_fault(&mut self) {
         let victim = self.victim();
         let one = self.host_of(victim).unwrap_or_else(|| self.site());
         let other = self.site();
@@ -136,133 +145,134 @@ impl World {
         let span = self.span();
         let heals = match self.rng.below(12) {
             0..2 => {
-                self.tell_fault("one-way partition");
+                self.record_fault(FaultKind::OneWayPartition);
                 let (from, to) = if self.rng.permille(500) {
                     (one, other)
                 } else {
                     (other, one)
                 };
-                self.net.set_cut(from, to, true);
-                Fault::LinkHeals(one, other)
+                self.net.set_blocked(from, to, true);
+                FaultEvent::LinkHeals(one, other)
             }
             2..4 => {
-                self.tell_fault("link cut");
-                self.net.set_cut(one, other, true);
-                self.net.set_cut(other, one, true);
-                Fault::LinkHeals(one, other)
+                self.record_fault(FaultKind::Partition);
+                self.net.set_blocked(one, other, true);
+                self.net.set_blocked(other, one, true);
+                FaultEvent::LinkHeals(one, other)
             }
             4..7 => {
-                self.tell_fault("isolated");
+                self.record_fault(FaultKind::HostIsolated);
                 let with_clients = self.rng.permille(400);
                 for site in 0..self.client_site() {
-                    self.net.set_cut(one, site, true);
-                    self.net.set_cut(site, one, true);
+                    self.net.set_blocked(one, site, true);
+                    self.net.set_blocked(site, one, true);
                 }
                 if with_clients {
                     let site = self.client_site();
-                    self.net.set_cut(one, site, true);
-                    self.net.set_cut(site, one, true);
+                    self.net.set_blocked(one, site, true);
+                    self.net.set_blocked(site, one, true);
                 }
-                Fault::SiteHeals(one)
+                FaultEvent::SiteHeals(one)
             }
             7..9 => {
-                self.tell_fault("lossy link");
+                self.record_fault(FaultKind::LossyLink);
                 let loss = u16::try_from(self.rng.between(50, 3_000)).expect("small");
                 self.net.set_loss(one, other, loss);
                 self.net.set_loss(other, one, loss);
-                Fault::LinkHeals(one, other)
+                FaultEvent::LinkHeals(one, other)
             }
             9..11 => {
-                self.tell_fault("slow link");
+                self.record_fault(FaultKind::SlowLink);
                 let slow = self.rng.between(20 * MS, 700 * MS);
                 self.net.set_slow(one, other, slow);
                 self.net.set_slow(other, one, slow);
-                Fault::LinkHeals(one, other)
+                FaultEvent::LinkHeals(one, other)
             }
             _ => {
-                self.tell_fault("clients cut off");
+                self.record_fault(FaultKind::ClientsPartitioned);
                 let site = self.client_site();
-                self.net.set_cut(one, site, true);
-                self.net.set_cut(site, one, true);
-                Fault::LinkHeals(one, site)
+                self.net.set_blocked(one, site, true);
+                self.net.set_blocked(site, one, true);
+                FaultEvent::LinkHeals(one, site)
             }
         };
         self.schedule(span, Event::Fault(heals));
     }
 
-    fn fault_of_the_api(&mut self) {
+    fn inject_api_fault(&mut self) {
         let span = self.span();
         match self.rng.below(12) {
             0..3 => {
-                self.tell_fault("API server refuses");
+                self.record_fault(FaultKind::ApiRefuses);
                 self.api.up = false;
-                self.schedule(span, Event::Fault(Fault::ApiServes));
+                self.schedule(span, Event::Fault(FaultEvent::ApiRecovers));
             }
             3..5 => {
-                self.tell_fault("API server hangs");
+                self.record_fault(FaultKind::ApiHangs);
                 self.api.up = false;
                 self.api.hung = true;
-                self.schedule(span, Event::Fault(Fault::ApiServes));
+                self.schedule(span, Event::Fault(FaultEvent::ApiRecovers));
             }
             5..8 => {
-                self.tell_fault("API server slow");
+                self.record_fault(FaultKind::ApiSlow);
                 self.api.slow = self.rng.between(50 * MS, 4 * SECOND);
-                self.schedule(span, Event::Fault(Fault::ApiQuick));
+                self.schedule(span, Event::Fault(FaultEvent::ApiSpeedsUp));
             }
             8..10 => {
-                self.tell_fault("API server restarts");
+                self.record_fault(FaultKind::ApiRestarts);
                 self.api.up = false;
-                self.api_restarts();
+                self.restart_api_server();
                 let span = self.rng.between(300 * MS, 6 * SECOND);
-                self.schedule(span, Event::Fault(Fault::ApiServes));
+                self.schedule(span, Event::Fault(FaultEvent::ApiRecovers));
             }
             _ => {
-                self.tell_fault("watches stuck");
-                self.watches_stick();
-                self.schedule(span, Event::Fault(Fault::WatchesFlow));
+                self.record_fault(FaultKind::WatchesStuck);
+                self.stall_watches();
+                self.schedule(span, Event::Fault(FaultEvent::WatchesResume));
             }
         }
     }
 
-    fn fault_of_an_operator(&mut self) {
+    fn inject_operator_fault(&mut self) {
         let leading = self.operators.iter().position(|operator| operator.leading);
         let drawn = self.rng.index(self.operators.len());
         let which = leading.filter(|_| self.rng.permille(700)).unwrap_or(drawn);
         match self.rng.below(10) {
             0..4 => {
-                self.tell_fault("operator crash");
+                self.record_fault(FaultKind::OperatorCrash);
                 let again = self.rng.between(SECOND, 4 * SECOND);
-                self.operator_dies(which, Some(again));
+                self.kill_operator(which, Some(again));
             }
             4..7 => {
                 let long = self.rng.permille(150);
-                self.tell_fault(if long {
-                    "long operator pause"
+                self.record_fault(if long {
+                    FaultKind::LongOperatorPause
                 } else {
-                    "operator pause"
+                    FaultKind::OperatorPause
                 });
-                let most = if long { 60 } else { 10 };
-                let span = self.rng.between(200 * MS, most * SECOND);
+                let max = if long { 60 } else { 10 };
+                let span = self.rng.between(200 * MS, max * SECOND);
                 self.operators[which].paused_until = self.now + span;
             }
             _ => {
-                let leader = self.leader();
-                let (Some(there), host) = (self.host_of(leader), self.operators[which].host) else {
+                let primary_proc = self.primary();
+                let (Some(there), host) = (self.host_of(primary_proc), self.operators[which].host)
+                else {
                     return;
                 };
                 if there == host {
                     return;
                 }
-                self.tell_fault("operator cut from the primary");
-                self.net.set_cut(host, there, true);
-                self.net.set_cut(there, host, true);
+                self.record_fault(FaultKind::OperatorPartitioned);
+                self.net.set_blocked(host, there, true);
+                self.net.set_blocked(there, host, true);
                 let span = self.span();
-                self.schedule(span, Event::Fault(Fault::LinkHeals(host, there)));
+                self.schedule(span, Event::Fault(FaultEvent::LinkHeals(host, there)));
             }
         }
     }
 
-    fn fault_of_a_disk(&mut self) {
+    fn inject_disk_fault(&mut self) {
         let Some(proc) = self.victim() else { return };
         let Some(at) = self.proc(proc).map(|process| process.volume) else {
             return;
@@ -270,29 +280,29 @@ impl World {
         let span = self.span();
         match self.rng.below(12) {
             0..3 => {
-                self.tell_fault("slow disk");
-                let most = self.rng.between(10 * MS, 600 * MS);
-                self.volumes[at].health = Health::Slow(most);
+                self.record_fault(FaultKind::SlowDisk);
+                let max = self.rng.between(10 * MS, 600 * MS);
+                self.volumes[at].health = Health::Slow(max);
             }
             3..6 => {
-                self.tell_fault("hung disk");
+                self.record_fault(FaultKind::HungDisk);
                 self.volumes[at].health = Health::Hung;
             }
             6..8 => {
-                self.volumes[at].fails = true;
+                self.volumes[at].fail_next_sync = true;
             }
             8..10 => {
-                self.volumes[at].tears = true;
+                self.volumes[at].crash_on_write = true;
             }
             _ => {
-                self.tell_fault("disk full");
+                self.record_fault(FaultKind::DiskFull);
                 self.volumes[at].full = true;
             }
         }
-        self.schedule(span, Event::Fault(Fault::DiskHeals(at)));
+        self.schedule(span, Event::Fault(FaultEvent::DiskHeals(at)));
     }
 
-    fn fault_of_objects(&mut self) {
+    fn inject_pod_fault(&mut self) {
         let Some(proc) = self.victim() else { return };
         let Some(process) = self.proc(proc) else {
             return;
@@ -304,12 +314,12 @@ impl World {
         );
         match self.rng.below(10) {
             0..4 => {
-                self.tell_fault("pod deleted");
+                self.record_fault(FaultKind::PodDeleted);
                 self.delete_pod_object(&name, &uid);
             }
             4 => self.force_delete(proc, &name, &uid),
             5 => {
-                self.tell_fault("all pods deleted");
+                self.record_fault(FaultKind::AllPodsDeleted);
                 let pods: Vec<(String, String)> = self
                     .api
                     .objects
@@ -325,8 +335,8 @@ impl World {
                 if !self.may_lose(at) || !self.api.up {
                     return;
                 }
-                self.tell_fault("volume lost");
-                self.faults.volume_at = self.now;
+                self.record_fault(FaultKind::VolumeLost);
+                self.faults.last_volume_fault = self.now;
                 self.lose_volume(proc, at, &name);
             }
         }
@@ -341,17 +351,17 @@ impl World {
         if !self.api.up {
             return;
         }
-        self.tell_fault("pod removed by force");
-        self.net.set_cut(host, site, true);
-        self.net.set_cut(site, host, true);
+        self.record_fault(FaultKind::PodForceDeleted);
+        self.net.set_blocked(host, site, true);
+        self.net.set_blocked(site, host, true);
         let span = self.span();
-        self.schedule(span, Event::Fault(Fault::LinkHeals(host, site)));
-        self.by_hand(Ask::DeletePod(name.to_owned(), uid.to_owned(), true));
+        self.schedule(span, Event::Fault(FaultEvent::LinkHeals(host, site)));
+        self.apply_as_admin(ApiRequest::DeletePod(name.to_owned(), uid.to_owned(), true));
     }
 
     fn delete_pod_object(&mut self, name: &str, uid: &str) {
         if self.api.up {
-            self.people_delete_pod(name, uid);
+            self.admin_deletes_pod(name, uid);
         }
     }
 }

@@ -4,13 +4,14 @@
 use standby_api::names;
 use standby_operator_core::plan::Phase;
 
-use super::Fault;
+use super::FaultEvent;
 use crate::disk::Health;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 /// The phases to choose from. Rare phases are repeated to give them more weight.
-const WAITED_FOR: [Phase; 18] = [
+const TARGET_PHASES: [Phase; 18] = [
     Phase::Adopting,
     Phase::Establishing,
     Phase::ReplacingSynchronous,
@@ -33,7 +34,7 @@ const WAITED_FOR: [Phase; 18] = [
 
 /// A fault injected during a transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Strike {
+pub enum TransitionFault {
     /// Any random fault.
     Any,
     /// The primary crashes.
@@ -44,11 +45,11 @@ pub enum Strike {
     Operator,
     /// The leading operator's commands do not reach the primary, but the primary's reports still
     /// arrive.
-    OrdersLost,
+    CommandsLost,
     /// The primary is paused briefly.
-    PrimaryStops,
+    PrimaryPaused,
     /// A synchronous standby's pod is deleted.
-    StandbyLeaves,
+    StandbyDeleted,
     /// The switchover target's disk hangs.
     TargetHangs,
     /// The switchover target crashes.
@@ -58,205 +59,220 @@ pub enum Strike {
     /// The API server refuses requests for this long.
     ApiRefuses(Time),
     /// The administrator withdraws the switchover request.
-    OrderWithdrawn,
+    RequestWithdrawn,
     /// The administrator wakes the hibernating cluster.
     Wake,
 }
 
 impl World {
     /// Chooses the next phase to target, or none.
-    pub(super) fn lie_in_wait(&mut self) {
-        let waits = self.rng.permille(700);
-        let at = self.rng.index(WAITED_FOR.len());
-        self.faults.ambush = waits.then_some(WAITED_FOR[at]);
+    pub(super) fn choose_target_phase(&mut self) {
+        let enabled = self.rng.permille(700);
+        let at = self.rng.index(TARGET_PHASES.len());
+        self.faults.target_phase = enabled.then_some(TARGET_PHASES[at]);
     }
 
     /// Called when an operator enters `phase`. Injects faults if that phase is targeted.
-    pub fn phase_begins(&mut self, phase: Phase) {
-        let waited_for = self.faults.ambush == Some(phase);
-        if !waited_for || self.now < self.faults.calm_until {
+    pub fn on_phase_entered(&mut self, phase: Phase) {
+        let targeted = self.faults.target_phase == Some(phase);
+        if !targeted || self.now < self.faults.suspended_until {
             return;
         }
-        self.faults.ambush = None;
-        let strikes = self.strikes(phase);
-        self.tell_fault(match strikes.len() {
-            1 => "one in a transition",
-            2 => "two in a transition",
-            _ => "three in a transition",
+        self.faults.target_phase = None;
+        let transition_faults = self.transition_faults(phase);
+        self.record_fault(match transition_faults.len() {
+            1 => FaultKind::OneTransitionFault,
+            2 => FaultKind::TwoTransitionFaults,
+            _ => FaultKind::ThreeTransitionFaults,
         });
-        for (after, strike) in strikes {
+        for (after, fault) in transition_faults {
             if after == 0 {
-                self.strike(strike);
+                self.inject_transition_fault(fault);
             } else {
-                self.schedule(after, Event::Fault(Fault::Strikes(strike)));
+                self.schedule(after, Event::Fault(FaultEvent::Transition(fault)));
             }
         }
     }
 
     /// Draws one to three faults with their delays: either ones that `phase` is vulnerable to, or
     /// random ones.
-    fn strikes(&mut self, phase: Phase) -> Vec<(Time, Strike)> {
+    fn transition_faults(&mut self, phase: Phase) -> Vec<(Time, TransitionFault)> {
         let soon = self.rng.between(MS, 40 * MS);
         let later = soon + self.rng.between(MS, 900 * MS);
-        let apt = self.rng.permille(650);
+        let specific = self.rng.permille(650);
         match phase {
-            Phase::PreparingSwitchover if apt => match self.rng.below(4) {
-                0 => vec![(0, Strike::Target)],
-                1 => vec![(0, Strike::Target), (soon, Strike::OrderWithdrawn)],
-                2 => vec![(0, Strike::OrdersLost), (soon, Strike::OrderWithdrawn)],
+            Phase::PreparingSwitchover if specific => match self.rng.below(4) {
+                0 => vec![(0, TransitionFault::Target)],
+                1 => vec![
+                    (0, TransitionFault::Target),
+                    (soon, TransitionFault::RequestWithdrawn),
+                ],
+                2 => vec![
+                    (0, TransitionFault::CommandsLost),
+                    (soon, TransitionFault::RequestWithdrawn),
+                ],
                 _ => vec![
-                    (0, Strike::TargetHangs),
-                    (soon, Strike::Operator),
-                    (later, Strike::Primary),
+                    (0, TransitionFault::TargetHangs),
+                    (soon, TransitionFault::Operator),
+                    (later, TransitionFault::Primary),
                 ],
             },
-            Phase::SwitchingOver if apt => match self.rng.below(4) {
-                0 => vec![(0, Strike::OrdersLost), (soon, Strike::StandbyLeaves)],
-                3 => vec![(0, Strike::PrimaryStops), (MS, Strike::StandbyLeaves)],
-                1 => vec![(soon, Strike::Standby), (later, Strike::Operator)],
+            Phase::SwitchingOver if specific => match self.rng.below(4) {
+                0 => vec![
+                    (0, TransitionFault::CommandsLost),
+                    (soon, TransitionFault::StandbyDeleted),
+                ],
+                3 => vec![
+                    (0, TransitionFault::PrimaryPaused),
+                    (MS, TransitionFault::StandbyDeleted),
+                ],
+                1 => vec![
+                    (soon, TransitionFault::Standby),
+                    (later, TransitionFault::Operator),
+                ],
                 _ => vec![
-                    (0, Strike::OrdersLost),
-                    (soon, Strike::Primary),
-                    (later, Strike::Operator),
+                    (0, TransitionFault::CommandsLost),
+                    (soon, TransitionFault::Primary),
+                    (later, TransitionFault::Operator),
                 ],
             },
-            Phase::Hibernating if apt => {
+            Phase::Hibernating if specific => {
                 let wake = self.rng.between(100 * MS, 14 * SECOND);
                 match self.rng.below(2) {
-                    0 => vec![(wake, Strike::Wake)],
-                    _ => vec![(soon, Strike::Any), (wake, Strike::Wake)],
+                    0 => vec![(wake, TransitionFault::Wake)],
+                    _ => vec![(soon, TransitionFault::Any), (wake, TransitionFault::Wake)],
                 }
             }
             Phase::FirstView => {
                 // The write of the view fails, and a node is unreachable by the time the API server
                 // is back.
-                let serves = self.rng.between(150 * MS, 500 * MS);
+                let duration = self.rng.between(150 * MS, 500 * MS);
                 vec![
-                    (0, Strike::ApiRefuses(serves)),
-                    (serves - 20 * MS, Strike::Node),
+                    (0, TransitionFault::ApiRefuses(duration)),
+                    (duration - 20 * MS, TransitionFault::Node),
                 ]
             }
             _ => {
                 let first = *[
-                    Strike::Any,
-                    Strike::Primary,
-                    Strike::Standby,
-                    Strike::Operator,
+                    TransitionFault::Any,
+                    TransitionFault::Primary,
+                    TransitionFault::Standby,
+                    TransitionFault::Operator,
                 ]
                 .get(self.rng.index(4))
                 .expect("index is in range");
-                let mut strikes = vec![(soon, first)];
+                let mut transition_faults = vec![(soon, first)];
                 let more = self.rng.below(3);
                 for at in 0..more {
                     let after = later + at * self.rng.between(MS, 700 * MS);
-                    strikes.push((after, Strike::Any));
+                    transition_faults.push((after, TransitionFault::Any));
                 }
-                strikes
+                transition_faults
             }
         }
     }
 
-    pub(super) fn strike(&mut self, strike: Strike) {
-        let over = !self.faults.active && self.faults.storms > 0;
-        if over || self.now < self.faults.calm_until {
+    pub(super) fn inject_transition_fault(&mut self, fault: TransitionFault) {
+        let storm_ended = !self.faults.active && self.faults.storms > 0;
+        if storm_ended || self.now < self.faults.suspended_until {
             return;
         }
-        self.note(|| format!("transition fault: {strike:?}"));
-        match strike {
-            Strike::Any if self.faults.active => self.fault_of_any_kind(),
-            Strike::Any => {}
-            Strike::Primary => self.ends_by_strike(self.leader()),
-            Strike::Standby => self.ends_by_strike(self.standby()),
-            Strike::Node => {
-                let leader = self.leader();
+        self.note(|| format!("transition fault: {fault:?}"));
+        match fault {
+            TransitionFault::Any if self.faults.active => self.inject_random_fault(),
+            TransitionFault::Any => {}
+            TransitionFault::Primary => self.crash_in_transition(self.primary()),
+            TransitionFault::Standby => self.crash_in_transition(self.standby()),
+            TransitionFault::Node => {
+                let primary_proc = self.primary();
                 let others = self.running().map(|(proc, _)| proc);
-                let other = others.filter(|proc| Some(*proc) != leader).last();
-                self.ends_by_strike(other);
+                let other = others.filter(|proc| Some(*proc) != primary_proc).last();
+                self.crash_in_transition(other);
             }
-            Strike::Operator => {
+            TransitionFault::Operator => {
                 if let Some(which) = self.leading_operator() {
-                    self.tell_fault("operator crash");
+                    self.record_fault(FaultKind::OperatorCrash);
                     let again = self.rng.between(SECOND, 4 * SECOND);
-                    self.operator_dies(which, Some(again));
+                    self.kill_operator(which, Some(again));
                 }
             }
-            Strike::OrdersLost => self.orders_are_lost(),
-            Strike::PrimaryStops => {
+            TransitionFault::CommandsLost => self.drop_commands(),
+            TransitionFault::PrimaryPaused => {
                 let until = self.now + self.rng.between(300 * MS, 3 * SECOND);
-                let leader = self.leader();
-                if let Some(process) = leader.and_then(|proc| self.proc_mut(proc)) {
+                let primary_proc = self.primary();
+                if let Some(process) = primary_proc.and_then(|proc| self.proc_mut(proc)) {
                     process.paused_until = process.paused_until.max(until);
-                    self.tell_fault("pause");
+                    self.record_fault(FaultKind::Pause);
                 }
             }
-            Strike::StandbyLeaves => self.standby_leaves(),
-            Strike::TargetHangs => self.target_hangs(),
-            Strike::Target => {
+            TransitionFault::StandbyDeleted => self.delete_standby_pod(),
+            TransitionFault::TargetHangs => self.hang_target_disk(),
+            TransitionFault::Target => {
                 let target = self.target();
-                self.ends_by_strike(target);
+                self.crash_in_transition(target);
             }
-            Strike::ApiRefuses(serves) => {
-                self.tell_fault("API server refuses");
+            TransitionFault::ApiRefuses(duration) => {
+                self.record_fault(FaultKind::ApiRefuses);
                 self.api.up = false;
-                self.schedule(serves, Event::Fault(Fault::ApiServes));
+                self.schedule(duration, Event::Fault(FaultEvent::ApiRecovers));
             }
-            Strike::OrderWithdrawn => self.withdraw(names::ANNOTATION_SWITCHOVER),
-            Strike::Wake => self.sleeps(false),
+            TransitionFault::RequestWithdrawn => self.withdraw(names::ANNOTATION_SWITCHOVER),
+            TransitionFault::Wake => self.set_hibernated(false),
         }
     }
 
-    fn ends_by_strike(&mut self, proc: Option<ProcRef>) {
+    fn crash_in_transition(&mut self, proc: Option<ProcRef>) {
         if let Some(proc) = proc {
-            self.tell_fault("crash");
-            self.process_ends(proc, "crashed during a transition");
+            self.record_fault(FaultKind::Crash);
+            self.terminate_process(proc, "crashed during a transition");
         }
     }
 
-    fn orders_are_lost(&mut self) {
+    fn drop_commands(&mut self) {
         let from = self
             .leading_operator()
             .map(|which| self.operators[which].host);
-        let (Some(from), Some(to)) = (from, self.host_of(self.leader())) else {
+        let (Some(from), Some(to)) = (from, self.host_of(self.primary())) else {
             return;
         };
         if from == to {
             return;
         }
-        self.tell_fault("one-way partition");
-        self.net.set_cut(from, to, true);
+        self.record_fault(FaultKind::OneWayPartition);
+        self.net.set_blocked(from, to, true);
         let span = self.rng.between(SECOND, 8 * SECOND);
-        self.schedule(span, Event::Fault(Fault::LinkHeals(from, to)));
+        self.schedule(span, Event::Fault(FaultEvent::LinkHeals(from, to)));
     }
 
-    fn standby_leaves(&mut self) {
+    fn delete_standby_pod(&mut self) {
         let standby = self.standby().and_then(|proc| self.proc(proc));
         let pod = standby.map(|process| (process.node.name.clone(), process.pod_uid.clone()));
         let Some((name, uid)) = pod.filter(|_| self.api.up) else {
             return;
         };
-        self.tell_fault("pod deleted");
-        self.people_delete_pod(&name, &uid);
+        self.record_fault(FaultKind::PodDeleted);
+        self.admin_deletes_pod(&name, &uid);
     }
 
     /// The target of the requested switchover.
     fn target(&self) -> Option<ProcRef> {
         let cluster = &self.api.objects.cluster;
-        let orders = cluster.metadata.annotations.as_ref()?;
-        let order = orders.get(names::ANNOTATION_SWITCHOVER)?;
-        let name = order.split('@').next()?;
+        let annotations = cluster.metadata.annotations.as_ref()?;
+        let request = annotations.get(names::ANNOTATION_SWITCHOVER)?;
+        let name = request.split('@').next()?;
         let mut running = self.running();
         let found = running.find(|(_, process)| process.node.name == name);
         found.map(|(proc, _)| proc)
     }
 
-    fn target_hangs(&mut self) {
+    fn hang_target_disk(&mut self) {
         let target = self.target().and_then(|proc| self.proc(proc));
         let Some(at) = target.map(|process| process.volume) else {
             return;
         };
-        self.tell_fault("hung disk");
+        self.record_fault(FaultKind::HungDisk);
         self.volumes[at].health = Health::Hung;
         let span = self.rng.between(500 * MS, 8 * SECOND);
-        self.schedule(span, Event::Fault(Fault::DiskHeals(at)));
+        self.schedule(span, Event::Fault(FaultEvent::DiskHeals(at)));
     }
 }

@@ -27,16 +27,16 @@ use standby_etcd::pb::etcdserverpb::{RangeResponse, ResponseHeader};
 use standby_etcd::state::Outcome;
 
 use crate::time::{SECOND, Time};
-pub use model::{Change, Model};
+pub use model::Model;
 
 /// The result of checking a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
-    Fine,
+pub enum Check {
+    Valid,
     /// Older than a response that was returned before the request was sent.
     Stale(String),
     /// Incorrect in any order of operations.
-    Wrong(String),
+    Incorrect(String),
 }
 
 /// The committed entries and what clients have observed of them.
@@ -62,7 +62,7 @@ fn revision_of(header: Option<&ResponseHeader>) -> i64 {
 }
 
 /// The revision in a write's outcome, and whether the write created it.
-fn point(outcome: &Outcome) -> Option<(i64, bool)> {
+fn revision_in(outcome: &Outcome) -> Option<(i64, bool)> {
     match outcome {
         Outcome::Put(Ok(put)) => Some((revision_of(put.header.as_ref()), true)),
         Outcome::DeleteRange(Ok(delete)) => {
@@ -83,20 +83,17 @@ impl History {
     }
 
     /// The index of the last committed entry.
-    #[must_use]
     pub fn last(&self) -> Index {
         Index(self.entries.len() as u64)
     }
 
     /// The epoch of a committed entry.
-    #[must_use]
     pub fn epoch_at(&self, index: Index) -> Option<Epoch> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.entries.get(at).map(|(epoch, _)| *epoch)
     }
 
     /// The revision after an entry.
-    #[must_use]
     pub fn revision_at(&self, index: Index) -> Option<i64> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.revisions.get(at).copied()
@@ -127,9 +124,10 @@ impl History {
         self.entries
             .push((entry.position.epoch, entry.payload.clone()));
         self.revisions.push(self.model.revision);
-        if let Some((revision, made)) = point(outcome) {
-            let right = revision == self.model.revision && made == change.made;
-            if !right {
+        if let Some((revision, created_revision)) = revision_in(outcome) {
+            let matches =
+                revision == self.model.revision && created_revision == change.created_revision;
+            if !matches {
                 return Err(format!(
                     "at {} the model has revision {} ({change:?}), but the node returned \
                      {outcome:?}",
@@ -150,23 +148,23 @@ impl History {
     }
 
     /// Checks the response to a write.
-    pub fn written(&mut self, op: u64, floor: i64, outcome: &Outcome) -> Told {
-        let Some((revision, made)) = point(outcome) else {
-            return Told::Fine;
+    pub fn written(&mut self, op: u64, floor: i64, outcome: &Outcome) -> Check {
+        let Some((revision, created_revision)) = revision_in(outcome) else {
+            return Check::Valid;
         };
-        let behind = if made {
+        let behind = if created_revision {
             revision <= floor
         } else {
             revision < floor
         };
         self.floor = self.floor.max(revision);
         if behind {
-            return Told::Stale(format!(
+            return Check::Stale(format!(
                 "write {op} returned revision {revision}, but {floor} was returned before it was \
                  invoked"
             ));
         }
-        Told::Fine
+        Check::Valid
     }
 
     /// Checks the response to a read.
@@ -177,27 +175,29 @@ impl History {
         floor: i64,
         serializable: bool,
         response: &RangeResponse,
-    ) -> Told {
+    ) -> Check {
         let revision = revision_of(response.header.as_ref());
-        let wrong = self.model.differs(key, end, revision, response);
-        if let Some(wrong) = wrong {
-            return Told::Wrong(wrong);
+        let mismatch = self.model.mismatch(key, end, revision, response);
+        if let Some(mismatch) = mismatch {
+            return Check::Incorrect(mismatch);
         }
         if !serializable {
             self.floor = self.floor.max(revision);
         }
         if revision < floor {
-            return Told::Stale(format!("read returned revision {revision}, but {floor} was returned before it was \
-                 invoked"));
+            return Check::Stale(format!(
+                "read returned revision {revision}, but {floor} was returned before it was \
+                 invoked"
+            ));
         }
-        Told::Fine
+        Check::Valid
     }
 
     /// Records that a lease was granted or renewed for `ttl` seconds, counted from the request and
     /// reduced by the possible clock drift.
-    pub fn renewed(&mut self, id: i64, asked: Time, ttl: i64) {
+    pub fn renewed(&mut self, id: i64, requested_at: Time, ttl: i64) {
         let span = Time::try_from(ttl).unwrap_or(0) * SECOND;
         let span = span - span / 1_000_000 * self.model.drift_ppm - span / 1_000;
-        self.model.lease_holds(id, asked + span);
+        self.model.lease_holds(id, requested_at + span);
     }
 }

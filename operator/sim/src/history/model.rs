@@ -29,7 +29,7 @@ struct Lease {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
     /// The entry created a revision.
-    pub made: bool,
+    pub created_revision: bool,
     /// The client operation that wrote the entry, if its value identifies one.
     pub op: Option<u64>,
 }
@@ -87,16 +87,19 @@ impl Model {
                 self.revision += 1;
                 let op = op_of(&put.value);
                 self.put(&put.key, put.value, put.lease);
-                Change { made: true, op }
+                Change {
+                    created_revision: true,
+                    op,
+                }
             }
             Command::DeleteRange(delete) => {
-                let there = self.current(&delete.key).is_some();
-                if there {
+                let exists = self.current(&delete.key).is_some();
+                if exists {
                     self.revision += 1;
                     self.delete(&delete.key);
                 }
                 Change {
-                    made: there,
+                    created_revision: exists,
                     op: None,
                 }
             }
@@ -114,8 +117,8 @@ impl Model {
                     return Ok(Change::default());
                 };
                 let epoch = entry.position.epoch.0;
-                let meant = lease.granted == revoke.granted_index && revoke.epoch == epoch;
-                if revoke.expired && !meant {
+                let current_grant = lease.granted == revoke.granted_index && revoke.epoch == epoch;
+                if revoke.expired && !current_grant {
                     return Ok(Change::default());
                 }
                 if revoke.expired && now < lease.until {
@@ -161,10 +164,10 @@ impl Model {
 
     fn txn(&mut self, txn: &TxnRequest) -> Change {
         let holds = txn.compare.iter().all(|compare| {
-            let is = self
+            let actual = self
                 .current(&compare.key)
                 .map_or(0, |version| version.revision);
-            compare.target_union == Some(compare::TargetUnion::ModRevision(is))
+            compare.target_union == Some(compare::TargetUnion::ModRevision(actual))
         });
         let Some(request_op::Request::RequestPut(put)) = txn
             .success
@@ -177,7 +180,10 @@ impl Model {
         self.revision += 1;
         let op = op_of(&put.value);
         self.put(&put.key, put.value, put.lease);
-        Change { made: true, op }
+        Change {
+            created_revision: true,
+            op,
+        }
     }
 
     fn current(&self, key: &Bytes) -> Option<&Version> {
@@ -240,8 +246,7 @@ impl Model {
     }
 
     /// Describes how a range response differs from the model at `revision`, if it does.
-    #[must_use]
-    pub fn differs(
+    pub fn mismatch(
         &self,
         key: &Bytes,
         end: &Bytes,
@@ -249,7 +254,9 @@ impl Model {
         response: &RangeResponse,
     ) -> Option<String> {
         if revision > self.revision {
-            return Some(format!("read at revision {revision}, which does not exist yet"));
+            return Some(format!(
+                "read at revision {revision}, which does not exist yet"
+            ));
         }
         let one;
         let range: Box<dyn Iterator<Item = (&Bytes, &Vec<Version>)>> = if end.is_empty() {
@@ -267,7 +274,7 @@ impl Model {
             let Some((value, created, count, lease)) = &version.value else {
                 continue;
             };
-            let right = answered.next().is_some_and(|kv| {
+            let matches = answered.next().is_some_and(|kv| {
                 kv.key == *key
                     && kv.value == *value
                     && kv.mod_revision == version.revision
@@ -275,15 +282,18 @@ impl Model {
                     && kv.version == *count
                     && kv.lease == *lease
             });
-            if !right {
+            if !matches {
                 return Some(format!(
                     "at revision {revision}, {key:?} was {version:?}, but the response is {:?}",
                     response.kvs
                 ));
             }
         }
-        answered
-            .next()
-            .map(|kv| format!("at revision {revision}, {:?} did not exist, but the response has it", kv.key))
+        answered.next().map(|kv| {
+            format!(
+                "at revision {revision}, {:?} did not exist, but the response has it",
+                kv.key
+            )
+        })
     }
 }

@@ -3,6 +3,7 @@
 
 use standby_core::{NodeId, Position};
 
+use super::Invariant;
 use crate::world::{ProcRef, World};
 
 /// Checked when `proc` acknowledges the entry at `position`.
@@ -14,15 +15,21 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
             "{} adopted epoch {epoch}, which was never recorded",
             process.node
         );
-        world.broken("V1", text);
+        world.violated(Invariant::AcknowledgedIsDurable, text);
     };
     if !view.can_acknowledge() {
-        let text = format!("{} acknowledged {position} in {view}, which cannot acknowledge writes", process.node);
-        world.broken("V1", text);
+        let text = format!(
+            "{} acknowledged {position} in {view}, which cannot acknowledge writes",
+            process.node
+        );
+        world.violated(Invariant::AcknowledgedIsDurable, text);
     }
     if view.primary != process.node {
-        let text = format!("{} acknowledged {position}, but is not the primary of {view}", process.node);
-        world.broken("V3", text);
+        let text = format!(
+            "{} acknowledged {position}, but is not the primary of {view}",
+            process.node
+        );
+        world.violated(Invariant::OnlyPrimaryAcknowledges, text);
     }
     // Every node that could be promoted now needs the entry too, whichever view acknowledged it.
     let recorded = world.api.newest();
@@ -36,7 +43,7 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
                 "{position}, acknowledged by {} in {view}, is not on {holder}",
                 process.node
             );
-            world.broken("V1", text);
+            world.violated(Invariant::AcknowledgedIsDurable, text);
         }
     }
     world.history.acknowledged = world.history.acknowledged.max(Some(position));
@@ -46,7 +53,7 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
 /// intact.
 pub fn holds(world: &World, node: &NodeId, position: Position) -> Option<bool> {
     let volume = world.volumes.iter().find(|volume| volume.node == *node)?;
-    if !volume.sound() {
+    if !volume.is_intact() {
         return None;
     }
     let log = &volume.durable.log;

@@ -3,6 +3,7 @@
 
 use standby_core::{Epoch, Message};
 
+use super::Invariant;
 use crate::world::{ProcRef, World};
 
 /// Checked when `proc` sends `message`.
@@ -18,7 +19,7 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
             "{} replied in epoch {epoch}, but has stored epoch {stored}",
             process.node
         );
-        world.broken("V2", text);
+        world.violated(Invariant::AdoptedEpochIsKept, text);
     }
 }
 
@@ -33,11 +34,11 @@ pub fn stored(world: &World, volume: usize) {
         .views
         .get(&view.epoch)
         .map(|(recorded, _)| recorded);
-    if recorded != Some(&view) && !world.api.given_up.contains(&view) {
+    if recorded != Some(&view) && !world.api.superseded_views.contains(&view) {
         let text = format!(
             "{} adopted {view}, but the recorded view is {recorded:?}",
             world.volumes[volume].node
         );
-        world.broken("V2", text);
+        world.violated(Invariant::AdoptedEpochIsKept, text);
     }
 }

@@ -11,6 +11,7 @@
 
 use standby_core::Index;
 
+use super::Invariant;
 use crate::world::{ProcRef, World};
 
 /// Checked before `proc` truncates its log after `index`.
@@ -18,15 +19,15 @@ pub fn check(world: &World, proc: ProcRef, index: Index) {
     let Some(process) = world.proc(proc) else {
         return;
     };
-    let spoiled = |proc| {
+    let lost_entries = |proc| {
         world
             .proc(proc)
-            .is_some_and(|p| !world.volumes[p.volume].sound())
+            .is_some_and(|p| !world.volumes[p.volume].is_intact())
     };
     let newest = world.api.newest();
     let counts = newest.is_some_and(|view| view.complete.contains(&process.node));
     let overtaken = newest.is_some_and(|view| process.replica.epoch() < view.epoch);
-    if !counts && (overtaken || world.leader().is_some_and(spoiled)) {
+    if !counts && (overtaken || world.primary().is_some_and(lost_entries)) {
         return;
     }
     let mut at = index.next();
@@ -37,7 +38,7 @@ pub fn check(world: &World, proc: ProcRef, index: Index) {
                 "{} truncates committed entry {at} of epoch {mine}",
                 process.node
             );
-            world.broken("V6", text);
+            world.violated(Invariant::CommittedIsNeverTruncated, text);
         }
         at = at.next();
     }

@@ -1,5 +1,6 @@
 //! V3, V4: every node in the recorded view's complete set has every acknowledged write on disk.
 
+use super::Invariant;
 use super::acknowledged_is_durable::holds;
 use crate::world::World;
 
@@ -10,8 +11,9 @@ pub fn check(world: &World) {
     };
     for holder in &view.complete {
         if let Some(false) = holds(world, holder, position) {
-            let text = format!("{holder} is complete in {view}, but lacks acknowledged entry {position}");
-            world.broken("V4", text);
+            let text =
+                format!("{holder} is complete in {view}, but lacks acknowledged entry {position}");
+            world.violated(Invariant::CompleteNodesAreInSync, text);
         }
     }
 }

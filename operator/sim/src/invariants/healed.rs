@@ -5,33 +5,35 @@ use standby_api::names::CONDITION_READY;
 use standby_interface::StateMachine;
 use standby_operator_core::plan::Phase;
 
+use super::Invariant;
 use crate::time::SECOND;
 use crate::world::World;
 
 /// The reason and message of the `Ready` condition, or `None` if it is true. Both must always be
 /// set.
-#[must_use]
 pub fn not_ready(world: &World) -> Option<String> {
-    let leader = world.operators.iter().find(|operator| operator.leading);
-    let Some(status) = leader.and_then(|operator| operator.actor.as_ref()?.status()) else {
+    let primary_proc = world.operators.iter().find(|operator| operator.leading);
+    let Some(status) = primary_proc.and_then(|operator| operator.actor.as_ref()?.status()) else {
         return Some("no leading operator has computed a status".into());
     };
     let mut conditions = status.conditions.iter();
     let ready = conditions.find(|condition| condition.type_ == CONDITION_READY);
     let ready = ready.expect("every status has a Ready condition");
     if ready.reason.is_empty() || ready.message.is_empty() {
-        world.broken("reason", format!("the Ready condition lacks a reason or message: {ready:?}"));
+        world.violated(
+            Invariant::ReasonIsGiven,
+            format!("the Ready condition lacks a reason or message: {ready:?}"),
+        );
     }
     (ready.status != "True").then(|| format!("{}: {}", ready.reason, ready.message))
 }
 
 /// What else keeps the cluster from counting as healed, if anything.
-#[must_use]
 pub fn missing(world: &World) -> Option<String> {
     let Some(operator) = world.operators.iter().find(|operator| operator.leading) else {
         return Some("no operator is the leader".into());
     };
-    let Some((phase, why, since)) = operator
+    let Some((phase, reason, since)) = operator
         .actor
         .as_ref()
         .and_then(|actor| actor.phase.clone())
@@ -44,7 +46,7 @@ pub fn missing(world: &World) -> Option<String> {
         _ => false,
     };
     if !settled {
-        return Some(format!("{phase}: {why}"));
+        return Some(format!("{phase}: {reason}"));
     }
     if world.now < since + SECOND {
         return Some(format!("{phase} for less than a second"));
@@ -52,7 +54,7 @@ pub fn missing(world: &World) -> Option<String> {
     if let Some(volume) = world
         .volumes
         .iter()
-        .find(|volume| !volume.gone && volume.spoiled)
+        .find(|volume| !volume.gone && volume.lost_entries)
     {
         return Some(format!(
             "{} lost acknowledged entries, and this was not detected",
@@ -68,10 +70,7 @@ pub fn missing(world: &World) -> Option<String> {
     }
     let running = world.running().count();
     if running < world.wanted() {
-        return Some(format!(
-            "{running} of {} nodes are running",
-            world.wanted()
-        ));
+        return Some(format!("{running} of {} nodes are running", world.wanted()));
     }
     for (_, process) in world.running() {
         let applied = process.state.applied().index;
@@ -100,8 +99,7 @@ fn orphan(world: &World) -> Option<&str> {
 }
 
 /// Whether every node has applied every committed entry and no watch response is in transit.
-#[must_use]
-pub fn all_arrived(world: &World) -> bool {
+pub fn is_quiescent(world: &World) -> bool {
     let last = world.history.last();
     let mut running = world.running();
     running.all(|(_, process)| process.state.applied().index == last)
@@ -118,7 +116,7 @@ pub fn converged(world: &World) {
                 process.node,
                 world.history.last()
             );
-            world.broken("converged", text);
+            world.violated(Invariant::Convergence, text);
         }
     }
     for (at, watcher) in world.watchers.iter().enumerate() {
@@ -133,16 +131,16 @@ pub fn converged(world: &World) {
                 "watcher {at} is missing {unseen} events from revision {} on",
                 watcher.next
             );
-            world.broken("watch", text);
+            world.violated(Invariant::WatchDelivery, text);
         }
     }
     for volume in world.volumes.iter().filter(|volume| !volume.gone) {
-        if volume.spoiled {
+        if volume.lost_entries {
             let text = format!(
                 "{} lost acknowledged entries, and this was not detected",
                 volume.node
             );
-            world.broken("V11", text);
+            world.violated(Invariant::RollbackIsDetected, text);
         }
     }
 }

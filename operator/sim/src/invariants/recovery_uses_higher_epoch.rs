@@ -3,6 +3,7 @@
 
 use standby_core::View;
 
+use super::Invariant;
 use crate::world::World;
 
 /// Checked when an operator is about to record `next` as a recovered view.
@@ -18,7 +19,7 @@ pub fn check(world: &World, next: &View) {
                 "recovered {next} is too low: {} has adopted {adopted}",
                 volume.node
             );
-            world.broken("V10", text);
+            world.violated(Invariant::EpochIsNotReused, text);
         }
     }
 }

@@ -4,6 +4,7 @@
 use standby_core::replica::RoleKind;
 use standby_core::{Index, Message};
 
+use super::Invariant;
 use crate::world::{ProcRef, Process, World};
 
 /// Checked when `proc` sends `message`. An acknowledgment shows that the primary has accepted the
@@ -14,33 +15,34 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
     };
     let process = world.proc(proc).expect("it just sent");
     let volume = &world.volumes[process.volume];
-    if volume.sound() || volume.damage.is_some() {
+    if volume.is_intact() || volume.damage.is_some() {
         return;
     }
     let Some(view) = process.replica.view() else {
         return;
     };
-    let leads = |leader: &Process| {
-        leader.node == view.primary
-            && leader.replica.epoch() == *epoch
-            && leader.replica.role_kind() == RoleKind::Primary
+    let leads = |primary_proc: &Process| {
+        primary_proc.node == view.primary
+            && primary_proc.replica.epoch() == *epoch
+            && primary_proc.replica.role_kind() == RoleKind::Primary
     };
-    let leader = world.running().find(|(_, process)| leads(process));
-    let Some((_, leader)) = leader.filter(|_| view.complete.contains(&process.node)) else {
+    let primary_proc = world.running().find(|(_, process)| leads(process));
+    let Some((_, primary_proc)) = primary_proc.filter(|_| view.complete.contains(&process.node))
+    else {
         return;
     };
-    let known = leader.replica.commit();
-    if lacks(world, process, known) {
+    let known = primary_proc.replica.commit();
+    if lacks_entry(world, process, known) {
         let text = format!(
             "{} was rolled back and lacks entry {known}, which {} knows to be committed, but \
              still acknowledges as a complete node of {view}",
-            process.node, leader.node
+            process.node, primary_proc.node
         );
-        world.broken("V11", text);
+        world.violated(Invariant::RollbackIsDetected, text);
     }
 }
 
-fn lacks(world: &World, process: &Process, index: Index) -> bool {
+fn lacks_entry(world: &World, process: &Process, index: Index) -> bool {
     let log = &process.log;
     log.base.index < index && log.epoch_at(index) != world.history.epoch_at(index)
 }

@@ -5,15 +5,16 @@ use standby_core::Entry;
 use standby_etcd::state::Outcome;
 use standby_interface::StateMachine;
 
+use super::Invariant;
 use crate::world::{ProcRef, World};
 
 /// Checked after `proc` applied `entry`.
 pub fn check(world: &mut World, proc: ProcRef, entry: &Entry, outcome: &Outcome) {
     let now = world.now;
-    if let Err(what) = world.history.applied(entry, outcome, now) {
+    if let Err(problem) = world.history.applied(entry, outcome, now) {
         let node = world.proc(proc).map(|process| process.node.to_string());
-        let text = format!("{}: {what}", node.unwrap_or_default());
-        world.broken("V6", text);
+        let text = format!("{}: {problem}", node.unwrap_or_default());
+        world.violated(Invariant::SingleHistory, text);
     }
 }
 
@@ -23,14 +24,14 @@ pub fn revision(world: &World, proc: ProcRef) {
         return;
     };
     let applied = process.state.applied();
-    let is = process.view.current_revision();
-    if let Some(must) = world.history.revision_at(applied.index)
-        && is != must
+    let actual = process.view.current_revision();
+    if let Some(expected) = world.history.revision_at(applied.index)
+        && actual != expected
     {
         let text = format!(
-            "{} is at revision {is} after {applied}, expected {must}",
+            "{} is at revision {actual} after {applied}, expected {expected}",
             process.node
         );
-        world.broken("V6", text);
+        world.violated(Invariant::SingleHistory, text);
     }
 }

@@ -4,6 +4,7 @@
 use standby_core::View;
 use standby_core::replica::RoleKind;
 
+use super::Invariant;
 use super::acknowledged_is_durable::holds;
 use crate::world::World;
 
@@ -21,7 +22,7 @@ pub fn check(world: &World, before: &View, next: &View) {
             "{next} is recorded while {} can still acknowledge writes in {before}",
             process.node
         );
-        world.broken("V8", text);
+        world.violated(Invariant::SwitchoverStopsPrimaryFirst, text);
     }
     // The old primary's log no longer grows after it has stepped down.
     let status = process.replica.status(process.clock.at(world.now));
@@ -35,6 +36,6 @@ pub fn check(world: &World, before: &View, next: &View) {
             "{next} is recorded, but {} lacks entry {last} of {}",
             next.primary, process.node
         );
-        world.broken("V8", text);
+        world.violated(Invariant::SwitchoverStopsPrimaryFirst, text);
     }
 }

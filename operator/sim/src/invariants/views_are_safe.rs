@@ -4,34 +4,38 @@
 use standby_api::ConsentKind;
 use standby_core::{Epoch, View};
 
+use super::Invariant;
 use crate::world::World;
 
 /// Checked when an operator is about to record `view`.
-pub fn check(world: &World, which: usize, view: &View, consent: Option<ConsentKind>) {
+pub fn check(world: &World, which: usize, view: &View, approval: Option<ConsentKind>) {
     let before = world.api.recorded();
     let verdict = match &before {
-        _ if consent.is_some() => view.check(),
+        _ if approval.is_some() => view.check(),
         None => view.check_first(),
         Some(before) => before.check_successor(view).map(|_| ()),
     };
     if let Err(error) = verdict {
-        world.broken("V3", format!("operator {which} records {view}: {error}"));
+        world.violated(
+            Invariant::ViewsAreValid,
+            format!("operator {which} records {view}: {error}"),
+        );
     }
     if view.alone && !world.profile.available {
-        world.broken(
-            "V7",
+        world.violated(
+            Invariant::StrictIsNeverAlone,
             format!("operator {which} records {view}, but durability is Strict"),
         );
     }
     if let Some((known, _)) = world.api.views.get(&view.epoch)
         && known != view
-        && consent.is_none()
+        && approval.is_none()
         && adopted_somewhere(world, known)
     {
         let text = format!("operator {which} records {view}, but nodes have adopted {known}");
-        world.broken("V10", text);
+        world.violated(Invariant::EpochIsNotReused, text);
     }
-    if before.is_none() && consent.is_none() {
+    if before.is_none() && approval.is_none() {
         first(world, view);
     }
 }
@@ -53,7 +57,7 @@ fn first(world: &World, view: &View) {
                 "{view} is recorded as the first view, but {} has adopted epoch {adopted}",
                 volume.node
             );
-            world.broken("V10", text);
+            world.violated(Invariant::EpochIsNotReused, text);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use standby_core::View;
 
+use super::Invariant;
 use crate::time::{SECOND, Time};
 use crate::world::World;
 
@@ -16,10 +17,13 @@ pub fn check(world: &World, view: &View, written: u64) {
         .running()
         .any(|(_, process)| process.node == view.primary && process.replica.serves());
     if !leads {
-        world.broken("V9", format!("the primary of {view} stopped serving during the outage"));
+        world.violated(
+            Invariant::WritesSurviveOutage,
+            format!("the primary of {view} stopped serving during the outage"),
+        );
     }
     if world.report.acknowledged == written {
         let text = format!("no write was acknowledged in {view} for 10 s during the outage");
-        world.broken("V9", text);
+        world.violated(Invariant::WritesSurviveOutage, text);
     }
 }

@@ -8,21 +8,21 @@ const NOT_READY_AFTER: Time = 40 * SECOND;
 /// A host's pods are evicted after this long without a heartbeat.
 const EVICT_AFTER: Time = 300 * SECOND;
 /// Interval of the node controller.
-const HOST_CHECK_EVERY: Time = 5 * SECOND;
+const HOST_CHECK_INTERVAL: Time = 5 * SECOND;
 
 impl World {
     /// The node controller: updates the readiness of hosts and evicts the pods of unreachable ones.
     pub(crate) fn host_check(&mut self) {
-        self.schedule(HOST_CHECK_EVERY, Event::HostCheck);
+        self.schedule(HOST_CHECK_INTERVAL, Event::HostCheck);
         if !self.api.up {
             return;
         }
         let mut changed = false;
         for host in 0..self.hosts.all.len() {
-            if self.hears_api(host) {
-                self.hosts.all[host].heard = self.now;
+            if self.reaches_api(host) {
+                self.hosts.all[host].last_heartbeat = self.now;
             }
-            let silent = self.now - self.hosts.all[host].heard;
+            let silent = self.now - self.hosts.all[host].last_heartbeat;
             let lost = self.hosts.all[host].lost;
             changed |= self.api.host_status(host, silent < NOT_READY_AFTER, !lost);
             if silent >= EVICT_AFTER {
@@ -42,12 +42,7 @@ impl World {
         }
         let mut placed = false;
         for name in self.api.unscheduled() {
-            let bound = self
-                .api
-                .objects
-                .claims
-                .get(&name)
-                .and_then(|claim| claim.host);
+            let bound = self.api.objects.pvcs.get(&name).and_then(|pvc| pvc.host);
             let fit = |host: usize, api: &crate::api::Api| {
                 api.host_ready(host) && bound.is_none_or(|only| only == host)
             };

@@ -2,15 +2,16 @@
 
 use crate::disk::Health;
 use crate::net::End;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
 /// The restart backoff is reset once a container has run this long.
-const BACK_OFF_FORGOTTEN: Time = 60 * SECOND;
+const BACKOFF_RESET_AFTER: Time = 60 * SECOND;
 
 impl World {
     /// Terminates a process on a running host. The kubelet restarts the container after a backoff.
-    pub fn process_ends(&mut self, proc: ProcRef, why: &str) {
+    pub fn terminate_process(&mut self, proc: ProcRef, reason: &str) {
         let Some(host) = self.proc(proc).map(|process| process.host) else {
             return;
         };
@@ -18,33 +19,33 @@ impl World {
         self.reset_clients(proc);
         // The engine's unsynced writes may survive in the host's page cache.
         if self.rng.permille(500) {
-            self.state_is_kept(proc);
+            self.persist_applied_state(proc);
         }
-        let Some(uid) = self.take_process(proc, why) else {
+        let Some(uid) = self.take_process(proc, reason) else {
             return;
         };
-        let back_off = self.profile.back_off;
+        let restart_backoff = self.profile.restart_backoff;
         let Some(pod) = self.hosts.all[host].pods.get_mut(&uid) else {
             return;
         };
-        if self.now - pod.started >= BACK_OFF_FORGOTTEN {
+        if self.now - pod.started >= BACKOFF_RESET_AFTER {
             pod.failures = 0;
         }
         pod.failures += 1;
         let pause = if pod.failures <= 1 {
             300 * MS
         } else {
-            (SECOND << (pod.failures - 1).min(8)).min(back_off)
+            (SECOND << (pod.failures - 1).min(8)).min(restart_backoff)
         };
         let pause = pause + self.rng.below(700 * MS);
-        self.plan_container(host, &uid, pause);
+        self.schedule_container_start(host, &uid, pause);
         let after = self.rng.between(10 * MS, 1_000 * MS);
         self.wake_kubelet(host, after);
     }
 
     /// Persists the applied state of an exiting process if its durable log covers that state, so
     /// that the next process does not have to apply those entries again.
-    pub(crate) fn state_is_kept(&mut self, proc: ProcRef) {
+    pub(crate) fn persist_applied_state(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
         };
@@ -63,30 +64,30 @@ impl World {
     }
 
     /// Removes a process, drops its unsynced writes, and returns its pod's UID.
-    fn take_process(&mut self, proc: ProcRef, why: &str) -> Option<String> {
+    fn take_process(&mut self, proc: ProcRef, reason: &str) -> Option<String> {
         self.proc(proc)?;
         let process = self.procs[proc.slot].take()?;
-        self.note(|| format!("{} run {} exits: {why}", process.node.name, proc.run));
+        self.note(|| format!("{} run {} exits: {reason}", process.node.name, proc.run));
         if self.volumes[process.volume].crash(&mut self.rng) {
-            self.report.fault("torn write");
+            self.report.fault(FaultKind::TornWrite);
         }
-        self.report.process_ends += 1;
+        self.report.process_exits += 1;
         let pod = self.hosts.all[process.host]
             .pods
             .get_mut(&process.pod_uid)?;
         pod.proc = None;
-        pod.ended = Some((pod.serial, why.to_owned()));
+        pod.last_exit = Some((pod.serial, reason.to_owned()));
         Some(process.pod_uid)
     }
 
     /// Powers off a host.
-    pub fn host_dies(&mut self, host: usize) {
+    pub fn power_off(&mut self, host: usize) {
         if !self.hosts.all[host].up {
             return;
         }
         self.note(|| format!("host {host} loses power"));
         self.hosts.all[host].up = false;
-        self.net.dark[host] = true;
+        self.net.powered_off[host] = true;
         let here: Vec<ProcRef> = self
             .running()
             .filter(|(_, process)| process.host == host)
@@ -97,22 +98,22 @@ impl World {
         }
         for which in 0..self.operators.len() {
             if self.operators[which].host == host {
-                self.operator_dies(which, None);
+                self.kill_operator(which, None);
             }
         }
     }
 
     /// Powers a host back on.
-    pub fn host_returns(&mut self, host: usize) {
+    pub fn power_on(&mut self, host: usize) {
         if self.hosts.all[host].up || self.hosts.all[host].lost {
             return;
         }
         self.note(|| format!("host {host} is back"));
-        let there = &mut self.hosts.all[host];
-        there.up = true;
-        there.planned = false;
-        self.net.dark[host] = false;
-        let uids: Vec<String> = there.pods.keys().cloned().collect();
+        let state = &mut self.hosts.all[host];
+        state.up = true;
+        state.sync_scheduled = false;
+        self.net.powered_off[host] = false;
+        let uids: Vec<String> = state.pods.keys().cloned().collect();
         for uid in uids {
             let pod = self.hosts.all[host]
                 .pods
@@ -121,7 +122,7 @@ impl World {
             pod.starting = false;
             pod.failures = 0;
             let after = self.rng.between(500 * MS, 4 * SECOND);
-            self.plan_container(host, &uid, after);
+            self.schedule_container_start(host, &uid, after);
         }
         self.wake_kubelet(host, SECOND);
         for which in 0..self.operators.len() {

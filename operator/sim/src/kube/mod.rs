@@ -1,7 +1,7 @@
 //! Hosts and their kubelets. The scheduler and the node controller are in `control_plane`.
 
-mod exits;
 mod control_plane;
+mod exits;
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{Clock, MS, SECOND, Time};
-use crate::world::{Event, Place, ProcRef, Process, World};
+use crate::world::{Event, Placement, ProcRef, Process, World};
 
 /// The pod termination grace period.
-const GRACE: Time = 30 * SECOND;
+const GRACE_PERIOD: Time = 30 * SECOND;
 /// How long a primary waits for a switchover after SIGTERM.
-const HAND_OVER: Time = 10 * SECOND;
+const SWITCHOVER_WAIT: Time = 10 * SECOND;
 /// A pod as its kubelet knows it.
 #[derive(Clone, Debug)]
 pub struct LocalPod {
@@ -30,13 +30,13 @@ pub struct LocalPod {
     /// Number of containers started so far.
     pub serial: u32,
     /// The serial number and exit reason of the last container that exited.
-    pub ended: Option<(u32, String)>,
+    pub last_exit: Option<(u32, String)>,
     /// When the current container started.
     pub started: Time,
     /// Consecutive early exits, which determine the restart backoff.
     pub failures: u32,
     /// The pod is being terminated.
-    pub ending: bool,
+    pub terminating: bool,
     /// A container start is scheduled.
     pub starting: bool,
 }
@@ -53,9 +53,9 @@ pub struct Host {
     /// The kubelet's pods, by UID.
     pub pods: BTreeMap<String, LocalPod>,
     /// When the control plane last received its heartbeat.
-    pub heard: Time,
+    pub last_heartbeat: Time,
     /// A kubelet sync is scheduled.
-    pub planned: bool,
+    pub sync_scheduled: bool,
 }
 
 /// All hosts, and the pool of pod IP addresses.
@@ -67,7 +67,6 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    #[must_use]
     pub fn new(profile: &Profile, rng: &mut Rng) -> Self {
         let all = (0..profile.hosts)
             .map(|at| Host {
@@ -76,8 +75,8 @@ impl Hosts {
                 zone: at % profile.zones,
                 clock: draw_clock(profile, rng),
                 pods: BTreeMap::new(),
-                heard: 0,
-                planned: false,
+                last_heartbeat: 0,
+                sync_scheduled: false,
             })
             .collect();
         Self {
@@ -88,7 +87,6 @@ impl Hosts {
     }
 
     /// The running host of the pod that currently has this IP address.
-    #[must_use]
     pub fn of_address(&self, ip: u32) -> Option<usize> {
         self.all
             .iter()
@@ -108,7 +106,7 @@ impl Hosts {
 
 /// Draws a clock within the profile's drift.
 pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
-    let most = profile.most_drift_ppm();
+    let most = profile.max_drift_ppm();
     let ppm = i64::try_from(rng.below(2 * most + 1)).expect("small");
     Clock {
         ppm: ppm - i64::try_from(most).expect("small"),
@@ -119,9 +117,9 @@ pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
 impl World {
     /// Schedules a kubelet sync unless one is pending.
     pub fn wake_kubelet(&mut self, host: usize, after: Time) {
-        let there = &mut self.hosts.all[host];
-        if there.up && !there.planned {
-            there.planned = true;
+        let state = &mut self.hosts.all[host];
+        if state.up && !state.sync_scheduled {
+            state.sync_scheduled = true;
             self.schedule(after, Event::Kubelet(host));
         }
     }
@@ -134,25 +132,25 @@ impl World {
         }
     }
 
-    fn hears_api(&self, host: usize) -> bool {
+    fn reaches_api(&self, host: usize) -> bool {
         self.hosts.all[host].up && self.api.up && self.net.reaches(host, self.api_site())
     }
 
     /// Reconciles a host's pods with the API server and reports their status.
     pub(crate) fn kubelet(&mut self, host: usize) {
-        self.hosts.all[host].planned = false;
+        self.hosts.all[host].sync_scheduled = false;
         if !self.hosts.all[host].up {
             return;
         }
-        if !self.hears_api(host) {
+        if !self.reaches_api(host) {
             if !self.hosts.all[host].pods.is_empty() || self.wanted_on(host) {
                 self.wake_kubelet(host, SECOND);
             }
             return;
         }
-        self.take_in_pods(host);
-        self.drop_pods(host);
-        self.tell_pods(host);
+        self.admit_pods(host);
+        self.terminate_deleted_pods(host);
+        self.report_pod_statuses(host);
     }
 
     fn wanted_on(&self, host: usize) -> bool {
@@ -163,11 +161,11 @@ impl World {
             .any(|pod| pod.host == Some(host))
     }
 
-    fn take_in_pods(&mut self, host: usize) {
+    fn admit_pods(&mut self, host: usize) {
         let mut new = Vec::new();
         for (name, pod) in self.api.objects.pods.iter() {
             let known = self.hosts.all[host].pods.contains_key(&pod.uid);
-            if pod.host == Some(host) && !known && pod.deleting.is_none() && !pod.over {
+            if pod.host == Some(host) && !known && pod.deleting.is_none() && !pod.finished {
                 new.push((name.clone(), pod.uid.clone()));
             }
         }
@@ -179,15 +177,15 @@ impl World {
                 volume: None,
                 proc: None,
                 serial: 0,
-                ended: None,
+                last_exit: None,
                 started: self.now,
                 failures: 0,
-                ending: false,
+                terminating: false,
                 starting: false,
             };
             self.hosts.all[host].pods.insert(uid.clone(), pod);
             let after = self.rng.between(100 * MS, 1_500 * MS);
-            self.plan_container(host, &uid, after);
+            self.schedule_container_start(host, &uid, after);
         }
     }
 
@@ -203,15 +201,15 @@ impl World {
                 pod.failures = 0;
                 pod.starting = false;
             }
-            self.plan_container(host, &uid, 700 * MS);
+            self.schedule_container_start(host, &uid, 700 * MS);
         }
     }
 
-    fn plan_container(&mut self, host: usize, uid: &str, after: Time) {
+    fn schedule_container_start(&mut self, host: usize, uid: &str, after: Time) {
         let Some(pod) = self.hosts.all[host].pods.get_mut(uid) else {
             return;
         };
-        if pod.starting || pod.ending {
+        if pod.starting || pod.terminating {
             return;
         }
         pod.starting = true;
@@ -227,9 +225,9 @@ impl World {
     }
 
     /// Terminates the pods that were deleted, and removes those whose process has exited.
-    fn drop_pods(&mut self, host: usize) {
-        let mut to_end = Vec::new();
-        let mut over = Vec::new();
+    fn terminate_deleted_pods(&mut self, host: usize) {
+        let mut to_terminate = Vec::new();
+        let mut finished = Vec::new();
         for (uid, local) in &self.hosts.all[host].pods {
             let object = self
                 .api
@@ -237,25 +235,26 @@ impl World {
                 .pods
                 .get(&local.name)
                 .filter(|pod| pod.uid == *uid);
-            let ends = object.is_none_or(|pod| pod.deleting.is_some());
-            if ends && !local.ending {
-                to_end.push(uid.clone());
+            let deleted = object.is_none_or(|pod| pod.deleting.is_some());
+            if deleted && !local.terminating {
+                to_terminate.push(uid.clone());
             }
-            if ends && local.proc.is_none() && (local.ending || to_end.contains(uid)) {
-                over.push((uid.clone(), local.name.clone()));
+            if deleted && local.proc.is_none() && (local.terminating || to_terminate.contains(uid))
+            {
+                finished.push((uid.clone(), local.name.clone()));
             }
         }
         // Pods that were deleted before this kubelet started them.
         for (name, pod) in self.api.objects.pods.iter() {
             let unknown = !self.hosts.all[host].pods.contains_key(&pod.uid);
             if pod.host == Some(host) && pod.deleting.is_some() && unknown {
-                over.push((pod.uid.clone(), name.clone()));
+                finished.push((pod.uid.clone(), name.clone()));
             }
         }
-        for uid in to_end {
-            self.tell_to_end(host, &uid);
+        for uid in to_terminate {
+            self.send_sigterm(host, &uid);
         }
-        for (uid, name) in over {
+        for (uid, name) in finished {
             if let Some(pod) = self.hosts.all[host].pods.remove(&uid) {
                 self.hosts.free_ips.push(pod.ip);
             }
@@ -264,40 +263,40 @@ impl World {
         }
     }
 
-    fn tell_to_end(&mut self, host: usize, uid: &str) {
-        let limit = self.now + HAND_OVER;
+    fn send_sigterm(&mut self, host: usize, uid: &str) {
+        let limit = self.now + SWITCHOVER_WAIT;
         let Some(pod) = self.hosts.all[host].pods.get_mut(uid) else {
             return;
         };
-        pod.ending = true;
+        pod.terminating = true;
         let Some(proc) = pod.proc else { return };
         self.schedule(
-            GRACE,
+            GRACE_PERIOD,
             Event::PodKilled {
                 host,
                 uid: uid.to_owned(),
             },
         );
         if let Some(process) = self.proc_mut(proc) {
-            process.ending = Some(limit);
+            process.terminating = Some(limit);
         }
         self.schedule(
-            HAND_OVER + MS,
+            SWITCHOVER_WAIT + MS,
             Event::Node(proc, crate::world::NodeEvent::Exit),
         );
-        self.settle(proc, true);
+        self.drain_outputs(proc, true);
     }
 
     /// Sends SIGKILL at the end of the grace period.
-    pub(crate) fn pod_killed(&mut self, host: usize, uid: &str) {
+    pub(crate) fn kill_pod(&mut self, host: usize, uid: &str) {
         let proc = self.hosts.all[host].pods.get(uid).and_then(|pod| pod.proc);
         if let Some(proc) = proc {
-            self.process_ends(proc, "killed after the grace period");
+            self.terminate_process(proc, "killed after the grace period");
         }
     }
 
     /// Reports container statuses to the API server.
-    fn tell_pods(&mut self, host: usize) {
+    fn report_pod_statuses(&mut self, host: usize) {
         let mut changed = false;
         for (uid, local) in &self.hosts.all[host].pods {
             changed |= self.api.pod_status(uid, local);
@@ -308,12 +307,12 @@ impl World {
     }
 
     /// Starts a container, or retries later if its volume is unavailable.
-    pub(crate) fn container_starts(&mut self, host: usize, uid: &str, serial: u32) {
-        let there = &self.hosts.all[host];
-        let Some(pod) = there.pods.get(uid) else {
+    pub(crate) fn start_container(&mut self, host: usize, uid: &str, serial: u32) {
+        let state = &self.hosts.all[host];
+        let Some(pod) = state.pods.get(uid) else {
             return;
         };
-        if !there.up || pod.serial != serial || pod.ending || pod.proc.is_some() {
+        if !state.up || pod.serial != serial || pod.terminating || pod.proc.is_some() {
             if let Some(pod) = self.hosts.all[host].pods.get_mut(uid) {
                 pod.starting = false;
             }
@@ -346,16 +345,16 @@ impl World {
 
     /// The volume of the PVC `name`, provisioned on first use.
     fn volume_for(&mut self, name: &str, host: usize) -> Option<usize> {
-        let claim = self.api.objects.claims.get(name)?;
-        if let Some(volume) = claim.volume {
+        let pvc = self.api.objects.pvcs.get(name)?;
+        if let Some(volume) = pvc.volume {
             return Some(volume);
         }
-        let uid = claim.uid.clone();
+        let uid = pvc.uid.clone();
         let at = self.volumes.len();
         let bound = self.profile.local_volumes.then_some(host);
         let id = NodeId::new(name, format!("{:016x}", self.rng.draw()));
         self.volumes.push(Volume::new(id, bound));
-        self.api.bind_claim(name, &uid, at, bound);
+        self.api.bind_pvc(name, &uid, at, bound);
         self.objects_changed();
         Some(at)
     }
@@ -365,7 +364,7 @@ impl World {
         let run = self.runs;
         let clock = self.hosts.all[host].clock;
         let cluster_id = self.profile.cluster_id.clone();
-        let (now, mutant) = (self.now, self.mutant.and_then(AnyMutant::of_nodes));
+        let (now, mutant) = (self.now, self.mutant.and_then(AnyMutant::for_nodes));
         let pod = self.hosts.all[host]
             .pods
             .get_mut(uid)
@@ -374,7 +373,7 @@ impl World {
         pod.volume = Some(volume);
         pod.serial += 1;
         pod.started = now;
-        let place = Place {
+        let placement = Placement {
             run,
             pod_uid: uid.to_owned(),
             ip: pod.ip,
@@ -382,7 +381,7 @@ impl World {
             volume,
             clock,
         };
-        let process = Process::start(place, &self.volumes[volume], &cluster_id, now, mutant);
+        let process = Process::start(placement, &self.volumes[volume], &cluster_id, now, mutant);
         let slot = self
             .procs
             .iter()
@@ -400,11 +399,11 @@ impl World {
         pod.proc = Some(proc);
         let name = pod.name.clone();
         self.note(|| format!("{name} starts as run {run} on host {host}"));
-        self.process_begins(proc);
+        self.on_process_started(proc);
     }
 
     /// Replaces a volume with an empty one that has a new identity.
-    pub fn renew_volume(&mut self, at: usize) {
+    pub fn replace_volume(&mut self, at: usize) {
         let id = format!("{:016x}", self.rng.draw());
         let volume = &mut self.volumes[at];
         let node = NodeId::new(volume.node.name.clone(), id);

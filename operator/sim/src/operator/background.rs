@@ -5,18 +5,18 @@ use standby_operator_core::plan::{Action, Plan};
 use standby_operator_core::validate::ValidatedCluster;
 
 use super::OperatorEvent;
-use crate::api::{Ask, Purpose, Response};
+use crate::api::{ApiRequest, Purpose, Response};
 use crate::time::{SECOND, Time};
 use crate::world::World;
 
 /// Timeout of a background API call.
-const USUAL: Time = 5 * SECOND;
+const CALL_TIMEOUT: Time = 5 * SECOND;
 /// Maximum retry backoff.
 const RETRY_MAX_MS: u64 = 10_000;
 
 impl World {
     /// Queues the plan's background actions, unless earlier ones are still being applied.
-    pub(super) fn beside(&mut self, which: usize, plan: &Plan) {
+    pub(super) fn queue_background_actions(&mut self, which: usize, plan: &Plan) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
             return;
@@ -41,11 +41,11 @@ impl World {
         actor.work.extend(rest);
         actor.busy = true;
         actor.work_failed = false;
-        self.operator_later(which, 0, OperatorEvent::Work);
+        self.schedule_for_operator(which, 0, OperatorEvent::Background);
     }
 
     /// Applies the next queued action, or finishes the batch.
-    pub(super) fn work_goes_on(&mut self, which: usize) {
+    pub(super) fn apply_next_action(&mut self, which: usize) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
             return;
@@ -59,35 +59,47 @@ impl World {
         };
         match action.clone() {
             // Only an uncached read shows whether the volume is safe to delete.
-            Action::DeletePvc { .. } => self.call(which, Purpose::Spare, Ask::ReadView, USUAL),
+            Action::DeletePvc { .. } => {
+                self.call(which, Purpose::CheckPvc, ApiRequest::ReadView, CALL_TIMEOUT)
+            }
             action => {
-                if let Some(ask) = asks(&action, which, self) {
-                    self.call(which, Purpose::Work, ask, USUAL);
+                if let Some(request) = request_for(&action, which, self) {
+                    self.call(which, Purpose::Background, request, CALL_TIMEOUT);
                     return;
                 }
                 if let Some(actor) = &mut self.operators[which].actor {
                     actor.work.pop_front();
                 }
-                self.operator_later(which, 0, OperatorEvent::Work);
+                self.schedule_for_operator(which, 0, OperatorEvent::Background);
             }
         }
     }
 
-    pub(super) fn work_answered(&mut self, which: usize, purpose: Purpose, answer: &Response) {
+    pub(super) fn on_background_response(
+        &mut self,
+        which: usize,
+        purpose: Purpose,
+        answer: &Response,
+    ) {
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
         let Some(action) = actor.work.front().cloned() else {
             return;
         };
-        if purpose == Purpose::Spare {
+        if purpose == Purpose::CheckPvc {
             let Action::DeletePvc { node, uid } = action else {
                 return;
             };
-            let spare = matches!(answer, Response::View(Some((view, _)))
+            let deletable = matches!(answer, Response::View(Some((view, _)))
                 if view.complete.iter().all(|complete| complete.name != node));
-            if spare {
-                self.call(which, Purpose::Work, Ask::DeletePvc(node, uid), USUAL);
+            if deletable {
+                self.call(
+                    which,
+                    Purpose::Background,
+                    ApiRequest::DeletePvc(node, uid),
+                    CALL_TIMEOUT,
+                );
                 return;
             }
         }
@@ -98,7 +110,7 @@ impl World {
         );
         actor.work_failed |= !done;
         actor.work.pop_front();
-        self.operator_later(which, 0, OperatorEvent::Work);
+        self.schedule_for_operator(which, 0, OperatorEvent::Background);
     }
 }
 
@@ -108,25 +120,27 @@ fn cluster_of(world: &World, which: usize) -> Option<&ValidatedCluster> {
 }
 
 /// The API request for an action, or `None` if the simulation does not implement it.
-fn asks(action: &Action, which: usize, world: &mut World) -> Option<Ask> {
+fn request_for(action: &Action, which: usize, world: &mut World) -> Option<ApiRequest> {
     Some(match action {
         Action::CreatePvc { node } => {
             let cluster = cluster_of(world, which)?;
             let (retain, bytes) = (cluster.storage.retain, cluster.storage.size_bytes);
-            Ask::CreatePvc(node.clone(), !retain, bytes)
+            ApiRequest::CreatePvc(node.clone(), !retain, bytes)
         }
-        Action::ExpandPvc { node, bytes } => Ask::ExpandPvc(node.clone(), *bytes),
+        Action::ExpandPvc { node, bytes } => ApiRequest::ExpandPvc(node.clone(), *bytes),
         Action::CreatePod { node } => {
             let built_from = pod::built_from(cluster_of(world, which)?);
-            Ask::CreatePod(node.clone(), built_from)
+            ApiRequest::CreatePod(node.clone(), built_from)
         }
-        Action::DeletePod { node, uid, force } => Ask::DeletePod(node.clone(), uid.clone(), *force),
-        Action::Release => Ask::Release,
-        Action::OwnPvc { node } => Ask::OwnPvc(node.clone(), true),
-        Action::LabelPod { node, role } => Ask::LabelPod(node.clone(), (*role).to_owned()),
-        Action::RetainPvcs { nodes } => Ask::OwnPvc(nodes.first()?.clone(), false),
+        Action::DeletePod { node, uid, force } => {
+            ApiRequest::DeletePod(node.clone(), uid.clone(), *force)
+        }
+        Action::Release => ApiRequest::Release,
+        Action::OwnPvc { node } => ApiRequest::OwnPvc(node.clone(), true),
+        Action::LabelPod { node, role } => ApiRequest::LabelPod(node.clone(), (*role).to_owned()),
+        Action::RetainPvcs { nodes } => ApiRequest::OwnPvc(nodes.first()?.clone(), false),
         other => {
-            world.report.not_carried_out(other);
+            world.report.unimplemented_action(other);
             return None;
         }
     })

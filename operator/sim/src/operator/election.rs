@@ -3,7 +3,7 @@
 use standby_operator_core::lease::{Call, LeaseTimes, Verdict, evaluate};
 
 use super::{Actor, OperatorEvent};
-use crate::api::{Ask, Purpose, Response};
+use crate::api::{ApiRequest, Purpose, Response};
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
 
@@ -11,7 +11,7 @@ use crate::world::World;
 const RETRY: Time = 100 * MS;
 
 impl World {
-    pub(super) fn election_turn(&mut self, which: usize) {
+    pub(super) fn election_step(&mut self, which: usize) {
         if self.operators[which].election.is_leader() {
             self.elect(which);
         } else {
@@ -22,8 +22,8 @@ impl World {
     fn read_lease(&mut self, which: usize) {
         let election = &self.operators[which].election;
         let limit = election.call_timeout(Call::Read, &LeaseTimes::default());
-        let purpose = Purpose::Look(self.operator_now(which));
-        self.call(which, purpose, Ask::ReadLease, limit.0);
+        let purpose = Purpose::ReadLease(self.operator_now(which));
+        self.call(which, purpose, ApiRequest::ReadLease, limit.0);
     }
 
     /// Evaluates the election, and writes the Lease if it is due.
@@ -34,30 +34,36 @@ impl World {
         match evaluate(election, &operator.name, &times, now) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } | Verdict::Follow { wait } => {
-                self.operator_later(which, wait.0, OperatorEvent::Election);
+                self.schedule_for_operator(which, wait.0, OperatorEvent::Election);
             }
             Verdict::Acquire | Verdict::Renew => {
                 let over = operator.lease_version;
-                let ask = Ask::WriteLease(over, operator.name.clone(), election.duration(&times));
+                let request =
+                    ApiRequest::WriteLease(over, operator.name.clone(), election.duration(&times));
                 let limit = election.call_timeout(Call::Write, &times);
-                self.call(which, Purpose::Elect(now), ask, limit.0);
+                self.call(which, Purpose::WriteLease(now), request, limit.0);
             }
         }
     }
 
     fn leadership_lost(&mut self, which: usize) {
-        self.report.leaders_lost += 1;
+        self.report.leadership_lost += 1;
         let again = self.rng.between(SECOND, 3 * SECOND);
-        self.operator_dies(which, Some(again));
+        self.kill_operator(which, Some(again));
     }
 
-    pub(super) fn election_answered(&mut self, which: usize, purpose: Purpose, answer: Response) {
+    pub(super) fn on_election_response(
+        &mut self,
+        which: usize,
+        purpose: Purpose,
+        answer: Response,
+    ) {
         let now = self.operator_now(which);
         let times = LeaseTimes::default();
         let operator = &mut self.operators[which];
         let name = operator.name.clone();
         match (purpose, answer) {
-            (Purpose::Look(sent), Response::Lease(lease)) => {
+            (Purpose::ReadLease(sent), Response::Lease(lease)) => {
                 operator.election.record_read(&times, sent, now);
                 operator.lease_version = lease.as_ref().map(|(.., version)| *version);
                 if let Some((holder, duration, version)) = lease {
@@ -67,7 +73,7 @@ impl World {
                 }
                 return self.elect(which);
             }
-            (Purpose::Elect(sent), Response::Written(version)) => {
+            (Purpose::WriteLease(sent), Response::Written(version)) => {
                 operator
                     .election
                     .record_write(&name, &version.to_string(), &times, sent, now);
@@ -76,19 +82,19 @@ impl World {
                     operator.leading = true;
                     operator.actor = Some(Box::new(Actor::new()));
                     self.note(|| format!("operator {which} becomes the leader"));
-                    self.report.leaders += 1;
+                    self.report.leadership_acquired += 1;
                     self.wake(which);
                 }
             }
             // Either another operator wrote the Lease, or the response to our own write was lost.
-            (Purpose::Elect(_), Response::Conflict) if operator.election.is_leader() => {
+            (Purpose::WriteLease(_), Response::Conflict) if operator.election.is_leader() => {
                 self.read_lease(which);
                 return;
             }
-            (Purpose::Look(_), Response::Timeout) => {
+            (Purpose::ReadLease(_), Response::Timeout) => {
                 operator.election.record_timeout(Call::Read, now)
             }
-            (Purpose::Elect(_), Response::Timeout) => {
+            (Purpose::WriteLease(_), Response::Timeout) => {
                 operator.election.record_timeout(Call::Write, now)
             }
             _ => {}
@@ -96,9 +102,11 @@ impl World {
         let operator = &self.operators[which];
         match evaluate(&operator.election, &name, &times, self.operator_now(which)) {
             Verdict::Lost => self.leadership_lost(which),
-            Verdict::Lead { wait } => self.operator_later(which, wait.0, OperatorEvent::Election),
-            Verdict::Renew => self.operator_later(which, RETRY, OperatorEvent::Election),
-            _ => self.operator_later(which, times.retry_every.0, OperatorEvent::Election),
+            Verdict::Lead { wait } => {
+                self.schedule_for_operator(which, wait.0, OperatorEvent::Election)
+            }
+            Verdict::Renew => self.schedule_for_operator(which, RETRY, OperatorEvent::Election),
+            _ => self.schedule_for_operator(which, times.retry_every.0, OperatorEvent::Election),
         }
     }
 }

@@ -2,10 +2,10 @@
 //! from `standby-operator-core`.
 
 mod actor;
+mod background;
 mod election;
 mod observe;
 mod stream;
-mod background;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,8 +16,9 @@ use standby_operator_core::lease::Election;
 
 pub use actor::Actor;
 
-use crate::api::{Claim, HostObject, Pod, Purpose, Response};
+use crate::api::{HostObject, Pod, Purpose, Pvc, Response};
 use crate::net::End;
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -25,7 +26,7 @@ use crate::world::{Event, World};
 #[derive(Clone, Debug)]
 pub enum CacheUpdate {
     Pods(u64, Rc<BTreeMap<String, Pod>>),
-    Claims(u64, Rc<BTreeMap<String, Claim>>),
+    Pvcs(u64, Rc<BTreeMap<String, Pvc>>),
     Hosts(u64, Rc<Vec<HostObject>>),
     Cluster(u64, Rc<StandbyCluster>),
     /// The epoch of the recorded view.
@@ -38,7 +39,7 @@ pub enum CacheUpdate {
 #[derive(Debug, Default)]
 pub struct Cache {
     pods: (u64, Rc<BTreeMap<String, Pod>>),
-    claims: (u64, Rc<BTreeMap<String, Claim>>),
+    pvcs: (u64, Rc<BTreeMap<String, Pvc>>),
     hosts: (u64, Rc<Vec<HostObject>>),
     cluster: (u64, Option<Rc<StandbyCluster>>),
     view: (u64, Option<i64>),
@@ -48,17 +49,23 @@ pub struct Cache {
 impl Cache {
     fn take(&mut self, update: CacheUpdate) -> bool {
         match update {
-            CacheUpdate::Pods(news, pods) if news >= self.pods.0 => self.pods = (news, pods),
-            CacheUpdate::Claims(news, claims) if news >= self.claims.0 => {
-                self.claims = (news, claims);
+            CacheUpdate::Pods(sequence, pods) if sequence >= self.pods.0 => {
+                self.pods = (sequence, pods)
             }
-            CacheUpdate::Hosts(news, hosts) if news >= self.hosts.0 => self.hosts = (news, hosts),
-            CacheUpdate::Cluster(news, cluster) if news >= self.cluster.0 => {
-                self.cluster = (news, Some(cluster));
+            CacheUpdate::Pvcs(sequence, pvcs) if sequence >= self.pvcs.0 => {
+                self.pvcs = (sequence, pvcs);
             }
-            CacheUpdate::View(news, epoch) if news >= self.view.0 => self.view = (news, epoch),
-            CacheUpdate::Slice(news, version) if news >= self.slice.0 => {
-                self.slice = (news, version);
+            CacheUpdate::Hosts(sequence, hosts) if sequence >= self.hosts.0 => {
+                self.hosts = (sequence, hosts)
+            }
+            CacheUpdate::Cluster(sequence, cluster) if sequence >= self.cluster.0 => {
+                self.cluster = (sequence, Some(cluster));
+            }
+            CacheUpdate::View(sequence, epoch) if sequence >= self.view.0 => {
+                self.view = (sequence, epoch)
+            }
+            CacheUpdate::Slice(sequence, version) if sequence >= self.slice.0 => {
+                self.slice = (sequence, version);
             }
             _ => return false,
         }
@@ -74,15 +81,15 @@ pub enum OperatorEvent {
     /// Runs the next step of the leader election.
     Election,
     /// Runs a reconcile, unless a later one has been scheduled.
-    RolloutStep(u64),
+    Reconcile(u64),
     /// Starts connecting to a node.
     Dial(String),
     /// A connection attempt completes or fails.
-    Dialled(String, u64),
+    Dialed(String, u64),
     /// Pings a node.
     Ping(String, u64),
     /// Applies the next background action.
-    Work,
+    Background,
 }
 
 /// An operator replica.
@@ -109,7 +116,6 @@ pub struct Operator {
 
 impl Operator {
     /// A replica that has not started yet.
-    #[must_use]
     pub fn new(which: usize, host: usize) -> Self {
         Self {
             which,
@@ -128,13 +134,11 @@ impl Operator {
     }
 
     /// When the process resumes, if it is paused.
-    #[must_use]
-    pub fn asleep(&self, now: Time) -> Option<Time> {
+    pub fn resumes_at(&self, now: Time) -> Option<Time> {
         (self.up && self.paused_until > now).then_some(self.paused_until)
     }
 
     /// A summary for failure reports.
-    #[must_use]
     pub fn describe(&self) -> String {
         let plan = self.actor.as_ref().map(|actor| actor.describe());
         format!(
@@ -156,13 +160,12 @@ impl World {
     }
 
     /// Schedules an event for the operator's current process.
-    pub fn operator_later(&mut self, which: usize, after: Time, event: OperatorEvent) {
+    pub fn schedule_for_operator(&mut self, which: usize, after: Time, event: OperatorEvent) {
         let run = self.operators[which].run;
         self.schedule(after, Event::Operator { which, run, event });
     }
 
     /// The operator's current process as the end of a connection.
-    #[must_use]
     pub fn operator_end(&self, which: usize) -> End {
         End::Operator {
             which,
@@ -170,7 +173,7 @@ impl World {
         }
     }
 
-    pub(crate) fn operator_starts(&mut self, which: usize) {
+    pub(crate) fn start_operator(&mut self, which: usize) {
         let operator = &mut self.operators[which];
         if operator.up || !self.hosts.all[operator.host].up {
             return;
@@ -183,12 +186,12 @@ impl World {
             ..fresh
         };
         self.note(|| format!("operator {which} starts"));
-        self.operator_later(which, 50 * MS, OperatorEvent::List);
-        self.operator_later(which, 60 * MS, OperatorEvent::Election);
+        self.schedule_for_operator(which, 50 * MS, OperatorEvent::List);
+        self.schedule_for_operator(which, 60 * MS, OperatorEvent::Election);
     }
 
     /// Terminates an operator process, and restarts it after `again` if that is set.
-    pub fn operator_dies(&mut self, which: usize, again: Option<Time>) {
+    pub fn kill_operator(&mut self, which: usize, again: Option<Time>) {
         if !self.operators[which].up {
             return;
         }
@@ -214,12 +217,12 @@ impl World {
         }
         match event {
             OperatorEvent::List => self.list(which),
-            OperatorEvent::Election => self.election_turn(which),
-            OperatorEvent::RolloutStep(stamp) => self.actor_turn(which, stamp),
+            OperatorEvent::Election => self.election_step(which),
+            OperatorEvent::Reconcile(stamp) => self.reconcile(which, stamp),
             OperatorEvent::Dial(pod) => self.stream_dials(which, &pod),
-            OperatorEvent::Dialled(pod, stamp) => self.stream_dialled(which, &pod, stamp),
+            OperatorEvent::Dialed(pod, stamp) => self.stream_dialed(which, &pod, stamp),
             OperatorEvent::Ping(pod, stamp) => self.stream_pings(which, &pod, stamp),
-            OperatorEvent::Work => self.work_goes_on(which),
+            OperatorEvent::Background => self.apply_next_action(which),
         }
     }
 
@@ -227,7 +230,7 @@ impl World {
     fn list(&mut self, which: usize) {
         let (host, site) = (self.operators[which].host, self.api_site());
         if !self.api.up || !self.net.reaches(host, site) {
-            self.operator_later(which, SECOND, OperatorEvent::List);
+            self.schedule_for_operator(which, SECOND, OperatorEvent::List);
             return;
         }
         for update in self.api.listed() {
@@ -244,7 +247,8 @@ impl World {
             return;
         }
         let site = self.api_site();
-        let stuck = self.api.watches_stuck || !self.api.up || self.net.cuts(site, operator.host);
+        let stuck =
+            self.api.watches_stuck || !self.api.up || self.net.is_blocked(site, operator.host);
         if stuck || operator.paused_until > self.now {
             let again = Event::Cache(which, run, Box::new(update));
             self.schedule(500 * MS, again);
@@ -253,21 +257,23 @@ impl World {
         if self.operators[which].cache.take(update) {
             self.wake(which);
         } else {
-            self.report.fault("watch event overtaken");
+            self.report.fault(FaultKind::ReorderedWatchEvent);
         }
     }
 
     /// Routes an API server response.
-    pub fn answered_operator(&mut self, which: usize, purpose: Purpose, response: Response) {
+    pub fn route_api_response(&mut self, which: usize, purpose: Purpose, response: Response) {
         match purpose {
-            Purpose::Look(_) | Purpose::Elect(_) => {
-                self.election_answered(which, purpose, response);
+            Purpose::ReadLease(_) | Purpose::WriteLease(_) => {
+                self.on_election_response(which, purpose, response);
             }
-            Purpose::Prepare | Purpose::Compare | Purpose::Record | Purpose::Again => {
-                self.actor_answered(which, purpose, response);
+            Purpose::Prepare | Purpose::Compare | Purpose::Record | Purpose::Reread => {
+                self.on_actor_response(which, purpose, response);
             }
-            Purpose::Announce => self.announced(which, &response),
-            Purpose::Spare | Purpose::Work => self.work_answered(which, purpose, &response),
+            Purpose::PublishEndpoint => self.on_publish_response(which, &response),
+            Purpose::CheckPvc | Purpose::Background => {
+                self.on_background_response(which, purpose, &response)
+            }
         }
     }
 }

@@ -34,29 +34,29 @@ impl World {
     fn nodes(&self, which: usize, actor: &mut Actor, now: Micros) -> BTreeMap<String, NodeFacts> {
         let cache = &self.operators[which].cache;
         let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
-        for (name, claim) in cache.claims.1.iter() {
-            let mut home = HostFacts::Unknown;
-            if let Some(host) = claim.host {
-                home = self.host_facts(which, host, &mut actor.seen, now);
+        for (name, pvc) in cache.pvcs.1.iter() {
+            let mut volume_host = HostFacts::Unknown;
+            if let Some(host) = pvc.host {
+                volume_host = self.host_facts(which, host, &mut actor.seen, now);
             }
             nodes.entry(name.clone()).or_default().pvc = Some(PvcFacts {
-                uid: claim.uid.clone(),
-                deleting: claim.deleting,
-                owned: claim.owned,
-                volume: claim.volume.map(|volume| format!("v{volume}")),
+                uid: pvc.uid.clone(),
+                deleting: pvc.deleting,
+                owned: pvc.owned,
+                volume: pvc.volume.map(|volume| format!("v{volume}")),
                 topology_known: true,
-                bound_to_host: claim.host.map(|host| format!("h{host}")),
-                volume_host: home,
-                schedulable_elsewhere: self.room(which),
+                bound_to_host: pvc.host.map(|host| format!("h{host}")),
+                volume_host,
+                schedulable_elsewhere: self.has_spare_host(which),
                 lost: false,
-                requested_bytes: claim.bytes,
+                requested_bytes: pvc.bytes,
                 expandable: Some(true),
                 resize_pending_since: None,
             });
         }
         for (name, pod) in cache.pods.1.iter() {
             let facts = nodes.entry(name.clone()).or_default();
-            let volume = facts.pvc.as_ref().and_then(|claim| claim.volume.clone());
+            let volume = facts.pvc.as_ref().and_then(|pvc| pvc.volume.clone());
             let unplaced = if pod.host.is_none() {
                 "Unschedulable"
             } else {
@@ -71,7 +71,7 @@ impl World {
                 ip: pod.ip.map(|ip| format!("10.0.{}.{}", ip / 250, ip % 250)),
                 host: pod.host.map(|host| format!("h{host}")),
                 zone: pod.host.map(zone),
-                finished: pod.over,
+                finished: pod.finished,
                 container: pod.container.clone(),
                 deleting_since: pod
                     .deleting
@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Whether another host has capacity for a pod.
-    fn room(&self, which: usize) -> bool {
+    fn has_spare_host(&self, which: usize) -> bool {
         let cache = &self.operators[which].cache;
         let taken = |host: usize| cache.pods.1.values().any(|pod| pod.host == Some(host));
         let able = |(at, host): (usize, &crate::api::HostObject)| {

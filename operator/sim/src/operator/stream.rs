@@ -9,19 +9,19 @@ use standby_operator_core::observe::{NodeReport, Stream};
 use super::OperatorEvent;
 use crate::net::{ConnId, End};
 use crate::time::{MS, SECOND, Time};
-use crate::world::{Order, Packet, Push, World};
+use crate::world::{Command, Packet, Push, World};
 
 /// Initial reconnect backoff.
 const RETRY_MIN: Time = 20 * MS;
 /// Maximum reconnect backoff.
 const RETRY_MAX: Time = 500 * MS;
-const CONNECT: Time = 500 * MS;
+const CONNECT_TIMEOUT: Time = 500 * MS;
 /// A session that is silent for this long is reconnected.
-const SILENT: Time = 3 * SECOND;
+const SILENCE_TIMEOUT: Time = 3 * SECOND;
 
 /// The commands that a node should currently have.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Orders {
+pub struct Commands {
     /// The recorded view and the peer addresses.
     pub push: Option<Rc<Push>>,
     /// Step down in this epoch.
@@ -38,9 +38,9 @@ pub struct NodeStream {
     pub refused: bool,
     pub report: Option<NodeReport>,
     pub conn: Option<ConnId>,
-    orders: Orders,
+    commands: Commands,
     sequence: u64,
-    asked: u64,
+    last_ping: u64,
     pause: Time,
     arrived: Time,
     /// Invalidates the events scheduled for an earlier session.
@@ -56,9 +56,9 @@ impl NodeStream {
             refused: false,
             report: None,
             conn: None,
-            orders: Orders::default(),
+            commands: Commands::default(),
             sequence: 0,
-            asked: 0,
+            last_ping: 0,
             pause: RETRY_MIN,
             arrived: 0,
             stamp,
@@ -66,7 +66,6 @@ impl NodeStream {
         }
     }
 
-    #[must_use]
     pub fn state(&self, now: Micros, thresholds: &Thresholds) -> Stream {
         if self.refused {
             return Stream::Lost(Loss::Refused);
@@ -77,7 +76,6 @@ impl NodeStream {
     }
 
     /// When the stream will count as lost if nothing arrives; `None` if it already does.
-    #[must_use]
     pub fn lost_at(&self, now: Micros, thresholds: &Thresholds) -> Option<Micros> {
         let lost = self.refused || self.detector.lost(now, thresholds).is_some();
         (!lost).then(|| self.detector.lost_at(thresholds))
@@ -108,7 +106,7 @@ impl World {
             let stream = NodeStream::new(target, now, ping, stamp);
             actor.streams.insert(pod.to_owned(), stream);
         }
-        self.operator_later(which, 0, OperatorEvent::Dial(pod.to_owned()));
+        self.schedule_for_operator(which, 0, OperatorEvent::Dial(pod.to_owned()));
     }
 
     pub(super) fn stream_dials(&mut self, which: usize, pod: &str) {
@@ -129,12 +127,12 @@ impl World {
                 let there = self.net.latency(from, host, &mut self.rng);
                 2 * (there + self.net.latency(host, from, &mut self.rng))
             }
-            None => CONNECT,
+            None => CONNECT_TIMEOUT,
         };
-        self.operator_later(which, after, OperatorEvent::Dialled(pod.to_owned(), stamp));
+        self.schedule_for_operator(which, after, OperatorEvent::Dialed(pod.to_owned(), stamp));
     }
 
-    pub(super) fn stream_dialled(&mut self, which: usize, pod: &str, stamp: u64) {
+    pub(super) fn stream_dialed(&mut self, which: usize, pod: &str, stamp: u64) {
         let from = self.operators[which].host;
         let now = self.now;
         let Some(stream) = self.stream(which, pod) else {
@@ -174,10 +172,10 @@ impl World {
                 stream.arrived = now;
                 stream.detector.reconnected();
                 let ping = stream.ping;
-                self.tell(which, pod);
-                self.session_opens(proc, conn);
+                self.send_commands(which, pod);
+                self.open_control_session(proc, conn);
                 let event = OperatorEvent::Ping(pod.to_owned(), stamp);
-                self.operator_later(which, ping, event);
+                self.schedule_for_operator(which, ping, event);
             }
             _ => self.retry(which, pod),
         }
@@ -189,49 +187,49 @@ impl World {
         };
         let pause = stream.pause;
         stream.pause = (pause * 2).min(RETRY_MAX);
-        self.operator_later(which, pause, OperatorEvent::Dial(pod.to_owned()));
+        self.schedule_for_operator(which, pause, OperatorEvent::Dial(pod.to_owned()));
     }
 
-    fn transmit_order(&mut self, which: usize, conn: ConnId, order: Order) {
+    fn send_command(&mut self, which: usize, conn: ConnId, command: Command) {
         let end = self.operator_end(which);
         if let Some(side) = self.side_of(conn, end) {
-            self.send(conn, side, Packet::Order(order));
+            self.send(conn, side, Packet::Command(command));
         }
     }
 
     /// Sends the current commands, or a ping if there are none.
-    fn tell(&mut self, which: usize, pod: &str) {
+    fn send_commands(&mut self, which: usize, pod: &str) {
         let Some(stream) = self.stream(which, pod) else {
             return;
         };
         let Some(conn) = stream.conn else { return };
-        let mut orders = Vec::new();
-        if let Some(push) = stream.orders.push.clone() {
-            orders.push(Order::Push(stream.next(), push));
+        let mut commands = Vec::new();
+        if let Some(push) = stream.commands.push.clone() {
+            commands.push(Command::Push(stream.next(), push));
         }
-        if let Some(epoch) = stream.orders.step_down {
-            orders.push(Order::StepDown(stream.next(), epoch));
+        if let Some(epoch) = stream.commands.step_down {
+            commands.push(Command::StepDown(stream.next(), epoch));
         }
-        if orders.is_empty() {
+        if commands.is_empty() {
             let sequence = stream.next();
-            stream.asked = sequence;
-            orders.push(Order::Ping(sequence));
+            stream.last_ping = sequence;
+            commands.push(Command::Ping(sequence));
         }
-        for order in orders {
-            self.transmit_order(which, conn, order);
+        for command in commands {
+            self.send_command(which, conn, command);
         }
     }
 
     /// Updates a node's commands, and sends them if they changed.
-    pub(super) fn give_orders(&mut self, which: usize, pod: &str, orders: Orders) {
+    pub(super) fn set_commands(&mut self, which: usize, pod: &str, commands: Commands) {
         let Some(stream) = self.stream(which, pod) else {
             return;
         };
-        if stream.orders == orders {
+        if stream.commands == commands {
             return;
         }
-        stream.orders = orders;
-        self.tell(which, pod);
+        stream.commands = commands;
+        self.send_commands(which, pod);
     }
 
     pub(super) fn stream_pings(&mut self, which: usize, pod: &str, stamp: u64) {
@@ -242,15 +240,15 @@ impl World {
         let (true, Some(conn)) = (stream.stamp == stamp, stream.conn) else {
             return;
         };
-        if now - stream.arrived >= SILENT {
+        if now - stream.arrived >= SILENCE_TIMEOUT {
             self.drop_session(which, pod);
             return;
         }
         let sequence = stream.next();
-        stream.asked = sequence;
+        stream.last_ping = sequence;
         let ping = stream.ping;
-        self.transmit_order(which, conn, Order::Ping(sequence));
-        self.operator_later(which, ping, OperatorEvent::Ping(pod.to_owned(), stamp));
+        self.send_command(which, conn, Command::Ping(sequence));
+        self.schedule_for_operator(which, ping, OperatorEvent::Ping(pod.to_owned(), stamp));
     }
 
     fn drop_session(&mut self, which: usize, pod: &str) {
@@ -294,7 +292,7 @@ impl World {
     }
 
     /// Handles a packet from a node.
-    pub fn operator_hears(&mut self, which: usize, conn: ConnId, packet: Packet) {
+    pub fn on_operator_packet(&mut self, which: usize, conn: ConnId, packet: Packet) {
         let Packet::Report(answers, report) = packet else {
             return;
         };
@@ -313,16 +311,16 @@ impl World {
         report.at = local;
         report.pod_uid.clone_from(&stream.target.0);
         stream.arrived = now;
-        let regular = answers != 0 && answers == stream.asked;
+        let regular = answers != 0 && answers == stream.last_ping;
         stream.detector.heard(local, regular);
         let lost = std::mem::replace(&mut stream.refused, false);
-        let news = lost
+        let changed = lost
             || stream
                 .report
                 .as_ref()
                 .is_none_or(|before| report.differs_significantly(before));
         stream.report = Some(report);
-        if news {
+        if changed {
             self.wake(which);
         }
     }

@@ -5,38 +5,40 @@
 use standby_api::names;
 use standby_operator_core::plan::Phase;
 
-use super::{Cast, until};
+use super::{Roles, until};
+use crate::report::FaultKind;
 use crate::time::SECOND;
 use crate::world::{ProcRef, World};
 
-pub(super) fn play(world: &mut World, cast: &Cast) {
-    let third = cast.others[0];
+pub(super) fn run(world: &mut World, roles: &Roles) {
+    let replica = roles.others[0];
     world.clients.stopped = true;
-    let whole = until(world, 10 * SECOND, |world| lacks_nothing(world, third));
-    if !whole {
+    let in_sync = until(world, 10 * SECOND, |world| has_all_entries(world, replica));
+    if !in_sync {
         return;
     }
-    let (Some(primary), Some(heir)) = (name_of(world, cast.primary), name_of(world, third)) else {
+    let (Some(primary), Some(successor)) = (name_of(world, roles.primary), name_of(world, replica))
+    else {
         return;
     };
-    world.stop(cast.standby, true);
-    for other in &cast.others {
-        world.stop(*other, true);
+    world.set_paused(roles.standby, true);
+    for other in &roles.others {
+        world.set_paused(*other, true);
     }
-    world.tell_fault("order: fence");
+    world.record_fault(FaultKind::FenceRequest);
     world.annotate(names::ANNOTATION_FENCE, &primary);
-    let gave_up = until(world, 45 * SECOND, |world| {
+    let stepped_down = until(world, 45 * SECOND, |world| {
         world.phase() == Some(Phase::PrimaryFenced)
     });
-    if !gave_up || !lacks_nothing(world, third) {
+    if !stepped_down || !has_all_entries(world, replica) {
         return;
     }
-    world.stop(third, false);
+    world.set_paused(replica, false);
     world.run_until(world.now + SECOND);
-    consent(world, &heir);
+    approve_data_loss(world, &successor);
     until(world, 20 * SECOND, |world| {
         let view = world.api.newest();
-        view.is_some_and(|view| view.primary.name == heir)
+        view.is_some_and(|view| view.primary.name == successor)
     });
     world.withdraw(names::ANNOTATION_ACCEPT_DATA_LOSS);
 }
@@ -47,7 +49,7 @@ fn name_of(world: &World, proc: ProcRef) -> Option<String> {
 
 /// Whether `proc` has durably stored every entry of every log. Unacknowledged entries count too,
 /// because the paused nodes could still acknowledge them later.
-fn lacks_nothing(world: &World, proc: ProcRef) -> bool {
+fn has_all_entries(world: &World, proc: ProcRef) -> bool {
     let Some(process) = world.proc(proc) else {
         return false;
     };
@@ -56,7 +58,7 @@ fn lacks_nothing(world: &World, proc: ProcRef) -> bool {
     durable.index >= world.history.last() && everywhere.max() == Some(durable)
 }
 
-fn consent(world: &mut World, heir: &str) {
+fn approve_data_loss(world: &mut World, successor: &str) {
     let Some(epoch) = world.api.newest().map(|view| view.epoch.0) else {
         return;
     };
@@ -64,10 +66,10 @@ fn consent(world: &mut World, heir: &str) {
         .running()
         .map(|(_, process)| process.log.last().index.0);
     let highest = highest.max().unwrap_or_default();
-    let consent = serde_json::json!({
-        "cluster": "apps/db", "epoch": epoch, "node": heir, "losesUpTo": highest + 10,
-        "by": "people", "why": "the other nodes are permanently lost",
+    let approval = serde_json::json!({
+        "cluster": "apps/db", "epoch": epoch, "node": successor, "losesUpTo": highest + 10,
+        "by": "admin", "why": "the other nodes are permanently lost",
     });
-    world.tell_fault("order: accept data loss");
-    world.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &consent.to_string());
+    world.record_fault(FaultKind::DataLossApproval);
+    world.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval.to_string());
 }

@@ -1,16 +1,17 @@
 //! The API server and all operators are down. Writes must continue in the current view (V9).
 
 use crate::invariants::writes_survive_outage;
+use crate::report::FaultKind;
 use crate::time::SECOND;
 use crate::world::World;
 
-pub(super) fn play(world: &mut World) {
+pub(super) fn run(world: &mut World) {
     let Some(view) = world.api.newest().cloned() else {
         return;
     };
-    world.tell_fault("nobody directs");
+    world.record_fault(FaultKind::ControlPlaneOutage);
     for which in 0..world.operators.len() {
-        world.operator_dies(which, None);
+        world.kill_operator(which, None);
     }
     world.api.up = false;
     world.api.hung = world.rng.permille(500);

@@ -4,79 +4,79 @@
 mod approved_data_loss;
 mod control_plane_outage;
 mod force_deleted_primary;
-mod restored_view;
 mod primary_rollback;
+mod restored_view;
 
-pub(crate) use force_deleted_primary::stays;
+pub(crate) use force_deleted_primary::keeps_connection;
 use standby_operator_core::plan::Phase;
 
+use crate::report::FaultKind;
 use crate::time::{MS, Time};
 use crate::world::{Event, ProcRef, World};
 
 /// How often a scenario checks the condition it waits for.
-const LOOK_EVERY: Time = 5 * MS;
+const POLL_INTERVAL: Time = 5 * MS;
 
 /// A multi-step failure, run against the real operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum Scenario {
     /// The API server and all operators are down for a long time (V9).
-    NobodyDirects,
+    ControlPlaneOutage,
     /// A fenced primary steps down, and the administrator approves the promotion of a node outside
     /// the complete set.
-    AcceptedLoss,
+    ApprovedDataLoss,
     /// The API server is restored to a view from the middle of a failover, and a new leader takes
     /// over while the nodes with a later view are unreachable (V10).
-    OlderView,
+    RestoredView,
     /// The primary's pod is force-deleted while its process keeps running (V5).
-    OldPrimaryLives,
+    ForceDeletedPrimary,
     /// The primary's volume is rolled back, and a new leader takes over that can reach no other
     /// node (V6, V11).
-    PrimaryPutBack,
+    PrimaryRollback,
 }
 
-impl Act {
+impl Scenario {
     /// Draws the scenario of a run, if any.
-    #[must_use]
     pub fn draw(world: &mut World) -> Option<Self> {
         match world.rng.below(100) {
-            0..8 => Some(Self::NobodyDirects),
-            8..18 => Some(Self::AcceptedLoss),
-            18..30 => Some(Self::OlderView),
+            0..8 => Some(Self::ControlPlaneOutage),
+            8..18 => Some(Self::ApprovedDataLoss),
+            18..30 => Some(Self::RestoredView),
             _ => None,
         }
     }
 
     /// Runs the scenario. Does nothing unless the cluster is healthy and has at least three nodes.
-    pub fn play(self, world: &mut World) {
-        let Some(cast) = Cast::find(world) else {
+    pub fn run(self, world: &mut World) {
+        let Some(roles) = Roles::find(world) else {
             return;
         };
         world.note(|| format!("scenario: {self:?}"));
-        world.acting = true;
+        world.in_scenario = true;
         match self {
-            Self::NobodyDirects => control_plane_outage::play(world),
-            Self::AcceptedLoss => approved_data_loss::play(world, &cast),
-            Self::OlderView => restored_view::play(world, &cast),
-            Self::OldPrimaryLives => force_deleted_primary::play(world, &cast),
-            Self::PrimaryPutBack => primary_rollback::play(world, &cast),
+            Self::ControlPlaneOutage => control_plane_outage::run(world),
+            Self::ApprovedDataLoss => approved_data_loss::run(world, &roles),
+            Self::RestoredView => restored_view::run(world, &roles),
+            Self::ForceDeletedPrimary => force_deleted_primary::run(world, &roles),
+            Self::PrimaryRollback => primary_rollback::run(world, &roles),
         }
-        world.calm();
-        world.people_relent();
-        world.clients.parted = None;
-        world.clients_go_on();
-        world.acting = false;
+        world.clear_faults();
+        world.withdraw_blocking_requests();
+        world.clients.deposed_primary = None;
+        world.resume_clients();
+        world.in_scenario = false;
     }
 }
 
 /// The processes of the cluster, by role.
-struct Cast {
+struct Roles {
     primary: ProcRef,
     standby: ProcRef,
     /// The read replicas; never empty.
     others: Vec<ProcRef>,
 }
 
-impl Cast {
+impl Roles {
     /// Returns `None` unless the cluster is healthy, idle and has at least three nodes.
     fn find(world: &World) -> Option<Self> {
         let quiet = world.phase() == Some(Phase::Healthy)
@@ -88,7 +88,7 @@ impl Cast {
                 .pods
                 .values()
                 .all(|pod| pod.deleting.is_none());
-        let (primary, standby) = (world.leader()?, world.standby()?);
+        let (primary, standby) = (world.primary()?, world.standby()?);
         let running = world.running().map(|(proc, _)| proc);
         let others: Vec<ProcRef> = running
             .filter(|proc| *proc != primary && *proc != standby)
@@ -108,27 +108,27 @@ fn until(world: &mut World, limit: Time, done: impl Fn(&World) -> bool) -> bool 
         if done(world) {
             return true;
         }
-        world.run_until(world.now + LOOK_EVERY);
+        world.run_until(world.now + POLL_INTERVAL);
     }
     done(world)
 }
 
 impl World {
     /// Sends SIGSTOP or SIGCONT to a process.
-    fn stop(&mut self, proc: ProcRef, stopped: bool) {
+    fn set_paused(&mut self, proc: ProcRef, stopped: bool) {
         let now = self.now;
         if let Some(process) = self.proc_mut(proc) {
             process.paused_until = if stopped { Time::MAX } else { now };
         }
         if stopped {
-            self.report.fault("long pause");
+            self.report.fault(FaultKind::LongPause);
         } else {
-            self.wake_up();
+            self.requeue_deferred();
         }
     }
 
     /// Restarts the clients if they were stopped.
-    fn clients_go_on(&mut self) {
+    fn resume_clients(&mut self) {
         if !std::mem::take(&mut self.clients.stopped) {
             return;
         }

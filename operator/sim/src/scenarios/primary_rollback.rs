@@ -2,12 +2,12 @@
 //! no history and no other node reports within its grace period. Then the standby resumes. It must
 //! refuse to truncate committed entries, report that, and be promoted (V6, V11).
 
-use super::{Cast, until};
+use super::{Roles, until};
 use crate::time::SECOND;
 use crate::world::World;
 
-pub(super) fn play(world: &mut World, cast: &Cast) {
-    let Some(process) = world.proc(cast.primary) else {
+pub(super) fn run(world: &mut World, roles: &Roles) {
+    let Some(process) = world.proc(roles.primary) else {
         return;
     };
     let (volume, old) = (process.volume, process.node.clone());
@@ -16,33 +16,36 @@ pub(super) fn play(world: &mut World, cast: &Cast) {
     // Only the standby's commit index reveals the rollback. With `Available` durability the primary
     // would continue alone instead.
     let known = world
-        .proc(cast.standby)
+        .proc(roles.standby)
         .is_some_and(|standby| copy.log.last().index < standby.replica.commit());
     let epoch = world.api.newest().map(|view| view.epoch);
     let same_view = epoch.is_some() && copy.view.as_ref().map(|view| view.epoch) == epoch;
-    let same_cast = world.leader() == Some(cast.primary) && world.standby() == Some(cast.standby);
-    if !known || !same_view || !same_cast || world.profile.available {
+    let same_roles =
+        world.primary() == Some(roles.primary) && world.standby() == Some(roles.standby);
+    if !known || !same_view || !same_roles || world.profile.available {
         return;
     }
-    world.stop(cast.standby, true);
-    for other in &cast.others {
-        world.stop(*other, true);
+    world.set_paused(roles.standby, true);
+    for other in &roles.others {
+        world.set_paused(*other, true);
     }
     for which in 0..world.operators.len() {
-        world.operator_dies(which, Some(SECOND));
+        world.kill_operator(which, Some(SECOND));
     }
-    world.put_back(cast.primary, copy);
+    world.roll_back_and_restart(roles.primary, copy);
     let leads_again = until(world, 90 * SECOND, |world| {
         let view = world.api.newest();
-        let leader = world.leader().and_then(|proc| world.proc(proc));
-        view.zip(leader).is_some_and(|(view, leader)| {
-            view.primary == old && Some(view.epoch) != epoch && leader.replica.epoch() == view.epoch
+        let primary_proc = world.primary().and_then(|proc| world.proc(proc));
+        view.zip(primary_proc).is_some_and(|(view, primary_proc)| {
+            view.primary == old
+                && Some(view.epoch) != epoch
+                && primary_proc.replica.epoch() == view.epoch
         })
     });
     if !leads_again {
         return;
     }
-    world.stop(cast.standby, false);
+    world.set_paused(roles.standby, false);
     until(world, 30 * SECOND, |world| {
         let view = world.api.newest();
         view.is_some_and(|view| view.primary != old)

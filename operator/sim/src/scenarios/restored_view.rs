@@ -4,57 +4,63 @@
 
 use standby_operator_core::plan::Phase;
 
-use super::{Cast, until};
+use super::{Roles, until};
+use crate::report::FaultKind;
 use crate::time::{MS, SECOND};
 use crate::world::{ProcRef, World};
 
-pub(super) fn play(world: &mut World, cast: &Cast) {
-    world.stop(cast.primary, true);
-    let Some(old) = world.proc(cast.primary).map(|process| process.node.clone()) else {
+pub(super) fn run(world: &mut World, roles: &Roles) {
+    world.set_paused(roles.primary, true);
+    let Some(old) = world
+        .proc(roles.primary)
+        .map(|process| process.node.clone())
+    else {
         return;
     };
-    let half_way = until(world, 60 * SECOND, |world| {
+    let midway = until(world, 60 * SECOND, |world| {
         let view = world.api.newest();
         view.is_some_and(|view| {
             view.primary != old && !view.can_acknowledge() && view.complete.contains(&old)
         })
     });
-    if !half_way || world.leader() != Some(cast.standby) {
+    if !midway || world.primary() != Some(roles.standby) {
         return;
     }
     let backup = world.api.objects.clone();
-    if !until(world, 20 * SECOND, |world| over(world, cast)) {
+    if !until(world, 20 * SECOND, |world| {
+        failover_is_complete(world, roles)
+    }) {
         return;
     }
     for which in 0..world.operators.len() {
-        world.operator_dies(which, Some(SECOND));
+        world.kill_operator(which, Some(SECOND));
     }
-    world.tell_fault("API server restored");
+    world.record_fault(FaultKind::ApiRestored);
     world.api.restore(&backup, false, false);
     world.objects_changed();
-    for other in &cast.others {
-        world.stop(*other, true);
+    for other in &roles.others {
+        world.set_paused(*other, true);
     }
     if !until(world, 15 * SECOND, |world| {
         world.leading_operator().is_some()
     }) {
         return;
     }
-    speak(world, cast);
+    restart_primary_then_resume_replicas(world, roles);
     until(world, 30 * SECOND, |world| {
         world.phase() == Some(Phase::Healthy)
     });
 }
 
 /// Crashes the new primary as the leader takes over, restarts it, and then resumes the replicas.
-fn speak(world: &mut World, cast: &Cast) {
-    let Some(volume) = world.proc(cast.standby).map(|process| process.volume) else {
+fn restart_primary_then_resume_replicas(world: &mut World, roles: &Roles) {
+    let Some(volume) = world.proc(roles.standby).map(|process| process.volume) else {
         return;
     };
-    world.tell_fault("crash");
-    world.process_ends(cast.standby, "crashed");
+    world.record_fault(FaultKind::Crash);
+    world.terminate_process(roles.standby, "crashed");
     world.start_soon(volume);
-    world.stop(cast.primary, false);
+    world.set_paused(roles.primary, false);
     until(world, 3 * SECOND, |world| {
         world.phase() == Some(Phase::Confirming)
     });
@@ -66,13 +72,13 @@ fn speak(world: &mut World, cast: &Cast) {
     });
     let after = world.rng.between(10 * MS, 700 * MS);
     world.run_until(world.now + after);
-    for other in &cast.others {
-        world.stop(*other, false);
+    for other in &roles.others {
+        world.set_paused(*other, false);
     }
 }
 
 /// Whether the failover is complete and every node but the old primary has adopted the last view.
-fn over(world: &World, cast: &Cast) -> bool {
+fn failover_is_complete(world: &World, roles: &Roles) -> bool {
     let Some(view) = world.api.newest() else {
         return false;
     };
@@ -81,6 +87,6 @@ fn over(world: &World, cast: &Cast) -> bool {
         let view = world.volumes[process.volume].durable.view.as_ref()?;
         Some(view.epoch)
     };
-    let mut all = cast.others.iter().chain([&cast.standby]);
+    let mut all = roles.others.iter().chain([&roles.standby]);
     view.can_acknowledge() && all.all(|proc| adopted(proc) == Some(view.epoch))
 }

@@ -13,30 +13,30 @@ use standby_operator_core::observe::{
     LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
-use super::{Event, NodeEvent, Order, Packet, ProcRef, World};
+use super::{Command, Event, NodeEvent, Packet, ProcRef, World};
 use crate::disk::DiskJob;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 
 /// Minimum interval between unsolicited reports.
-const REPORT_PACE: Time = 5 * MS;
+const REPORT_INTERVAL_MIN: Time = 5 * MS;
 /// A write stall of this length triggers a report.
-const STALL_IS_NEWS: Micros = Micros::from_millis(150);
+const STALL_REPORT_THRESHOLD: Micros = Micros::from_millis(150);
 
 impl World {
     /// Handles a packet addressed to a node.
-    pub fn node_hears(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
+    pub fn on_node_packet(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
         match packet {
             Packet::Core(message) => self.step(proc, Input::Message(SessionId(conn), message)),
             Packet::Snapshot { position, chunks } => {
-                self.take_in_snapshot(proc, conn, position, chunks);
+                self.install_snapshot(proc, conn, position, chunks);
             }
-            Packet::Order(order) => self.obey(proc, conn, order),
-            Packet::Report(..) | Packet::End => {}
+            Packet::Command(command) => self.on_command(proc, conn, command),
+            Packet::Report(..) | Packet::Fin => {}
         }
     }
 
-    fn take_in_snapshot(
+    fn install_snapshot(
         &mut self,
         proc: ProcRef,
         conn: ConnId,
@@ -56,7 +56,9 @@ impl World {
             return;
         }
         let state = &mut process.state;
-        state.begin_restore().expect("the in-memory engine does not fail");
+        state
+            .begin_restore()
+            .expect("the in-memory engine does not fail");
         for chunk in chunks {
             state.restore_chunk(chunk).expect("the snapshot is valid");
         }
@@ -72,21 +74,21 @@ impl World {
             .waiting
             .push_back(DiskJob::Install { position, engine });
         self.pump_watches(proc);
-        self.disk_begins(proc);
+        self.start_sync(proc);
     }
 
     /// Registers an operator's new session and sends it a report.
-    pub fn session_opens(&mut self, proc: ProcRef, conn: ConnId) {
+    pub fn open_control_session(&mut self, proc: ProcRef, conn: ConnId) {
         if let Some(process) = self.proc_mut(proc) {
             process.controls.push(conn);
         }
         self.report_to(proc, conn, 0);
     }
 
-    fn obey(&mut self, proc: ProcRef, conn: ConnId, order: Order) {
-        let sequence = match order {
-            Order::Ping(sequence) => sequence,
-            Order::Push(sequence, push) => {
+    fn on_command(&mut self, proc: ProcRef, conn: ConnId, command: Command) {
+        let sequence = match command {
+            Command::Ping(sequence) => sequence,
+            Command::Push(sequence, push) => {
                 if let Some(process) = self.proc_mut(proc) {
                     process.peers.clone_from(&push.peers);
                     let at = process.volume;
@@ -102,7 +104,7 @@ impl World {
                 }
                 sequence
             }
-            Order::StepDown(sequence, epoch) => {
+            Command::StepDown(sequence, epoch) => {
                 self.step(proc, Input::StepDown(epoch));
                 sequence
             }
@@ -110,56 +112,58 @@ impl World {
         self.report_to(proc, conn, sequence);
     }
 
-    fn report_to(&mut self, proc: ProcRef, conn: ConnId, answers: u64) {
+    fn report_to(&mut self, proc: ProcRef, conn: ConnId, in_reply_to: u64) {
         let Some(side) = self.side_of(conn, End::Node(proc)) else {
             return;
         };
-        if let Some(report) = self.compose(proc) {
-            self.send(conn, side, Packet::Report(answers, Box::new(report)));
+        if let Some(report) = self.build_report(proc) {
+            self.send(conn, side, Packet::Report(in_reply_to, Box::new(report)));
         }
     }
 
     /// Schedules an unsolicited report if something that the operator acts on may have changed.
-    pub(super) fn consider_report(&mut self, proc: ProcRef, news: bool) {
+    pub(super) fn consider_report(&mut self, proc: ProcRef, status_changed: bool) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        let bare = process
+        let cannot_acknowledge = process
             .replica
             .view()
             .is_none_or(|view| !view.can_acknowledge());
-        if process.digest_owed || !(news || bare || process.replica.has_pending_progress()) {
+        if process.report_scheduled
+            || !(status_changed || cannot_acknowledge || process.replica.has_pending_progress())
+        {
             return;
         }
-        if now < process.digest_due && !bare {
-            process.digest_owed = true;
-            let after = process.digest_due - now;
+        if now < process.next_report_at && !cannot_acknowledge {
+            process.report_scheduled = true;
+            let after = process.next_report_at - now;
             self.schedule(after, Event::Node(proc, NodeEvent::Publish));
             return;
         }
-        self.publish(proc);
+        self.report_if_changed(proc);
     }
 
     /// Sends a report to every operator if the digest has changed.
-    pub(super) fn publish(&mut self, proc: ProcRef) {
+    pub(super) fn report_if_changed(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        process.digest_owed = false;
-        process.digest_due = now + REPORT_PACE;
+        process.report_scheduled = false;
+        process.next_report_at = now + REPORT_INTERVAL_MIN;
         let status = process.replica.status(process.clock.at(now));
         let alive = match &status.primary_link {
             Some(link) => link.state == Link::Up,
             None => status.serving,
         };
         if alive {
-            process.lonely_since = None;
+            process.primary_unreachable_since = None;
         } else {
-            process.lonely_since.get_or_insert(now);
+            process.primary_unreachable_since.get_or_insert(now);
         }
-        let digest = digest(&status, process.ending.is_some());
+        let digest = digest(&status, process.terminating.is_some());
         if process.digest == digest {
             return;
         }
@@ -169,7 +173,7 @@ impl World {
         }
     }
 
-    fn compose(&self, proc: ProcRef) -> Option<NodeReport> {
+    fn build_report(&self, proc: ProcRef) -> Option<NodeReport> {
         let process = self.proc(proc)?;
         let status = process.replica.status(process.clock.at(self.now));
         let millis = |span: Micros| Micros::from_millis(span.as_millis());
@@ -193,7 +197,7 @@ impl World {
             applied: process.applied().index,
             serving: status.serving,
             drained: status.drained,
-            wants_switchover: process.ending.is_some(),
+            wants_switchover: process.terminating.is_some(),
             wants_switchover_to: None,
             peers: status.peers.iter().map(peer).collect(),
             link: status.primary_link.as_ref().map(|link| PrimaryLink {
@@ -250,7 +254,7 @@ fn peer(peer: &PeerStatus) -> Peer {
 }
 
 /// Hash of the facts whose change triggers a report. Mirrors the real node's `Digest`.
-fn digest(status: &Status, ending: bool) -> u64 {
+fn digest(status: &Status, terminating: bool) -> u64 {
     let mut hash = DefaultHasher::new();
     std::mem::discriminant(&status.role).hash(&mut hash);
     status
@@ -261,7 +265,7 @@ fn digest(status: &Status, ending: bool) -> u64 {
     (
         status.serving,
         status.drained,
-        ending,
+        terminating,
         status.doubt.is_some(),
     )
         .hash(&mut hash);
@@ -282,7 +286,7 @@ fn digest(status: &Status, ending: bool) -> u64 {
     }
     let stalled = status.write_stall.as_ref();
     stalled
-        .is_some_and(|stall| stall.waiting >= STALL_IS_NEWS)
+        .is_some_and(|stall| stall.waiting >= STALL_REPORT_THRESHOLD)
         .hash(&mut hash);
     hash.finish()
 }

@@ -9,12 +9,12 @@ use crate::net::{ConnId, End};
 use crate::time::{MS, SECOND, Time};
 
 /// Initial reconnect backoff.
-const REDIAL_FIRST: Time = 10 * MS;
+const REDIAL_MIN: Time = 10 * MS;
 /// Maximum reconnect backoff.
-const REDIAL_LONGEST: Time = 200 * MS;
-const CONNECT: Time = 500 * MS;
+const REDIAL_MAX: Time = 200 * MS;
+const CONNECT_TIMEOUT: Time = 500 * MS;
 /// How long the primary must be unreachable before a node asks its peers for a view.
-const ASK_AFTER: Time = 2 * SECOND;
+const VIEW_QUERY_AFTER: Time = 2 * SECOND;
 
 impl World {
     /// Handles a closed connection, and reconnects if it led to the primary.
@@ -27,15 +27,15 @@ impl World {
             return;
         }
         process.streams.remove(&conn);
-        process.snapshots_owed.remove(&conn);
-        let broken = process.outgoing == Some(conn);
-        if broken {
+        process.pending_snapshots.remove(&conn);
+        let was_primary_link = process.outgoing == Some(conn);
+        if was_primary_link {
             process.outgoing = None;
-            process.redial = REDIAL_FIRST;
+            process.redial = REDIAL_MIN;
         }
         self.step(proc, Input::Closed(SessionId(conn)));
-        if broken {
-            self.plan_dial(proc, REDIAL_FIRST);
+        if was_primary_link {
+            self.schedule_dial(proc, REDIAL_MIN);
         }
     }
 
@@ -47,14 +47,14 @@ impl World {
             return;
         }
         process.follow = target;
-        process.redial = REDIAL_FIRST;
+        process.redial = REDIAL_MIN;
         if let Some(session) = process.outgoing.take() {
             self.close_session(proc, session);
         }
-        self.plan_dial(proc, 0);
+        self.schedule_dial(proc, 0);
     }
 
-    pub(super) fn plan_dial(&mut self, proc: ProcRef, after: Time) {
+    pub(super) fn schedule_dial(&mut self, proc: ProcRef, after: Time) {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -77,23 +77,23 @@ impl World {
         });
         // A later push may bring the address.
         let Some(ip) = address else {
-            return self.plan_dial(proc, REDIAL_LONGEST);
+            return self.schedule_dial(proc, REDIAL_MAX);
         };
         let Some(host) = self.hosts.of_address(ip) else {
-            return self.plan_dial(proc, CONNECT);
+            return self.schedule_dial(proc, CONNECT_TIMEOUT);
         };
         if !self.net.reaches(from, host) {
-            return self.plan_dial(proc, CONNECT);
+            return self.schedule_dial(proc, CONNECT_TIMEOUT);
         }
         let there = self.net.latency(from, host, &mut self.rng);
         let back = self.net.latency(host, from, &mut self.rng);
         if let Some(process) = self.proc_mut(proc) {
             process.dialing = true;
         }
-        self.schedule(there + back, Event::Node(proc, NodeEvent::Dialled(host)));
+        self.schedule(there + back, Event::Node(proc, NodeEvent::Dialed(host)));
     }
 
-    pub(super) fn dialled(&mut self, proc: ProcRef, host: usize) {
+    pub(super) fn dialed(&mut self, proc: ProcRef, host: usize) {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -104,13 +104,13 @@ impl World {
             known.map(|(_, ip)| *ip)
         });
         if wanted.is_some() && known.is_none() {
-            return self.plan_dial(proc, REDIAL_LONGEST);
+            return self.schedule_dial(proc, REDIAL_MAX);
         }
         let (Some(wanted), Some(ip), None) = (wanted, known, process.outgoing) else {
             return;
         };
         if !self.net.reaches(from, host) || self.hosts.of_address(ip) != Some(host) {
-            return self.plan_dial(proc, CONNECT);
+            return self.schedule_dial(proc, CONNECT_TIMEOUT);
         }
         let found = self
             .running()
@@ -124,20 +124,20 @@ impl World {
             });
         match found {
             None => {
-                let pause = self.longer_pause(proc);
+                let pause = self.next_redial_delay(proc);
                 self.step(proc, Input::ConnectRefused);
-                self.plan_dial(proc, pause);
+                self.schedule_dial(proc, pause);
             }
             // Another pod has the address, or the peer is paused and does not complete the
             // handshake.
             Some((_, named, paused)) if !named || paused > self.now => {
-                self.plan_dial(proc, CONNECT);
+                self.schedule_dial(proc, CONNECT_TIMEOUT);
             }
             Some((peer, ..)) => {
                 let id = self.connect(End::Node(proc), End::Node(peer));
                 if let Some(process) = self.proc_mut(proc) {
                     process.outgoing = Some(id);
-                    process.redial = REDIAL_FIRST;
+                    process.redial = REDIAL_MIN;
                 }
                 self.step(peer, Input::Accepted(SessionId(id)));
                 self.step(proc, Input::Connected(SessionId(id)));
@@ -145,28 +145,28 @@ impl World {
         }
     }
 
-    pub(super) fn longer_pause(&mut self, proc: ProcRef) -> Time {
+    pub(super) fn next_redial_delay(&mut self, proc: ProcRef) -> Time {
         let Some(process) = self.proc_mut(proc) else {
-            return REDIAL_LONGEST;
+            return REDIAL_MAX;
         };
-        process.redial = (process.redial * 2).min(REDIAL_LONGEST);
+        process.redial = (process.redial * 2).min(REDIAL_MAX);
         process.redial
     }
 
     /// Exchanges views with the next peer while the primary is unreachable (V9).
-    pub(super) fn ask_view(&mut self, proc: ProcRef) {
+    pub(super) fn query_peer_view(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        let Some(since) = process.lonely_since else {
+        let Some(since) = process.primary_unreachable_since else {
             return;
         };
-        if now < since + ASK_AFTER || process.peers.is_empty() {
+        if now < since + VIEW_QUERY_AFTER || process.peers.is_empty() {
             return;
         }
-        process.ask_next += 1;
-        let at = process.ask_next % process.peers.len();
+        process.next_peer += 1;
+        let at = process.next_peer % process.peers.len();
         let (name, ip) = process.peers[at].clone();
         let (from, me) = (process.host, process.node.name.clone());
         let mine = process.replica.view().cloned();
@@ -185,15 +185,15 @@ impl World {
         }
         let there = self.net.latency(from, host, &mut self.rng);
         if let Some(view) = mine {
-            self.schedule(there, Event::ViewHeard(peer, Box::new(view)));
+            self.schedule(there, Event::PeerView(peer, Box::new(view)));
         }
         if let Some(view) = theirs {
-            self.schedule(2 * there, Event::ViewHeard(proc, Box::new(view)));
+            self.schedule(2 * there, Event::PeerView(proc, Box::new(view)));
         }
     }
 
     /// Passes a view to the replication core.
-    pub(super) fn view_heard(&mut self, proc: ProcRef, view: standby_core::View) {
+    pub(super) fn on_peer_view(&mut self, proc: ProcRef, view: standby_core::View) {
         self.step(
             proc,
             Input::View {

@@ -5,18 +5,18 @@ use standby_core::replica::{Input, Output, ReadTicket, RoleKind};
 use standby_core::{Index, Message};
 
 use super::{Event, NodeEvent, Packet, ProcRef, Stream, World};
-use crate::clients::{Failure, Reply};
+use crate::clients::{Reply, RequestError};
 use crate::disk::DiskJob;
 use crate::invariants;
 use crate::time::{MS, SECOND, Time};
 
 /// Interval between requests to peers for a later view.
-const ASK_EVERY: Time = SECOND;
+const VIEW_QUERY_INTERVAL: Time = SECOND;
 /// Interval between checks for expired leases.
 const LEASE_TICK: Time = 500 * MS;
-const CHECKPOINT_EVERY: Time = 30 * SECOND;
+const CHECKPOINT_INTERVAL: Time = 30 * SECOND;
 /// Maximum number of proposed batches that are not durable yet.
-const GROUPS_UNDER_WAY: usize = 2;
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
 
 impl World {
     pub(super) fn node_event(&mut self, proc: ProcRef, event: NodeEvent) {
@@ -24,37 +24,40 @@ impl World {
             return;
         }
         match event {
-            NodeEvent::DiskDone => self.disk_done(proc),
+            NodeEvent::DiskDone => self.finish_sync(proc),
             NodeEvent::Tick(at) => self.tick(proc, at),
             NodeEvent::Dial => self.dial(proc),
-            NodeEvent::Dialled(host) => self.dialled(proc, host),
-            NodeEvent::Notice(session) => self.notice(proc, session),
-            NodeEvent::Publish => self.publish(proc),
+            NodeEvent::Dialed(host) => self.dialed(proc, host),
+            NodeEvent::SendCommit(session) => self.send_commit_index(proc, session),
+            NodeEvent::Publish => self.report_if_changed(proc),
             NodeEvent::Checkpoint => {
                 self.checkpoint(proc);
-                self.schedule(CHECKPOINT_EVERY, Event::Node(proc, event));
+                self.schedule(CHECKPOINT_INTERVAL, Event::Node(proc, event));
             }
             NodeEvent::Leases => {
-                self.look_at_leases(proc);
+                self.expire_leases(proc);
                 self.schedule(LEASE_TICK, Event::Node(proc, event));
             }
-            NodeEvent::AskView => {
-                self.ask_view(proc);
-                self.schedule(ASK_EVERY, Event::Node(proc, event));
+            NodeEvent::QueryView => {
+                self.query_peer_view(proc);
+                self.schedule(VIEW_QUERY_INTERVAL, Event::Node(proc, event));
             }
             NodeEvent::Exit => {
-                self.state_is_kept(proc);
-                self.process_ends(proc, "graceful shutdown");
+                self.persist_applied_state(proc);
+                self.terminate_process(proc, "graceful shutdown");
             }
         }
     }
 
     /// Handles a new process's first outputs and starts its timers.
-    pub fn process_begins(&mut self, proc: ProcRef) {
-        self.settle(proc, true);
-        self.schedule(CHECKPOINT_EVERY, Event::Node(proc, NodeEvent::Checkpoint));
+    pub fn on_process_started(&mut self, proc: ProcRef) {
+        self.drain_outputs(proc, true);
+        self.schedule(
+            CHECKPOINT_INTERVAL,
+            Event::Node(proc, NodeEvent::Checkpoint),
+        );
         self.schedule(LEASE_TICK, Event::Node(proc, NodeEvent::Leases));
-        self.schedule(ASK_EVERY, Event::Node(proc, NodeEvent::AskView));
+        self.schedule(VIEW_QUERY_INTERVAL, Event::Node(proc, NodeEvent::QueryView));
     }
 
     /// Passes one input to the replication core and executes its outputs.
@@ -72,11 +75,11 @@ impl World {
         };
         let local = process.clock.at(now);
         process.replica.step(local, input);
-        self.settle(proc, !quiet);
+        self.drain_outputs(proc, !quiet);
     }
 
-    /// Executes the core's pending outputs. `news` means that the reported status may have changed.
-    pub fn settle(&mut self, proc: ProcRef, news: bool) {
+    /// Executes the core's pending outputs. `status_changed` means that the reported status may have changed.
+    pub fn drain_outputs(&mut self, proc: ProcRef, status_changed: bool) {
         loop {
             let Some(process) = self.proc_mut(proc) else {
                 return;
@@ -89,17 +92,17 @@ impl World {
                 if self.proc(proc).is_none() {
                     return;
                 }
-                self.carry_out(proc, output);
+                self.execute_output(proc, output);
             }
             self.pump(proc);
         }
         self.propose_waiting(proc);
-        self.plan_tick(proc);
-        self.consider_report(proc, news);
+        self.schedule_tick(proc);
+        self.consider_report(proc, status_changed);
         self.consider_exit(proc);
     }
 
-    fn plan_tick(&mut self, proc: ProcRef) {
+    fn schedule_tick(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -125,20 +128,20 @@ impl World {
         }
         process.tick_at = Time::MAX;
         if process.clock.at(now) < process.replica.next_deadline() {
-            self.plan_tick(proc);
+            self.schedule_tick(proc);
             return;
         }
         self.step(proc, Input::Tick);
     }
 
-    fn carry_out(&mut self, proc: ProcRef, output: Output) {
+    fn execute_output(&mut self, proc: ProcRef, output: Output) {
         match output {
-            Output::StoreView(view) => self.disk(proc, DiskJob::StoreView(view)),
+            Output::StoreView(view) => self.submit_disk_job(proc, DiskJob::StoreView(view)),
             Output::Append(entries) => {
                 if let Some(process) = self.proc_mut(proc) {
                     process.log.entries.extend(entries.iter().cloned());
                 }
-                self.disk(proc, DiskJob::Append(entries));
+                self.submit_disk_job(proc, DiskJob::Append(entries));
             }
             Output::Truncate(index) => self.truncate(proc, index),
             Output::Send(session, message) => {
@@ -156,8 +159,8 @@ impl World {
                     previous: start,
                     upto: start.index,
                     commit: Index(0),
-                    told: Index(0),
-                    notice: false,
+                    sent_commit: Index(0),
+                    commit_scheduled: false,
                 };
                 if let Some(process) = self.proc_mut(proc) {
                     process.streams.insert(session.0, stream);
@@ -167,10 +170,10 @@ impl World {
                 session,
                 upto,
                 commit,
-            } => self.limit(proc, session.0, upto, commit),
+            } => self.set_stream_limit(proc, session.0, upto, commit),
             Output::SendSnapshot { session, at_least } => {
                 if let Some(process) = self.proc_mut(proc) {
-                    process.snapshots_owed.insert(session.0, at_least);
+                    process.pending_snapshots.insert(session.0, at_least);
                 }
             }
             Output::StopStream(session) => {
@@ -190,7 +193,11 @@ impl World {
             Output::ReadRefused(ticket) => {
                 let request = self.proc_mut(proc).and_then(|p| p.reads.remove(&ticket));
                 if let Some(request) = request {
-                    self.answer(proc, request.asker, Reply::Failed(Failure::NotPrimary));
+                    self.respond(
+                        proc,
+                        request.request_id,
+                        Reply::Failed(RequestError::NotPrimary),
+                    );
                 }
             }
             Output::Role(kind) => self.role_changed(proc, kind),
@@ -209,30 +216,30 @@ impl World {
                 return;
             }
             let durable = process.replica.log().durable();
-            while process.under_way.front().is_some_and(|end| *end <= durable) {
-                process.under_way.pop_front();
+            while process.in_flight.front().is_some_and(|end| *end <= durable) {
+                process.in_flight.pop_front();
             }
             let accepted = process.replica.accepts_proposals();
-            if accepted && process.under_way.len() >= GROUPS_UNDER_WAY {
+            if accepted && process.in_flight.len() >= BATCHES_IN_FLIGHT_MAX {
                 return;
             }
             let group: Vec<_> = process.waiting.drain(..).collect();
             let payloads = group.iter().map(|(payload, _)| payload.clone()).collect();
             let local = process.clock.at(now);
             let Ok(first) = process.replica.propose(local, payloads) else {
-                for (_, asker) in group {
-                    self.answer(proc, asker, Reply::Failed(Failure::NotPrimary));
+                for (_, request_id) in group {
+                    self.respond(proc, request_id, Reply::Failed(RequestError::NotPrimary));
                 }
                 return;
             };
             let mut index = first;
-            for (_, asker) in group {
-                process.pending.insert(index, asker);
+            for (_, request_id) in group {
+                process.pending.insert(index, request_id);
                 index = index.next();
             }
             let last = process.replica.log().last().index;
-            process.under_way.push_back(last);
-            self.settle(proc, false);
+            process.in_flight.push_back(last);
+            self.drain_outputs(proc, false);
         }
     }
 
@@ -241,15 +248,15 @@ impl World {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        process.under_way.clear();
+        process.in_flight.clear();
         if matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
             return;
         }
         let lost = std::mem::take(&mut process.pending);
-        for (_, asker) in lost {
-            self.answer(proc, asker, Reply::Failed(Failure::Unknown));
+        for (_, request_id) in lost {
+            self.respond(proc, request_id, Reply::Failed(RequestError::Unknown));
         }
-        self.clients_cut_off(proc);
+        self.reset_clients(proc);
     }
 
     /// After SIGTERM, a node exits once it is no longer the primary or has timed out waiting for
@@ -258,7 +265,9 @@ impl World {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        let Some(limit) = process.ending else { return };
+        let Some(limit) = process.terminating else {
+            return;
+        };
         let leads = matches!(
             process.replica.role_kind(),
             RoleKind::Primary | RoleKind::SteppedDown

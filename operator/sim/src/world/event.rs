@@ -8,7 +8,7 @@ use standby_operator_core::observe::NodeReport;
 use super::ProcRef;
 use crate::api::{Call, Response};
 use crate::clients::Request;
-use crate::faults::Fault;
+use crate::faults::FaultEvent;
 use crate::net::{ConnId, End};
 use crate::operator::{CacheUpdate, OperatorEvent};
 use crate::time::Time;
@@ -24,11 +24,11 @@ pub enum Packet {
         chunks: Vec<bytes::Bytes>,
     },
     /// From the operator to a node.
-    Order(Order),
+    Command(Command),
     /// From a node to the operator, with the sequence number of the command it answers, or 0.
     Report(u64, Box<NodeReport>),
     /// The other side closed the connection.
-    End,
+    Fin,
 }
 
 /// What the operator pushes to every node.
@@ -45,7 +45,7 @@ pub struct Push {
 
 /// A command from the operator to a node. The first field is its sequence number.
 #[derive(Clone, Debug)]
-pub enum Order {
+pub enum Command {
     /// Requests a report.
     Ping(u64),
     Push(u64, Rc<Push>),
@@ -63,19 +63,13 @@ pub enum Event {
         packet: Box<Packet>,
     },
     /// `side` retransmits its queued packets.
-    Retransmit {
-        conn: ConnId,
-        side: usize,
-    },
+    Retransmit { conn: ConnId, side: usize },
     /// `end` learns that its connection is closed.
-    Closed {
-        conn: ConnId,
-        end: End,
-    },
+    Closed { conn: ConnId, end: End },
     /// An event addressed to a node process.
     Node(ProcRef, NodeEvent),
     /// A node receives a view from a peer.
-    ViewHeard(ProcRef, Box<View>),
+    PeerView(ProcRef, Box<View>),
     /// An event addressed to an operator process.
     Operator {
         which: usize,
@@ -85,9 +79,9 @@ pub enum Event {
     /// An operator process starts.
     OperatorStarts(usize),
     /// A call arrives at the API server.
-    ApiArrives(u64, Box<Call>),
+    ApiCall(u64, Box<Call>),
     /// The response to a call arrives.
-    ApiAnswers(u64, Box<Response>),
+    ApiResponse(u64, Box<Response>),
     /// A call times out.
     ApiTimeout(u64),
     /// A watch event reaches an operator process.
@@ -101,10 +95,7 @@ pub enum Event {
         serial: u32,
     },
     /// A terminating pod's grace period ends.
-    PodKilled {
-        host: usize,
-        uid: String,
-    },
+    PodKilled { host: usize, uid: String },
     /// The scheduler runs.
     Schedule,
     /// The node controller runs.
@@ -114,23 +105,23 @@ pub enum Event {
     /// A client sends its next request.
     Client(usize),
     /// A request arrives at a node.
-    Asked(ProcRef, Box<Request>),
+    ClientRequest(ProcRef, Box<Request>),
     /// A reply arrives at a client.
-    Answered(Box<crate::clients::Answer>),
+    ClientResponse(Box<crate::clients::ClientResponse>),
     /// A client's request times out.
-    GivesUp(usize, u64),
+    ClientTimeout(usize, u64),
     /// A fault ends, or a delayed one starts.
-    Fault(Fault),
+    Fault(FaultEvent),
     /// A watcher checks its stream.
     Watcher(usize),
     /// A response arrives on a watcher's stream.
-    Watched(usize, u64, Box<standby_etcd::watch::Item>),
+    WatchResponse(usize, u64, Box<standby_etcd::watch::Item>),
     /// The next random fault is injected.
     DrawFault,
     /// The administrator checks the cluster.
-    People,
+    Admin,
     /// A paused process resumes.
-    Wakes,
+    Resume,
 }
 
 /// An event addressed to a node process.
@@ -143,16 +134,16 @@ pub enum NodeEvent {
     /// Starts connecting to the primary.
     Dial,
     /// A connection attempt to this host completes or fails.
-    Dialled(usize),
+    Dialed(usize),
     /// Sends the commit index on its own, since no entries came to carry it.
-    Notice(ConnId),
+    SendCommit(ConnId),
     /// A delayed report is due.
     Publish,
     Checkpoint,
     /// Checks for expired etcd leases.
     Leases,
     /// Asks a peer for a later view.
-    AskView,
+    QueryView,
     /// The process finishes its graceful shutdown.
     Exit,
 }
@@ -165,11 +156,11 @@ impl Event {
             Event::Retransmit { conn, .. } => 2 + conn * 64,
             Event::Closed { conn, .. } => 3 + conn * 64,
             Event::Node(proc, _) => 4 + proc.run * 64,
-            Event::ViewHeard(proc, _) => 24 + proc.run * 64,
+            Event::PeerView(proc, _) => 24 + proc.run * 64,
             Event::Operator { run, .. } => 5 + run * 64,
             Event::OperatorStarts(_) => 6,
-            Event::ApiArrives(id, _) => 7 + id * 64,
-            Event::ApiAnswers(id, _) => 8 + id * 64,
+            Event::ApiCall(id, _) => 7 + id * 64,
+            Event::ApiResponse(id, _) => 8 + id * 64,
             Event::ApiTimeout(id) => 9 + id * 64,
             Event::Cache(..) => 10,
             Event::Kubelet(_) => 11,
@@ -179,15 +170,15 @@ impl Event {
             Event::HostCheck => 15,
             Event::ServiceChanged => 16,
             Event::Client(which) => 17 + (*which as u64) * 64,
-            Event::Asked(proc, _) => 18 + proc.run * 64,
-            Event::Answered(_) => 19,
-            Event::GivesUp(_, op) => 20 + op * 64,
+            Event::ClientRequest(proc, _) => 18 + proc.run * 64,
+            Event::ClientResponse(_) => 19,
+            Event::ClientTimeout(_, op) => 20 + op * 64,
             Event::Fault(_) => 21,
             Event::DrawFault => 22,
-            Event::People => 23,
+            Event::Admin => 23,
             Event::Watcher(_) => 25,
-            Event::Watched(..) => 26,
-            Event::Wakes => 27,
+            Event::WatchResponse(..) => 26,
+            Event::Resume => 27,
         }
     }
 }

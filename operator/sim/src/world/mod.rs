@@ -1,28 +1,31 @@
 //! The state of the simulation and its event loop.
 
 mod control;
-mod event;
 mod dialer;
+mod driver;
+mod event;
 mod process;
 mod serve;
-mod driver;
 mod storage;
 mod streams;
 
-pub use event::{Event, NodeEvent, Order, Packet, Push};
-pub use process::{Place, Process, Stream};
+pub use event::{Command, Event, NodeEvent, Packet, Push};
+pub use process::{Placement, Process, Stream};
 
 use crate::api::{Api, Response};
 use crate::clients::Clients;
 use crate::disk::Volume;
+use crate::failure::Failure;
 use crate::faults::Faults;
 use crate::history::History;
+use crate::invariants::Invariant;
 use crate::kube::Hosts;
 use crate::mutant::AnyMutant;
 use crate::net::{End, Network};
 use crate::operator::Operator;
 use crate::profile::Profile;
 use crate::queue::Queue;
+use crate::report::FaultKind;
 use crate::report::Report;
 use crate::rng::Rng;
 use crate::time::{SECOND, Time};
@@ -59,20 +62,19 @@ pub struct World {
     pub faults: Faults,
     pub mutant: Option<AnyMutant>,
     /// A scenario is running, so the administrator approves no recovery on their own.
-    pub acting: bool,
+    pub in_scenario: bool,
     pub report: Report,
     /// Print the event log as it is written.
     pub verbose: bool,
     recent: std::collections::VecDeque<String>,
     /// Events for paused processes, in order.
-    asleep: Vec<Event>,
+    deferred: Vec<Event>,
     /// The times at which paused processes resume.
-    wakes: std::collections::BTreeSet<Time>,
+    resume_times: std::collections::BTreeSet<Time>,
 }
 
 impl World {
     /// A world at time zero, with the first events scheduled.
-    #[must_use]
     pub fn new(seed: u64, mutant: Option<AnyMutant>) -> Self {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(seed, &mut rng);
@@ -95,27 +97,27 @@ impl World {
             history: History::default(),
             faults: Faults::new(&profile),
             mutant,
-            acting: false,
+            in_scenario: false,
             report: Report::new(seed),
             verbose: false,
             recent: std::collections::VecDeque::new(),
-            asleep: Vec::new(),
-            wakes: std::collections::BTreeSet::new(),
+            deferred: Vec::new(),
+            resume_times: std::collections::BTreeSet::new(),
             rng,
             profile,
         };
-        world.history.model.drift_ppm = world.profile.most_drift_ppm();
-        let drift = if world.profile.wild_clocks {
-            "clocks beyond the bound"
+        world.history.model.drift_ppm = world.profile.max_drift_ppm();
+        let drift = if world.profile.excessive_drift {
+            FaultKind::ExcessiveClockDrift
         } else {
-            "clocks within the bound"
+            FaultKind::ClockDrift
         };
         world.report.fault(drift);
-        world.begin();
+        world.schedule_initial_events();
         world
     }
 
-    fn begin(&mut self) {
+    fn schedule_initial_events(&mut self) {
         self.schedule(0, Event::OperatorStarts(0));
         self.schedule(SECOND / 2, Event::OperatorStarts(1));
         for client in 0..self.profile.clients {
@@ -128,13 +130,11 @@ impl World {
     }
 
     /// The site of the API server.
-    #[must_use]
     pub fn api_site(&self) -> usize {
         self.profile.hosts
     }
 
     /// The site of the clients.
-    #[must_use]
     pub fn client_site(&self) -> usize {
         self.profile.hosts + 1
     }
@@ -162,27 +162,20 @@ impl World {
         self.recent.push_back(line);
     }
 
-    /// Ends the run: a rule was broken.
-    ///
-    /// # Panics
-    /// Always.
-    #[allow(
-        clippy::needless_pass_by_value,
-        reason = "it is the last use of the text"
-    )]
-    pub fn broken(&self, rule: &str, what: String) -> ! {
-        let recent: Vec<&str> = self.recent.iter().map(String::as_str).collect();
-        panic!(
-            "seed {}: {rule}: {what}\nreplay with: cargo xtask sim --seed {} --runs 1 --verbose\n{}\n{}",
-            self.report.seed,
-            self.report.seed,
-            recent.join("\n"),
-            self.describe().join("\n"),
-        );
+    /// Aborts the run because `invariant` is violated.
+    pub fn violated(&self, invariant: Invariant, message: String) -> ! {
+        let mut lines: Vec<String> = self.recent.iter().cloned().collect();
+        lines.extend(self.describe());
+        let failure = Failure {
+            seed: self.report.seed,
+            invariant: Some(invariant),
+            message,
+            context: lines.join("\n"),
+        };
+        failure.raise()
     }
 
     /// The state of all nodes, objects and operators, for failure reports.
-    #[must_use]
     pub fn describe(&self) -> Vec<String> {
         let mut lines = vec![format!("profile: {:?}", self.profile)];
         for process in self.procs.iter().flatten() {
@@ -197,8 +190,8 @@ impl World {
         for (name, pod) in self.api.objects.pods.iter() {
             lines.push(format!("pod {name}: {pod:?}"));
         }
-        for (name, claim) in self.api.objects.claims.iter() {
-            lines.push(format!("PVC {name}: {claim:?}"));
+        for (name, pvc) in self.api.objects.pvcs.iter() {
+            lines.push(format!("PVC {name}: {pvc:?}"));
         }
         for operator in &self.operators {
             lines.push(operator.describe());
@@ -207,7 +200,6 @@ impl World {
     }
 
     /// The process, if it is still running.
-    #[must_use]
     pub fn proc(&self, proc: ProcRef) -> Option<&Process> {
         let process = self.procs.get(proc.slot)?.as_deref()?;
         (process.run == proc.run).then_some(process)
@@ -239,86 +231,92 @@ impl World {
     /// Processes the next event.
     pub fn run_one(&mut self) {
         let Some((at, sequence, event)) = self.queue.pop() else {
-            self.broken("simulation", "the event queue is empty".into());
+            self.violated(Invariant::Liveness, "the event queue is empty".into());
         };
         self.now = at;
         self.report.events += 1;
         self.report
             .mark(at ^ sequence.rotate_left(32) ^ event.kind());
         // Events deferred for a process that resumes now come first.
-        if self.wakes.first().is_some_and(|wake| *wake <= at) {
-            self.wake_up();
+        if self.resume_times.first().is_some_and(|wake| *wake <= at) {
+            self.requeue_deferred();
             self.schedule(0, event);
             return;
         }
-        if let Some(until) = self.asleep_until(&event) {
-            self.asleep.push(event);
-            if until < Time::MAX && self.wakes.insert(until) {
-                self.schedule_at(until, Event::Wakes);
+        if let Some(until) = self.recipient_paused_until(&event) {
+            self.deferred.push(event);
+            if until < Time::MAX && self.resume_times.insert(until) {
+                self.schedule_at(until, Event::Resume);
             }
             return;
         }
-        self.happen(event);
+        self.dispatch(event);
     }
 
     /// Requeues all deferred events in order. Those for a process that is still paused are deferred
     /// again.
-    pub fn wake_up(&mut self) {
-        while self.wakes.first().is_some_and(|wake| *wake <= self.now) {
-            self.wakes.pop_first();
+    pub fn requeue_deferred(&mut self) {
+        while self
+            .resume_times
+            .first()
+            .is_some_and(|wake| *wake <= self.now)
+        {
+            self.resume_times.pop_first();
         }
-        for event in std::mem::take(&mut self.asleep) {
+        for event in std::mem::take(&mut self.deferred) {
             self.schedule(0, event);
         }
     }
 
     /// When the event's recipient resumes, if it is paused.
-    fn asleep_until(&self, event: &Event) -> Option<Time> {
+    fn recipient_paused_until(&self, event: &Event) -> Option<Time> {
         let proc = match event {
-            Event::Node(proc, _) | Event::Asked(proc, _) | Event::ViewHeard(proc, _) => *proc,
+            Event::Node(proc, _) | Event::ClientRequest(proc, _) | Event::PeerView(proc, _) => {
+                *proc
+            }
             Event::Deliver { conn, side, .. } => {
                 let conn = self.net.conns.get(conn)?;
-                return self.end_asleep(conn.ends[1 - side]);
+                return self.end_paused_until(conn.ends[1 - side]);
             }
-            Event::Closed { end, .. } => return self.end_asleep(*end),
-            Event::Operator { which, .. } => return self.operators[*which].asleep(self.now),
-            Event::ApiAnswers(id, _) | Event::ApiTimeout(id) => {
+            Event::Closed { end, .. } => return self.end_paused_until(*end),
+            Event::Operator { which, .. } => return self.operators[*which].resumes_at(self.now),
+            Event::ApiResponse(id, _) | Event::ApiTimeout(id) => {
                 let caller = self.api.caller(*id)?;
-                return self.operators[caller].asleep(self.now);
+                return self.operators[caller].resumes_at(self.now);
             }
             _ => return None,
         };
-        self.end_asleep(End::Node(proc))
+        self.end_paused_until(End::Node(proc))
     }
 
-    fn end_asleep(&self, end: End) -> Option<Time> {
+    fn end_paused_until(&self, end: End) -> Option<Time> {
         match end {
             End::Node(proc) => {
                 let until = self.proc(proc)?.paused_until;
                 (until > self.now).then_some(until)
             }
-            End::Operator { which, .. } => self.operators[which].asleep(self.now),
+            End::Operator { which, .. } => self.operators[which].resumes_at(self.now),
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Deliver { conn, side, packet } => self.deliver(conn, side, *packet),
             Event::Retransmit { conn, side } => self.retransmit(conn, side),
-            Event::Closed { conn, end } => self.closed(conn, end),
+            Event::Closed { conn, end } => self.on_closed(conn, end),
             Event::Node(proc, event) => self.node_event(proc, event),
-            Event::ViewHeard(proc, view) => self.view_heard(proc, *view),
+            Event::PeerView(proc, view) => self.on_peer_view(proc, *view),
             Event::Operator { which, run, event } => self.operator_event(which, run, event),
-            Event::OperatorStarts(which) => self.operator_starts(which),
-            Event::ApiArrives(id, call) => self.api_arrives(id, *call),
-            Event::ApiAnswers(id, response) => self.api_answers(id, *response),
-            Event::ApiTimeout(id) => self.api_answers(id, Response::Timeout),
+            Event::OperatorStarts(which) => self.start_operator(which),
+            Event::ApiCall(id, call) => self.on_api_call(id, *call),
+            Event::ApiResponse(id, response) => self.on_api_response(id, *response),
+            Event::ApiTimeout(id) => self.on_api_response(id, Response::Timeout),
             Event::Cache(which, run, update) => self.cache_update(which, run, *update),
             Event::Kubelet(host) => self.kubelet(host),
             Event::ContainerStarts { host, uid, serial } => {
-                self.container_starts(host, &uid, serial);
+                self.start_container(host, &uid, serial);
             }
-            Event::PodKilled { host, uid } => self.pod_killed(host, &uid),
+            Event::PodKilled { host, uid } => self.kill_pod(host, &uid),
             Event::Schedule => self.schedule_pods(),
             Event::HostCheck => self.host_check(),
             Event::ServiceChanged => {
@@ -326,16 +324,18 @@ impl World {
                 let target = slice.and_then(|(target, _)| target.as_ref());
                 self.clients.service = target.map(|(_, ip)| *ip);
             }
-            Event::Client(which) => self.client_acts(which),
-            Event::Asked(proc, request) => self.asked(proc, *request),
-            Event::Answered(answer) => self.answered(&answer),
-            Event::GivesUp(client, op) => self.client_gives_up(client, op),
-            Event::Watcher(which) => self.watcher_acts(which),
-            Event::Watched(which, stream, item) => self.watched(which, stream, *item),
-            Event::Fault(fault) => self.fault(fault),
+            Event::Client(which) => self.client_step(which),
+            Event::ClientRequest(proc, request) => self.on_request(proc, *request),
+            Event::ClientResponse(answer) => self.on_client_response(&answer),
+            Event::ClientTimeout(client, op) => self.on_client_timeout(client, op),
+            Event::Watcher(which) => self.watcher_step(which),
+            Event::WatchResponse(which, stream, item) => {
+                self.on_watch_response(which, stream, *item)
+            }
+            Event::Fault(fault) => self.on_fault_event(fault),
             Event::DrawFault => self.draw_fault(),
-            Event::People => self.people_act(),
-            Event::Wakes => self.wake_up(),
+            Event::Admin => self.admin_step(),
+            Event::Resume => self.requeue_deferred(),
         }
     }
 }

@@ -13,11 +13,11 @@ use standby_etcd::watch::WatchHub;
 use standby_interface::StateMachine;
 use standby_store::engine::MemoryEngine;
 
-use crate::clients::{Asker, Request};
+use crate::clients::{Request, RequestId};
 use crate::disk::{Log, Volume};
 use crate::net::ConnId;
 use crate::time::{Clock, Time};
-use crate::watchers::Served;
+use crate::watchers::ServedWatch;
 
 /// Maximum number of entries in one message to a follower.
 const BATCH_ENTRIES: usize = 64;
@@ -38,9 +38,9 @@ pub struct Stream {
     /// The commit index to send.
     pub commit: Index,
     /// The commit index last sent.
-    pub told: Index,
+    pub sent_commit: Index,
     /// A message with only the commit index is scheduled.
-    pub notice: bool,
+    pub commit_scheduled: bool,
 }
 
 /// A running node process.
@@ -64,13 +64,13 @@ pub struct Process {
     pub engine: Arc<MemoryEngine>,
     pub lessor: Lessor,
     pub hub: WatchHub,
-    pub watches: Vec<Served>,
+    pub watches: Vec<ServedWatch>,
     /// Entries up to this index may be applied.
     pub commit: Index,
     /// Streams to followers.
     pub streams: BTreeMap<ConnId, Stream>,
     /// Followers that wait for a snapshot, with the minimum index it must cover.
-    pub snapshots_owed: BTreeMap<ConnId, Index>,
+    pub pending_snapshots: BTreeMap<ConnId, Index>,
     /// The primary to follow.
     pub follow: Option<NodeId>,
     /// The connection to the primary.
@@ -82,11 +82,11 @@ pub struct Process {
     /// The peer addresses last pushed by an operator.
     pub peers: Vec<(String, u32)>,
     /// Writes that have not been proposed yet.
-    pub waiting: VecDeque<(Bytes, Asker)>,
+    pub waiting: VecDeque<(Bytes, RequestId)>,
     /// The last index of each proposed batch that is not durable yet.
-    pub under_way: VecDeque<Index>,
+    pub in_flight: VecDeque<Index>,
     /// The client request behind each proposed entry.
-    pub pending: BTreeMap<Index, Asker>,
+    pub pending: BTreeMap<Index, RequestId>,
     /// Reads that wait for proof of primacy.
     pub reads: BTreeMap<ReadTicket, Request>,
     /// Number of read tickets issued.
@@ -96,25 +96,25 @@ pub struct Process {
     /// The digest of the last unsolicited report.
     pub digest: u64,
     /// The earliest time for the next unsolicited report.
-    pub digest_due: Time,
+    pub next_report_at: Time,
     /// An unsolicited report is scheduled.
-    pub digest_owed: bool,
+    pub report_scheduled: bool,
     /// The time of the scheduled tick.
     pub tick_at: Time,
     /// The process is paused (SIGSTOP) until this time.
     pub paused_until: Time,
     /// After SIGTERM, the time until which the process waits for a switchover.
-    pub ending: Option<Time>,
+    pub terminating: Option<Time>,
     /// Since when the primary has been unreachable.
-    pub lonely_since: Option<Time>,
+    pub primary_unreachable_since: Option<Time>,
     /// Round-robin index of the peer to ask for a view.
-    pub ask_next: usize,
+    pub next_peer: usize,
     /// A checkpoint is in progress.
     pub checkpointing: bool,
 }
 
 /// Where a process starts.
-pub struct Place {
+pub struct Placement {
     /// Unique across all processes.
     pub run: u64,
     pub pod_uid: String,
@@ -127,9 +127,8 @@ pub struct Place {
 
 impl Process {
     /// Starts a process from the durable state of `volume`.
-    #[must_use]
     pub fn start(
-        place: Place,
+        placement: Placement,
         volume: &Volume,
         cluster_id: &str,
         now: Time,
@@ -139,7 +138,7 @@ impl Process {
         let start = Start {
             cluster_id: ClusterId(cluster_id.to_owned()),
             node: volume.node.clone(),
-            run: place.run.to_string(),
+            run: placement.run.to_string(),
             view: durable.view.clone(),
             log: durable.log.outline(),
             applied: durable.applied.index,
@@ -149,22 +148,23 @@ impl Process {
                 .map(|what| RefusalReason::DamagedLog { what }),
             timing: Timing::default(),
         };
-        let mut replica = Replica::new(start, place.clock.at(now));
+        let mut replica = Replica::new(start, placement.clock.at(now));
         if let Some(mutant) = mutant {
             replica.mutate(mutant);
         }
         let engine = Arc::new(MemoryEngine::with_content(durable.engine.clone()));
-        let mut state = EtcdState::open(engine.clone()).expect("the in-memory engine does not fail");
+        let mut state =
+            EtcdState::open(engine.clone()).expect("the in-memory engine does not fail");
         let hub = WatchHub::new(state.view().current_revision());
         state.set_event_sink(Arc::new(hub.clone()));
         Self {
-            run: place.run,
+            run: placement.run,
             node: volume.node.clone(),
-            pod_uid: place.pod_uid,
-            ip: place.ip,
-            host: place.host,
-            volume: place.volume,
-            clock: place.clock,
+            pod_uid: placement.pod_uid,
+            ip: placement.ip,
+            host: placement.host,
+            volume: placement.volume,
+            clock: placement.clock,
             replica,
             log: durable.log.clone(),
             view: state.view(),
@@ -175,38 +175,36 @@ impl Process {
             watches: Vec::new(),
             commit: durable.applied.index,
             streams: BTreeMap::new(),
-            snapshots_owed: BTreeMap::new(),
+            pending_snapshots: BTreeMap::new(),
             follow: None,
             outgoing: None,
             dialing: false,
             redial: 0,
             peers: durable.peers.clone(),
             waiting: VecDeque::new(),
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             pending: BTreeMap::new(),
             reads: BTreeMap::new(),
             tickets: 0,
             controls: Vec::new(),
             digest: 0,
-            digest_due: 0,
-            digest_owed: false,
+            next_report_at: 0,
+            report_scheduled: false,
             tick_at: Time::MAX,
             paused_until: 0,
-            ending: None,
-            lonely_since: None,
-            ask_next: 0,
+            terminating: None,
+            primary_unreachable_since: None,
+            next_peer: 0,
             checkpointing: false,
         }
     }
 
     /// The position of the last applied entry.
-    #[must_use]
     pub fn applied(&self) -> Position {
         self.state.applied()
     }
 
     /// The committed entries that have not been applied yet.
-    #[must_use]
     pub fn to_apply(&self) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut index = self.applied().index.next();
@@ -246,7 +244,7 @@ impl Process {
         {
             stream.previous = last.position;
         }
-        stream.told = stream.commit;
+        stream.sent_commit = stream.commit;
         Ok(Some(message))
     }
 }

@@ -12,31 +12,35 @@ use standby_etcd::pb::etcdserverpb::{
 };
 
 use super::{ProcRef, World};
-use crate::clients::{Asker, Failure, Reply, Request, What};
+use crate::clients::{Operation, Reply, Request, RequestError, RequestId};
 
 /// The log payload of a write; `None` for other operations.
-fn payload(what: &What) -> Option<Bytes> {
+fn payload(operation: &Operation) -> Option<Bytes> {
     let put = |key: &Bytes, value: u64, lease: i64| PutRequest {
         key: key.clone(),
         value: Bytes::copy_from_slice(&value.to_le_bytes()),
         lease,
         ..PutRequest::default()
     };
-    Some(match what {
-        What::Put { key, value, lease } => command::encode(put(key, *value, *lease).into()),
-        What::Delete { key } => command::encode(
+    Some(match operation {
+        Operation::Put { key, value, lease } => command::encode(put(key, *value, *lease).into()),
+        Operation::Delete { key } => command::encode(
             DeleteRangeRequest {
                 key: key.clone(),
                 ..DeleteRangeRequest::default()
             }
             .into(),
         ),
-        What::Swap { key, was, value } => {
+        Operation::Swap {
+            key,
+            mod_revision,
+            value,
+        } => {
             let compare = Compare {
                 result: compare::CompareResult::Equal.into(),
                 target: compare::CompareTarget::Mod.into(),
                 key: key.clone(),
-                target_union: Some(compare::TargetUnion::ModRevision(*was)),
+                target_union: Some(compare::TargetUnion::ModRevision(*mod_revision)),
                 ..Compare::default()
             };
             let op = |request| RequestOp {
@@ -53,41 +57,49 @@ fn payload(what: &What) -> Option<Bytes> {
             };
             command::encode(txn.into())
         }
-        What::Compact { revision } => command::encode(command::compact(*revision)),
-        What::Grant { id, ttl } => {
+        Operation::Compact { revision } => command::encode(command::compact(*revision)),
+        Operation::Grant { id, ttl } => {
             command::encode(command::grant_lease(*id, (*ttl).max(MIN_LEASE_TTL_S)))
         }
-        What::Revoke { id } => command::encode(command::revoke_lease(*id)),
-        What::Range { .. } | What::KeepAlive { .. } => return None,
+        Operation::Revoke { id } => command::encode(command::revoke_lease(*id)),
+        Operation::Range { .. } | Operation::KeepAlive { .. } => return None,
     })
 }
 
 impl World {
     /// Handles a client request.
-    pub(super) fn asked(&mut self, proc: ProcRef, request: Request) {
+    pub(super) fn on_request(&mut self, proc: ProcRef, request: Request) {
         let Some(process) = self.proc_mut(proc) else {
             // The process is gone, so its host resets the connection.
-            return self.reset(proc, request.asker);
+            return self.reset(proc, request.request_id);
         };
-        if let Some(payload) = payload(&request.what) {
+        if let Some(payload) = payload(&request.operation) {
             if !process.replica.accepts_proposals() {
-                return self.answer(proc, request.asker, Reply::Failed(Failure::NotPrimary));
+                return self.respond(
+                    proc,
+                    request.request_id,
+                    Reply::Failed(RequestError::NotPrimary),
+                );
             }
             let full = self.volumes[process_volume(self, proc)].full;
             if full
                 && !matches!(
-                    request.what,
-                    What::Delete { .. } | What::Compact { .. } | What::Revoke { .. }
+                    request.operation,
+                    Operation::Delete { .. } | Operation::Compact { .. } | Operation::Revoke { .. }
                 )
             {
-                return self.answer(proc, request.asker, Reply::Failed(Failure::Refused));
+                return self.respond(
+                    proc,
+                    request.request_id,
+                    Reply::Failed(RequestError::Refused),
+                );
             }
             let process = self.proc_mut(proc).expect("looked up above");
-            process.waiting.push_back((payload, request.asker));
+            process.waiting.push_back((payload, request.request_id));
             return self.propose_waiting(proc);
         }
-        match &request.what {
-            What::Range {
+        match &request.operation {
+            Operation::Range {
                 serializable: true, ..
             } => self.read(proc, &request),
             _ => self.read_with_proof(proc, request),
@@ -126,8 +138,8 @@ impl World {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        let reply = match &request.what {
-            What::Range { key, end, .. } => {
+        let reply = match &request.operation {
+            Operation::Range { key, end, .. } => {
                 let range = RangeRequest {
                     key: key.clone(),
                     range_end: end.clone(),
@@ -136,18 +148,18 @@ impl World {
                 match process.view.range(&range) {
                     Ok(response) => Reply::Range(response),
                     // Reads fail while a snapshot is being installed.
-                    Err(_) => Reply::Failed(Failure::Refused),
+                    Err(_) => Reply::Failed(RequestError::Refused),
                 }
             }
-            What::KeepAlive { id } => self.renew(proc, *id),
+            Operation::KeepAlive { id } => self.renew(proc, *id),
             _ => return,
         };
-        self.answer(proc, request.asker, reply);
+        self.respond(proc, request.request_id, reply);
     }
 
     // Promotes or demotes the lessor to match the node's role.
 
-    fn attend_lessor(&mut self, proc: ProcRef) {
+    fn sync_lessor_role(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -162,23 +174,23 @@ impl World {
     }
 
     fn renew(&mut self, proc: ProcRef, id: i64) -> Reply {
-        self.attend_lessor(proc);
+        self.sync_lessor_role(proc);
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
-            return Reply::Failed(Failure::Unknown);
+            return Reply::Failed(RequestError::Unknown);
         };
         let local = process.clock.at(now);
         match process.lessor.renew(id, &process.view, local) {
             Renewal::Renewed(ttl) => Reply::Renewed(ttl),
             Renewal::Unknown => Reply::Renewed(0),
-            Renewal::Expired => Reply::Failed(Failure::Refused),
-            Renewal::NotPrimary => Reply::Failed(Failure::NotPrimary),
+            Renewal::Expired => Reply::Failed(RequestError::Refused),
+            Renewal::NotPrimary => Reply::Failed(RequestError::NotPrimary),
         }
     }
 
     /// Proposes an entry for each expired lease, and the next steps of a running compaction.
-    pub(super) fn look_at_leases(&mut self, proc: ProcRef) {
-        self.attend_lessor(proc);
+    pub(super) fn expire_leases(&mut self, proc: ProcRef) {
+        self.sync_lessor_role(proc);
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -197,12 +209,12 @@ impl World {
         } in expired
         {
             let entry = command::encode(command::expire_lease(id, granted_index, epoch));
-            process.waiting.push_back((entry, Asker::NOBODY));
+            process.waiting.push_back((entry, RequestId::INTERNAL));
         }
         if process.view.is_sweeping() {
             for _ in 0..SWEEPS_PER_TICK.min(2) {
                 let entry = command::encode(command::sweep());
-                process.waiting.push_back((entry, Asker::NOBODY));
+                process.waiting.push_back((entry, RequestId::INTERNAL));
             }
         }
         self.propose_waiting(proc);

@@ -7,7 +7,8 @@ use standby_interface::StateMachine;
 use super::{Event, NodeEvent, ProcRef, World};
 use crate::clients::Reply;
 use crate::disk::{DiskJob, Health};
-use crate::invariants;
+use crate::invariants::{self, Invariant};
+use crate::report::FaultKind;
 
 impl World {
     pub(super) fn truncate(&mut self, proc: ProcRef, index: Index) {
@@ -15,10 +16,10 @@ impl World {
         if let Some(process) = self.proc_mut(proc) {
             process.log.truncate_after(index);
         }
-        self.disk(proc, DiskJob::Truncate(index));
+        self.submit_disk_job(proc, DiskJob::Truncate(index));
     }
 
-    pub(super) fn disk(&mut self, proc: ProcRef, job: DiskJob) {
+    pub(super) fn submit_disk_job(&mut self, proc: ProcRef, job: DiskJob) {
         let Some(process) = self.proc(proc) else {
             return;
         };
@@ -29,17 +30,17 @@ impl World {
             volume.durable.peers = peers;
         }
         volume.waiting.push_back(job);
-        self.disk_begins(proc);
+        self.start_sync(proc);
     }
 
     /// Starts syncing the waiting jobs, unless a sync is in progress or the disk hangs.
-    pub fn disk_begins(&mut self, proc: ProcRef) {
+    pub fn start_sync(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
         };
         let at = process.volume;
         let volume = &mut self.volumes[at];
-        if !volume.under_way.is_empty() || volume.waiting.is_empty() {
+        if !volume.in_flight.is_empty() || volume.waiting.is_empty() {
             return;
         }
         // On a full disk an append blocks, along with the jobs behind it.
@@ -52,12 +53,12 @@ impl World {
             Health::Slow(most) => self.rng.below(most),
             Health::Hung => return,
         };
-        volume.under_way.extend(volume.waiting.drain(..));
+        volume.in_flight.extend(volume.waiting.drain(..));
         let took = self.rng.between(150, self.profile.sync) + slow;
         self.schedule(took, Event::Node(proc, NodeEvent::DiskDone));
     }
 
-    pub(super) fn disk_done(&mut self, proc: ProcRef) {
+    pub(super) fn finish_sync(&mut self, proc: ProcRef) {
         let Some(process) = self.proc(proc) else {
             return;
         };
@@ -65,42 +66,42 @@ impl World {
         let volume = &mut self.volumes[at];
         if volume.health == Health::Hung {
             // Requeue the jobs. They restart when the disk heals.
-            let jobs = std::mem::take(&mut volume.under_way);
+            let jobs = std::mem::take(&mut volume.in_flight);
             for job in jobs.into_iter().rev() {
                 volume.waiting.push_front(job);
             }
             return;
         }
-        if std::mem::take(&mut volume.fails) {
+        if std::mem::take(&mut volume.fail_next_sync) {
             // After a failed fsync the file's content is unknown, so the process exits.
-            self.report.fault("failed sync");
-            self.process_ends(proc, "fsync failed");
+            self.report.fault(FaultKind::FailedSync);
+            self.terminate_process(proc, "fsync failed");
             return;
         }
-        if std::mem::take(&mut volume.tears) {
-            self.tell_fault("crash in a write");
-            self.process_ends(proc, "crashed during a write");
+        if std::mem::take(&mut volume.crash_on_write) {
+            self.record_fault(FaultKind::CrashDuringWrite);
+            self.terminate_process(proc, "crashed during a write");
             return;
         }
-        let jobs = std::mem::take(&mut volume.under_way);
-        let mut told = Vec::new();
+        let jobs = std::mem::take(&mut volume.in_flight);
+        let mut inputs = Vec::new();
         for job in jobs {
             match &job {
-                DiskJob::StoreView(view) => told.push(Input::ViewStored(view.epoch)),
+                DiskJob::StoreView(view) => inputs.push(Input::ViewStored(view.epoch)),
                 DiskJob::Append(entries) => {
-                    told.extend(entries.last().map(|e| Input::Durable(e.position)));
+                    inputs.extend(entries.last().map(|e| Input::Durable(e.position)));
                 }
                 DiskJob::Install { position, .. } => {
-                    told.push(Input::SnapshotInstalled(*position));
+                    inputs.push(Input::SnapshotInstalled(*position));
                 }
                 DiskJob::Checkpoint { release, .. } => {
-                    told.extend(release.map(Input::Released));
+                    inputs.extend(release.map(Input::Released));
                 }
                 DiskJob::Truncate(_) => {}
             }
             self.volumes[at].durable.perform(job);
         }
-        for input in told {
+        for input in inputs {
             match &input {
                 Input::Released(index) => {
                     let index = *index;
@@ -114,7 +115,7 @@ impl World {
             }
             self.step(proc, input);
         }
-        self.disk_begins(proc);
+        self.start_sync(proc);
     }
 
     /// Applies the committed entries and replies to their clients.
@@ -132,17 +133,17 @@ impl World {
                 Ok(applied) => outcomes.extend(applied),
                 Err(error) => {
                     let text = format!("{}: {error}", process.node);
-                    self.broken("state machine", text);
+                    self.violated(Invariant::EntriesApply, text);
                 }
             }
         }
         for (entry, outcome) in entries.iter().zip(outcomes) {
             invariants::single_history::check(self, proc, entry, &outcome);
             let index = entry.position.index;
-            let asker = self.proc_mut(proc).and_then(|p| p.pending.remove(&index));
-            if let Some(asker) = asker {
+            let request_id = self.proc_mut(proc).and_then(|p| p.pending.remove(&index));
+            if let Some(request_id) = request_id {
                 invariants::acknowledged_is_durable::check(self, proc, entry.position);
-                self.answer(proc, asker, Reply::Written(outcome));
+                self.respond(proc, request_id, Reply::Written(outcome));
             }
         }
         invariants::single_history::revision(self, proc);
@@ -151,7 +152,7 @@ impl World {
     }
 
     pub(super) fn checkpoint(&mut self, proc: ProcRef) {
-        let keep = self.profile.log_kept;
+        let keep = self.profile.retained_entries;
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -178,7 +179,7 @@ impl World {
         let release = (release > process.log.base.index).then_some(release);
         process.checkpointing = release.is_some();
         let engine = process.engine.content();
-        self.disk(
+        self.submit_disk_job(
             proc,
             DiskJob::Checkpoint {
                 position,
@@ -196,13 +197,13 @@ impl World {
         };
         let at = process.volume;
         // After an approved data loss, a node that holds the lost entries discards its volume too.
-        let given_up = !self.api.losses.is_empty();
-        if !self.volumes[at].spoiled && !given_up {
+        let loss_approved = !self.api.losses.is_empty();
+        if !self.volumes[at].lost_entries && !loss_approved {
             let text = format!("{} discards an intact volume", process.node);
-            self.broken("V11", text);
+            self.violated(Invariant::IntactVolumeIsKept, text);
         }
         self.report.discards += 1;
-        self.renew_volume(at);
-        self.process_ends(proc, "volume discarded");
+        self.replace_volume(at);
+        self.terminate_process(proc, "volume discarded");
     }
 }

@@ -8,10 +8,16 @@ use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 
 /// How long a new commit index waits for entries to carry it.
-const NOTICE_AFTER: Time = 3 * MS;
+const COMMIT_SEND_DELAY: Time = 3 * MS;
 
 impl World {
-    pub(super) fn limit(&mut self, proc: ProcRef, session: ConnId, upto: Index, commit: Index) {
+    pub(super) fn set_stream_limit(
+        &mut self,
+        proc: ProcRef,
+        session: ConnId,
+        upto: Index,
+        commit: Index,
+    ) {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -20,26 +26,31 @@ impl World {
         };
         stream.upto = upto;
         stream.commit = commit;
-        let alone = stream.previous.index >= upto && stream.told < commit && !stream.notice;
+        let alone = stream.previous.index >= upto
+            && stream.sent_commit < commit
+            && !stream.commit_scheduled;
         if alone {
-            stream.notice = true;
-            self.schedule(NOTICE_AFTER, Event::Node(proc, NodeEvent::Notice(session)));
+            stream.commit_scheduled = true;
+            self.schedule(
+                COMMIT_SEND_DELAY,
+                Event::Node(proc, NodeEvent::SendCommit(session)),
+            );
         }
     }
 
     /// Sends the commit index without entries.
-    pub(super) fn notice(&mut self, proc: ProcRef, session: ConnId) {
+    pub(super) fn send_commit_index(&mut self, proc: ProcRef, session: ConnId) {
         let Some(stream) = self
             .proc_mut(proc)
             .and_then(|process| process.streams.get_mut(&session))
         else {
             return;
         };
-        stream.notice = false;
-        if stream.told >= stream.commit {
+        stream.commit_scheduled = false;
+        if stream.sent_commit >= stream.commit {
             return;
         }
-        stream.told = stream.commit;
+        stream.sent_commit = stream.commit;
         let message = Message::Append {
             epoch: stream.epoch,
             previous: stream.previous,
@@ -54,7 +65,7 @@ impl World {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        if process.streams.is_empty() && process.snapshots_owed.is_empty() {
+        if process.streams.is_empty() && process.pending_snapshots.is_empty() {
             return;
         }
         let sessions: Vec<ConnId> = process.streams.keys().copied().collect();
@@ -83,7 +94,7 @@ impl World {
         };
         let position = process.applied();
         let ready: Vec<ConnId> = process
-            .snapshots_owed
+            .pending_snapshots
             .iter()
             .filter(|(_, at_least)| position.index >= **at_least)
             .map(|(session, _)| *session)
@@ -92,10 +103,16 @@ impl World {
             let Some(process) = self.proc_mut(proc) else {
                 return;
             };
-            process.snapshots_owed.remove(&session);
-            let mut source = process.state.snapshot().expect("the in-memory engine does not fail");
+            process.pending_snapshots.remove(&session);
+            let mut source = process
+                .state
+                .snapshot()
+                .expect("the in-memory engine does not fail");
             let mut chunks = Vec::new();
-            while let Some(chunk) = source.next_chunk().expect("the in-memory engine does not fail") {
+            while let Some(chunk) = source
+                .next_chunk()
+                .expect("the in-memory engine does not fail")
+            {
                 chunks.push(chunk);
             }
             self.report.snapshots += 1;

@@ -7,13 +7,13 @@ use standby_operator_core::build::view::loss_summary;
 use standby_operator_core::observe::{Observation, Recorded};
 use standby_operator_core::plan::{Action, Plan};
 
-use super::{APPLY_EVERY, HOT, HOT_RETRY_MAX_MS};
-use crate::api::{Ask, Purpose, Response, Target};
-use crate::operator::stream::Orders;
+use super::{HOT, HOT_RETRY_MAX_MS, REAPPLY_INTERVAL};
+use crate::api::{ApiRequest, Purpose, Response, Target};
+use crate::operator::stream::Commands;
 use crate::world::{Push, World};
 
 /// The view as pushed to nodes, including the approved data losses.
-fn told(view: &View, observation: &Observation) -> View {
+fn with_losses(view: &View, observation: &Observation) -> View {
     View {
         loss: loss_summary(&observation.losses),
         ..view.clone()
@@ -21,7 +21,12 @@ fn told(view: &View, observation: &Observation) -> View {
 }
 
 impl World {
-    pub(super) fn order(&mut self, which: usize, observation: &Observation, plan: &Plan) {
+    pub(super) fn send_plan_commands(
+        &mut self,
+        which: usize,
+        observation: &Observation,
+        plan: &Plan,
+    ) {
         let pods = self.operators[which].cache.pods.1.clone();
         let push = plan
             .actions
@@ -31,7 +36,9 @@ impl World {
                     await_nodes,
                     previous_stopped,
                 } => Some(Rc::new(Push {
-                    view: observation.view().map(|view| told(view, observation)),
+                    view: observation
+                        .view()
+                        .map(|view| with_losses(view, observation)),
                     await_nodes: await_nodes.clone(),
                     previous_stopped: *previous_stopped,
                     peers: pods
@@ -55,15 +62,15 @@ impl World {
         let names: Vec<String> = actor.streams.keys().cloned().collect();
         for name in names {
             let step_down = step_down.as_ref().filter(|(node, _)| *node == name);
-            let orders = Orders {
+            let commands = Commands {
                 push: Some(push.clone()),
                 step_down: step_down.map(|(_, epoch)| *epoch),
             };
-            self.give_orders(which, &name, orders);
+            self.set_commands(which, &name, commands);
         }
     }
 
-    pub(super) fn announce(&mut self, which: usize, plan: &Plan) {
+    pub(super) fn publish_endpoint(&mut self, which: usize, plan: &Plan) {
         let now = self.operator_now(which);
         let pods = self.operators[which].cache.pods.1.clone();
         let wanted: Option<Target> =
@@ -78,52 +85,52 @@ impl World {
                     _ => None,
                 });
         let Some(target) = wanted else { return };
-        let stands = self.operators[which].cache.slice.1;
+        let cached_version = self.operators[which].cache.slice.1;
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
-        if actor.announcing.is_none()
+        if actor.publishing.is_none()
             && actor.slice_version.is_some()
-            && stands > actor.slice_version
+            && cached_version > actor.slice_version
         {
             // Another operator wrote the EndpointSlice, and may have changed the view too.
-            (actor.announced, actor.slice_version) = (None, stands);
+            (actor.published, actor.slice_version) = (None, cached_version);
             actor.recorded = Recorded::Unknown;
             return self.wake(which);
         }
         let written = actor
-            .announced
+            .published
             .as_ref()
-            .is_some_and(|(is, at)| *is == target && now.since(*at) < APPLY_EVERY);
-        if written || actor.announcing.is_some() || !actor.announce_retry.may(now) {
+            .is_some_and(|(is, at)| *is == target && now.since(*at) < REAPPLY_INTERVAL);
+        if written || actor.publishing.is_some() || !actor.publish_retry.may(now) {
             return;
         }
-        actor.announcing = Some(target.clone());
+        actor.publishing = Some(target.clone());
         let version = actor.slice_version;
         self.call(
             which,
-            Purpose::Announce,
-            Ask::WriteSlice(target, version),
+            Purpose::PublishEndpoint,
+            ApiRequest::WriteSlice(target, version),
             HOT,
         );
     }
 
-    pub(in crate::operator) fn announced(&mut self, which: usize, response: &Response) {
+    pub(in crate::operator) fn on_publish_response(&mut self, which: usize, response: &Response) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
-        let Some(target) = actor.announcing.take() else {
+        let Some(target) = actor.publishing.take() else {
             return;
         };
         match response {
             Response::Written(version) => {
                 actor.slice_version = Some(*version);
                 if let Some((name, _)) = &target {
-                    actor.memory.endpoint_published(name, now);
+                    actor.tracker.endpoint_published(name, now);
                 }
-                actor.announced = Some((target, now));
-                actor.announce_retry.note(true, now, HOT_RETRY_MAX_MS);
+                actor.published = Some((target, now));
+                actor.publish_retry.note(true, now, HOT_RETRY_MAX_MS);
             }
             failed => {
                 if !matches!(failed, Response::Timeout) {
@@ -131,8 +138,8 @@ impl World {
                     actor.slice_version = None;
                 }
                 // The write may have succeeded, so the current content is unknown.
-                actor.announced = None;
-                actor.announce_retry.note(false, now, HOT_RETRY_MAX_MS);
+                actor.published = None;
+                actor.publish_retry.note(false, now, HOT_RETRY_MAX_MS);
             }
         }
         self.wake(which);

@@ -2,8 +2,8 @@
 //! the real actor awaits the API server, this one stays in a [`Wait`] state until the response
 //! arrives.
 
-mod record;
 mod commands;
+mod record;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -20,7 +20,8 @@ use standby_operator_core::validate::{Settings, ValidatedCluster, validate};
 use super::OperatorEvent;
 use super::observe::FirstSeen;
 use super::stream::NodeStream;
-use crate::api::{Ask, Purpose, Response, Target};
+use crate::api::{ApiRequest, Purpose, Response, Target};
+use crate::invariants::Invariant;
 use crate::mutant::AnyMutant;
 use crate::time::{MS, SECOND, Time};
 use crate::world::World;
@@ -28,17 +29,17 @@ use crate::world::World;
 /// Timeout of an API call on the failover path.
 const HOT: Time = 2 * SECOND;
 /// Interval of uncached reads while the cache lacks the view.
-const MISSING_VIEW_LOOK: Micros = Micros::from_millis(5_000);
+const MISSING_VIEW_POLL: Micros = Micros::from_millis(5_000);
 /// Interval of uncached reads while nodes report a higher epoch.
-const AHEAD_LOOK: Micros = Micros::from_millis(500);
+const HIGHER_EPOCH_POLL: Micros = Micros::from_millis(500);
 /// Maximum number of views recorded in one reconcile.
-const RECORDS_PER_TURN_MAX: u32 = 4;
+const RECORDS_PER_RECONCILE_MAX: u32 = 4;
 /// Initial retry backoff.
 const RETRY_MIN_MS: u64 = 200;
 /// Maximum retry backoff on the failover path.
 const HOT_RETRY_MAX_MS: u64 = 1_000;
 /// Interval at which unchanged objects are applied again.
-const APPLY_EVERY: Micros = Micros::from_millis(600_000);
+const REAPPLY_INTERVAL: Micros = Micros::from_millis(600_000);
 
 /// The API response that a reconcile is waiting for.
 #[derive(Debug)]
@@ -52,7 +53,7 @@ enum Wait {
     /// Writing the view.
     Record(Box<(Observation, Plan)>),
     /// Reading the view after a write conflict.
-    Again,
+    Reread,
 }
 
 /// Retry backoff.
@@ -75,7 +76,6 @@ impl Retry {
     }
 
     /// Whether the next attempt is due.
-    #[must_use]
     pub fn may(&self, now: Micros) -> bool {
         self.failures == 0 || now >= self.not_before
     }
@@ -93,7 +93,7 @@ pub struct Actor {
     /// Streams to start once the actor has been returned to its operator.
     pub new_streams: Vec<(String, (String, u32), Micros)>,
     pub seen: FirstSeen,
-    pub memory: Tracker,
+    pub tracker: Tracker,
     /// The recorded view, as far as the actor knows.
     pub recorded: Recorded,
     /// The last valid spec.
@@ -102,7 +102,7 @@ pub struct Actor {
     pub object: Option<Rc<StandbyCluster>>,
     /// The planner's input derived from `cluster` and `object`.
     pub facts: Option<ClusterFacts>,
-    looked: Option<Micros>,
+    last_read: Option<Micros>,
     /// The view and resourceVersion last read or written. A write based on them fails if the object
     /// has changed since.
     held: Option<(View, u64)>,
@@ -114,10 +114,10 @@ pub struct Actor {
     /// The last plan's phase and reason, and when that phase was entered.
     pub phase: Option<(Phase, String, Time)>,
     /// The observation, plan and time of the last reconcile, from which the status is computed.
-    last_turn: Option<(Observation, Plan, Micros)>,
-    announced: Option<(Target, Micros)>,
-    announcing: Option<Target>,
-    announce_retry: Retry,
+    last_reconcile: Option<(Observation, Plan, Micros)>,
+    published: Option<(Target, Micros)>,
+    publishing: Option<Target>,
+    publish_retry: Retry,
     slice_version: Option<u64>,
     /// Queued background actions.
     pub work: VecDeque<Action>,
@@ -129,18 +129,17 @@ pub struct Actor {
 }
 
 impl Actor {
-    #[must_use]
     pub fn new() -> Self {
         Self {
             streams: BTreeMap::new(),
             new_streams: Vec::new(),
             seen: FirstSeen::default(),
-            memory: Tracker::default(),
+            tracker: Tracker::default(),
             recorded: Recorded::Unknown,
             cluster: None,
             object: None,
             facts: None,
-            looked: None,
+            last_read: None,
             held: None,
             wait: Wait::Idle,
             rounds: 0,
@@ -148,10 +147,10 @@ impl Actor {
             woken: false,
             stamp: 0,
             phase: None,
-            last_turn: None,
-            announced: None,
-            announcing: None,
-            announce_retry: Retry::default(),
+            last_reconcile: None,
+            published: None,
+            publishing: None,
+            publish_retry: Retry::default(),
             slice_version: None,
             work: VecDeque::new(),
             busy: false,
@@ -161,7 +160,6 @@ impl Actor {
     }
 
     /// A summary for failure reports.
-    #[must_use]
     pub fn describe(&self) -> String {
         format!(
             "{:?}, waits {:?}, work {:?}",
@@ -170,19 +168,11 @@ impl Actor {
     }
 
     /// The cluster's status; `None` before the first reconcile.
-    #[must_use]
     pub fn status(&self) -> Option<StandbyClusterStatus> {
-        let (observation, plan, now) = self.last_turn.as_ref()?;
+        let (observation, plan, now) = self.last_reconcile.as_ref()?;
         let (now, wall) = (*now, observation.wall);
         let moment = Moment { now, wall };
-        Some(status(observation, plan, &self.memory, None, None, moment))
-    }
-
-    fn epoch(&self) -> Epoch {
-        match &self.recorded {
-            Recorded::View(view) => view.epoch,
-            Recorded::Unknown | Recorded::Absent => Epoch(0),
-        }
+        Some(status(observation, plan, &self.tracker, None, None, moment))
     }
 
     fn reported_above(&self, epoch: Epoch) -> bool {
@@ -193,7 +183,7 @@ impl Actor {
     }
 
     fn is_stale(&self, cached: Option<i64>, now: Micros) -> bool {
-        let due = |every: Micros| self.looked.is_none_or(|at| now.since(at) >= every);
+        let due = |every: Micros| self.last_read.is_none_or(|at| now.since(at) >= every);
         match (&self.recorded, cached) {
             (Recorded::Unknown, _) | (Recorded::Absent, Some(_)) => true,
             (Recorded::View(view), Some(epoch))
@@ -201,13 +191,13 @@ impl Actor {
             {
                 true
             }
-            (Recorded::View(view), _) if self.reported_above(view.epoch) => due(AHEAD_LOOK),
-            (Recorded::View(_), None) => due(MISSING_VIEW_LOOK),
+            (Recorded::View(view), _) if self.reported_above(view.epoch) => due(HIGHER_EPOCH_POLL),
+            (Recorded::View(_), None) => due(MISSING_VIEW_POLL),
             // Either the cache is behind, or an older view was restored.
             (Recorded::View(view), Some(epoch))
                 if u64::try_from(epoch).is_ok_and(|epoch| epoch < view.epoch.0) =>
             {
-                due(MISSING_VIEW_LOOK)
+                due(MISSING_VIEW_POLL)
             }
             (Recorded::View(_), Some(_)) | (Recorded::Absent, None) => false,
         }
@@ -240,20 +230,20 @@ impl World {
         actor.woken = true;
         if matches!(actor.wait, Wait::Idle) {
             let work = self.rng.between(50, 400);
-            self.plan_turn(which, work);
+            self.schedule_reconcile(which, work);
         }
     }
 
-    fn plan_turn(&mut self, which: usize, after: Time) {
+    fn schedule_reconcile(&mut self, which: usize, after: Time) {
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
         actor.stamp += 1;
         let stamp = actor.stamp;
-        self.operator_later(which, after, OperatorEvent::RolloutStep(stamp));
+        self.schedule_for_operator(which, after, OperatorEvent::Reconcile(stamp));
     }
 
-    pub(super) fn actor_turn(&mut self, which: usize, stamp: u64) {
+    pub(super) fn reconcile(&mut self, which: usize, stamp: u64) {
         let now = self.operator_now(which);
         let operator = &mut self.operators[which];
         let cached = operator.cache.view.1;
@@ -287,7 +277,7 @@ impl World {
         actor.rounds = 0;
         if actor.is_stale(cached, now) {
             actor.wait = Wait::Prepare;
-            self.call(which, Purpose::Prepare, Ask::ReadView, HOT);
+            self.call(which, Purpose::Prepare, ApiRequest::ReadView, HOT);
             return;
         }
         self.drive(which, false);
@@ -302,28 +292,28 @@ impl World {
         actor.rounds += 1;
         let Some(mut observation) = self.observe(which, &mut actor) else {
             self.operators[which].actor = Some(actor);
-            self.plan_turn(which, SECOND);
+            self.schedule_reconcile(which, SECOND);
             return;
         };
-        let mutant = self.mutant.and_then(AnyMutant::of_operators);
+        let mutant = self.mutant.and_then(AnyMutant::for_operators);
         if let Some(mutant) = mutant {
-            mutant.mislead(&mut observation, &mut actor.memory);
+            mutant.alter_input(&mut observation, &mut actor.tracker);
         }
-        actor.memory.observe(&observation, now);
-        let mut plan = plan(&observation, &mut actor.memory, now);
+        actor.tracker.observe(&observation, now);
+        let mut plan = plan(&observation, &mut actor.tracker, now);
         if let Some(mutant) = mutant {
-            mutant.distort(&mut plan);
+            mutant.alter_output(&mut plan);
         }
         self.report.plans += 1;
-        self.saw_phase(which, &mut actor, &plan);
+        self.record_phase(which, &mut actor, &plan);
         let new = std::mem::take(&mut actor.new_streams);
-        let again = actor.rounds <= RECORDS_PER_TURN_MAX && !failed;
+        let again = actor.rounds <= RECORDS_PER_RECONCILE_MAX && !failed;
         self.operators[which].actor = Some(actor);
         for (pod, target, ping) in new {
             self.stream_starts(which, &pod, target, ping);
         }
-        self.order(which, &observation, &plan);
-        self.announce(which, &plan);
+        self.send_plan_commands(which, &observation, &plan);
+        self.publish_endpoint(which, &plan);
         if again && let Some((next, _)) = plan.view_to_record() {
             self.note(|| format!("operator {which} plans {next}: {}", plan.why));
             let planned = Box::new((observation, plan));
@@ -335,32 +325,35 @@ impl World {
                 return self.compare(which, planned, Some(held));
             }
             actor.wait = Wait::Compare(planned);
-            self.call(which, Purpose::Compare, Ask::ReadView, HOT);
+            self.call(which, Purpose::Compare, ApiRequest::ReadView, HOT);
             return;
         }
-        self.turn_ends(which, &observation, &plan, failed);
+        self.finish_reconcile(which, &observation, &plan, failed);
         if let Some(actor) = &mut self.operators[which].actor {
-            actor.last_turn = Some((observation, plan, now));
+            actor.last_reconcile = Some((observation, plan, now));
         }
     }
 
-    fn saw_phase(&mut self, which: usize, actor: &mut Actor, plan: &Plan) {
+    fn record_phase(&mut self, which: usize, actor: &mut Actor, plan: &Plan) {
         let before = actor.phase.as_ref().map(|(phase, ..)| *phase);
-        self.report.coverage.saw(before, plan.phase);
+        self.report.coverage.record(before, plan.phase);
         if before != Some(plan.phase) {
             let now = self.now;
             self.note(|| format!("operator {which}: {}: {}", plan.phase, plan.why));
             actor.phase = Some((plan.phase, plan.why.clone(), now));
-            self.phase_begins(plan.phase);
+            self.on_phase_entered(plan.phase);
         } else if let Some((_, why, _)) = &mut actor.phase {
             why.clone_from(&plan.why);
         }
         if plan.why.is_empty() {
-            self.broken("reason", format!("{} without a reason", plan.phase));
+            self.violated(
+                Invariant::ReasonIsGiven,
+                format!("{} without a reason", plan.phase),
+            );
         }
     }
 
-    pub(super) fn actor_answered(&mut self, which: usize, purpose: Purpose, answer: Response) {
+    pub(super) fn on_actor_response(&mut self, which: usize, purpose: Purpose, answer: Response) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
             return;
@@ -370,10 +363,10 @@ impl World {
             (Purpose::Prepare, Wait::Prepare, Response::View(found)) => {
                 actor.held.clone_from(&found);
                 actor.recorded = found.map_or(Recorded::Absent, |(view, _)| Recorded::View(view));
-                actor.looked = Some(now);
+                actor.last_read = Some(now);
                 self.drive(which, false);
             }
-            (Purpose::Prepare, Wait::Prepare, _) => self.turn_failed(which),
+            (Purpose::Prepare, Wait::Prepare, _) => self.reconcile_failed(which),
             (Purpose::Compare, Wait::Compare(planned), Response::View(found)) => {
                 self.compare(which, planned, found);
             }
@@ -382,12 +375,12 @@ impl World {
                 let next = next.clone();
                 if precondition.is_recovery() {
                     // The restore also reverted the EndpointSlice.
-                    actor.announced = None;
+                    actor.published = None;
                 }
-                actor.memory.view_recorded(&next, now);
+                actor.tracker.view_recorded(&next, now);
                 actor.held = Some((next.clone(), version));
                 actor.recorded = Recorded::View(next);
-                actor.looked = Some(now);
+                actor.last_read = Some(now);
                 self.drive(which, false);
             }
             (Purpose::Record, Wait::Record(_), Response::Conflict | Response::NotFound) => {
@@ -396,18 +389,18 @@ impl World {
             (Purpose::Record, Wait::Record(planned), Response::Invalid(why)) => {
                 // The planner produced a view that the validation rules reject.
                 let plan = planned.1.to_string();
-                self.broken(
-                    "rules",
+                self.violated(
+                    Invariant::ViewsAreValid,
                     format!("the API server rejected a view: {why}\n{plan}"),
                 );
             }
             (Purpose::Compare, Wait::Compare(_), _)
             | (Purpose::Record, Wait::Record(_), _)
-            | (Purpose::Again, Wait::Again, Response::Timeout | Response::Unavailable) => {
+            | (Purpose::Reread, Wait::Reread, Response::Timeout | Response::Unavailable) => {
                 actor.recorded = Recorded::Unknown;
                 self.drive(which, true);
             }
-            (Purpose::Again, Wait::Again, Response::View(found)) => {
+            (Purpose::Reread, Wait::Reread, Response::View(found)) => {
                 actor.held.clone_from(&found);
                 actor.recorded = found.map_or(Recorded::Absent, |(view, _)| Recorded::View(view));
                 self.drive(which, false);
@@ -416,28 +409,34 @@ impl World {
         }
     }
 
-    fn turn_failed(&mut self, which: usize) {
+    fn reconcile_failed(&mut self, which: usize) {
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
         actor.failures = actor.failures.saturating_add(1);
         let doubled = RETRY_MIN_MS.saturating_mul(1 << actor.failures.min(10));
         let pause = doubled.min(HOT_RETRY_MAX_MS) * MS;
-        self.next_turn(which, pause);
+        self.requeue(which, pause);
     }
 
-    fn next_turn(&mut self, which: usize, after: Time) {
+    fn requeue(&mut self, which: usize, after: Time) {
         let woken = self.operators[which]
             .actor
             .as_ref()
             .is_some_and(|actor| actor.woken);
-        self.plan_turn(which, if woken { 50 } else { after });
+        self.schedule_reconcile(which, if woken { 50 } else { after });
     }
 
-    fn turn_ends(&mut self, which: usize, observation: &Observation, plan: &Plan, failed: bool) {
-        self.beside(which, plan);
+    fn finish_reconcile(
+        &mut self,
+        which: usize,
+        observation: &Observation,
+        plan: &Plan,
+        failed: bool,
+    ) {
+        self.queue_background_actions(which, plan);
         if failed {
-            return self.turn_failed(which);
+            return self.reconcile_failed(which);
         }
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
@@ -446,28 +445,19 @@ impl World {
         actor.failures = 0;
         let thresholds = &observation.cluster.thresholds;
         let work = actor.work_retry.wait(now).filter(|_| !actor.busy);
-        let announce = actor
-            .announce_retry
+        let publish_endpoint = actor
+            .publish_retry
             .wait(now)
-            .filter(|_| actor.announcing.is_none());
+            .filter(|_| actor.publishing.is_none());
         let wait = actor
             .streams
             .values()
             .filter_map(|stream| stream.lost_at(now, thresholds))
             .map(|at| at.since(now).plus(Micros::from_millis(1)))
             .chain(work)
-            .chain(announce)
+            .chain(publish_endpoint)
             .fold(plan.requeue_after, Micros::min);
         let wait = wait.0.max(MS);
-        self.next_turn(which, wait);
-    }
-
-    /// The epoch the operator believes to be recorded.
-    #[must_use]
-    pub fn believed_epoch(&self, which: usize) -> Epoch {
-        self.operators[which]
-            .actor
-            .as_ref()
-            .map_or(Epoch(0), |actor| actor.epoch())
+        self.requeue(which, wait);
     }
 }

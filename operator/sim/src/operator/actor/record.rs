@@ -7,16 +7,17 @@ use standby_operator_core::observe::Observation;
 use standby_operator_core::plan::{Phase, Plan, Precondition, check_record};
 
 use super::{HOT, Wait};
-use crate::api::{Ask, Purpose, Recording};
+use crate::api::{ApiRequest, Purpose, ViewWrite};
+use crate::invariants::Invariant;
 use crate::world::World;
 
 impl World {
     pub(super) fn superseded(&mut self, which: usize) {
         self.report.superseded += 1;
         if let Some(actor) = &mut self.operators[which].actor {
-            actor.wait = Wait::Again;
+            actor.wait = Wait::Reread;
         }
-        self.call(which, Purpose::Again, Ask::ReadView, HOT);
+        self.call(which, Purpose::Reread, ApiRequest::ReadView, HOT);
     }
 
     /// Writes the planned view if `found` is still the view it was based on.
@@ -32,20 +33,23 @@ impl World {
             return self.superseded(which);
         }
         if let Err(error) = check_record(precondition, next) {
-            self.broken("rules", format!("a planned view is invalid: {error}"));
+            self.violated(
+                Invariant::ViewsAreValid,
+                format!("a planned view is invalid: {error}"),
+            );
         }
         let mut spec = StandbyViewSpec::from(next);
-        if let Some(consent) = precondition.approval(next) {
-            spec = spec.with_consent(consent);
+        if let Some(approval) = precondition.approval(next) {
+            spec = spec.with_consent(approval);
         }
         let known = &planned.0.losses;
         let losses = merge_losses(known, precondition.loss().map_or(&[], std::slice::from_ref));
-        let planned_move = planned.1.phase == Phase::SwitchingOver
+        let is_switchover = planned.1.phase == Phase::SwitchingOver
             && matches!(precondition, Precondition::View(_));
-        let recording = Recording {
+        let write = ViewWrite {
             spec,
             losses,
-            planned_move,
+            is_switchover,
         };
         if let Some(actor) = &mut self.operators[which].actor {
             actor.wait = Wait::Record(planned);
@@ -54,7 +58,7 @@ impl World {
         self.call(
             which,
             Purpose::Record,
-            Ask::WriteView(version, Box::new(recording)),
+            ApiRequest::WriteView(version, Box::new(write)),
             HOT,
         );
     }

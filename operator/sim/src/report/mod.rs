@@ -1,8 +1,12 @@
 //! Statistics of one or more runs, and a hash of the events for checking determinism.
 
+mod fault_kind;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use standby_operator_core::plan::{Action, Phase};
+use standby_operator_core::plan::{Action, Phase, phase_exits};
+
+pub use fault_kind::FaultKind;
 
 /// The phases and phase transitions that were reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -10,18 +14,18 @@ pub struct Coverage {
     /// How often each phase was entered.
     pub phases: BTreeMap<Phase, u64>,
     /// How often an operator went directly from one phase to another.
-    pub moves: BTreeMap<(Phase, Phase), u64>,
+    pub transitions: BTreeMap<(Phase, Phase), u64>,
 }
 
 impl Coverage {
     /// Records the phase of a plan, given the phase of the previous plan.
-    pub fn saw(&mut self, before: Option<Phase>, now: Phase) {
+    pub(crate) fn record(&mut self, before: Option<Phase>, now: Phase) {
         if before == Some(now) {
             return;
         }
         *self.phases.entry(now).or_default() += 1;
         if let Some(before) = before {
-            *self.moves.entry((before, now)).or_default() += 1;
+            *self.transitions.entry((before, now)).or_default() += 1;
         }
     }
 
@@ -30,24 +34,20 @@ impl Coverage {
         for (phase, count) in &other.phases {
             *self.phases.entry(*phase).or_default() += count;
         }
-        for (step, count) in &other.moves {
-            *self.moves.entry(*step).or_default() += count;
+        for (step, count) in &other.transitions {
+            *self.transitions.entry(*step).or_default() += count;
         }
     }
 
     /// Every phase and every documented transition, with how often it was reached.
-    #[must_use]
     pub fn table(&self) -> Vec<(String, u64)> {
         let mut rows = Vec::new();
         for phase in Phase::ALL {
             let count = self.phases.get(&phase).copied().unwrap_or(0);
             rows.push((phase.to_string(), count));
-            let exits: BTreeSet<Phase> = standby_operator_core::plan::phase_exits(phase)
-                .iter()
-                .map(|(_, to)| *to)
-                .collect();
+            let exits: BTreeSet<Phase> = phase_exits(phase).iter().map(|(_, to)| *to).collect();
             for to in exits {
-                let count = self.moves.get(&(phase, to)).copied().unwrap_or(0);
+                let count = self.transitions.get(&(phase, to)).copied().unwrap_or(0);
                 rows.push((format!("{phase} -> {to}"), count));
             }
         }
@@ -67,7 +67,7 @@ pub struct Report {
     /// Plans computed by operators.
     pub plans: u64,
     /// Client requests sent.
-    pub asked: u64,
+    pub requests: u64,
     /// Client requests that got a result.
     pub answered: u64,
     /// Writes acknowledged.
@@ -79,9 +79,9 @@ pub struct Report {
     /// Client requests that were refused or had an unknown outcome.
     pub refused: u64,
     /// Client requests that timed out.
-    pub gave_up: u64,
+    pub timed_out: u64,
     /// Stale responses in runs whose clock drift exceeds the documented bound.
-    pub stale_with_wild_clocks: u64,
+    pub stale_with_excessive_drift: u64,
     /// Views recorded.
     pub views: u64,
     /// Recorded views that changed the primary.
@@ -89,11 +89,11 @@ pub struct Report {
     /// View writes that lost to a concurrent write.
     pub superseded: u64,
     /// Times an operator acquired the leadership.
-    pub leaders: u64,
+    pub leadership_acquired: u64,
     /// Times an operator lost the leadership.
-    pub leaders_lost: u64,
+    pub leadership_lost: u64,
     /// Node processes that exited.
-    pub process_ends: u64,
+    pub process_exits: u64,
     /// Volumes permanently lost.
     pub volumes_lost: u64,
     /// Volumes discarded because they had lost acknowledged entries.
@@ -113,7 +113,7 @@ pub struct Report {
     /// etcd leases that expired.
     pub leases_expired: u64,
     /// Injected faults, by kind.
-    pub faults: BTreeMap<String, u64>,
+    pub faults: BTreeMap<FaultKind, u64>,
     /// Planner actions applied in the background, by kind.
     pub actions: BTreeMap<String, u64>,
     /// Phases and transitions reached.
@@ -124,7 +124,6 @@ pub struct Report {
 
 impl Report {
     /// An empty report.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -133,7 +132,7 @@ impl Report {
     }
 
     /// Mixes an event into the trace hash.
-    pub fn mark(&mut self, what: u64) {
+    pub(crate) fn mark(&mut self, what: u64) {
         self.trace = self
             .trace
             .rotate_left(5)
@@ -142,25 +141,19 @@ impl Report {
     }
 
     /// Counts a fault.
-    pub fn fault(&mut self, kind: &str) {
-        if let Some(count) = self.faults.get_mut(kind) {
-            *count += 1;
-        } else {
-            self.faults.insert(kind.to_owned(), 1);
-        }
+    pub(crate) fn fault(&mut self, kind: FaultKind) {
+        *self.faults.entry(kind).or_default() += 1;
     }
 
     /// Counts a planner action.
-    pub fn action(&mut self, action: &Action) {
-        let text = format!("{action:?}");
-        let kind = text.split([' ', '{']).next().unwrap_or_default();
+    pub(crate) fn action(&mut self, action: &Action) {
+        let kind = action_name(action);
         *self.actions.entry(kind.to_owned()).or_default() += 1;
     }
 
     /// Counts a planner action that the simulation does not implement.
-    pub fn not_carried_out(&mut self, action: &Action) {
-        let text = format!("{action:?}");
-        let kind = text.split([' ', '{']).next().unwrap_or_default();
+    pub(crate) fn unimplemented_action(&mut self, action: &Action) {
+        let kind = action_name(action);
         *self
             .actions
             .entry(format!("not carried out: {kind}"))
@@ -168,7 +161,6 @@ impl Report {
     }
 
     /// Simulated hours.
-    #[must_use]
     pub fn hours(&self) -> f64 {
         crate::time::seconds(self.simulated) / 3_600.0
     }
@@ -178,20 +170,20 @@ impl Report {
         self.simulated += other.simulated;
         self.events += other.events;
         self.plans += other.plans;
-        self.asked += other.asked;
+        self.requests += other.requests;
         self.answered += other.answered;
         self.acknowledged += other.acknowledged;
         self.reads += other.reads;
         self.leased_reads += other.leased_reads;
         self.refused += other.refused;
-        self.gave_up += other.gave_up;
-        self.stale_with_wild_clocks += other.stale_with_wild_clocks;
+        self.timed_out += other.timed_out;
+        self.stale_with_excessive_drift += other.stale_with_excessive_drift;
         self.views += other.views;
         self.promotions += other.promotions;
         self.superseded += other.superseded;
-        self.leaders += other.leaders;
-        self.leaders_lost += other.leaders_lost;
-        self.process_ends += other.process_ends;
+        self.leadership_acquired += other.leadership_acquired;
+        self.leadership_lost += other.leadership_lost;
+        self.process_exits += other.process_exits;
         self.volumes_lost += other.volumes_lost;
         self.discards += other.discards;
         self.snapshots += other.snapshots;
@@ -202,7 +194,7 @@ impl Report {
         self.events_watched += other.events_watched;
         self.leases_expired += other.leases_expired;
         for (kind, count) in &other.faults {
-            *self.faults.entry(kind.clone()).or_default() += count;
+            *self.faults.entry(*kind).or_default() += count;
         }
         for (kind, count) in &other.actions {
             *self.actions.entry(kind.clone()).or_default() += count;
@@ -212,7 +204,6 @@ impl Report {
     }
 
     /// The report as `cargo xtask sim` writes it. The keys are a released interface.
-    #[must_use]
     pub fn json(&self, violations: &[u64], seeds: u64) -> serde_json::Value {
         let rows = self.coverage.table();
         let unreached: Vec<&str> = rows
@@ -224,12 +215,17 @@ impl Report {
             .iter()
             .map(|(row, count)| (row.as_str(), *count))
             .collect();
+        let faults: BTreeMap<&str, u64> = self
+            .faults
+            .iter()
+            .map(|(kind, count)| (kind.as_str(), *count))
+            .collect();
         serde_json::json!({
             "clusterHours": self.hours(),
             "seeds": seeds,
             "violations": violations.len(),
             "failingSeeds": violations,
-            "faults": self.faults,
+            "faults": faults,
             "transitions": {
                 "total": rows.len(),
                 "reached": rows.len() - unreached.len(),
@@ -237,23 +233,43 @@ impl Report {
                 "counts": reached,
             },
             "clients": {
-                "asked": self.asked, "answered": self.answered,
+                "asked": self.requests, "answered": self.answered,
                 "acknowledged": self.acknowledged, "reads": self.reads,
                 "leasedReads": self.leased_reads, "refused": self.refused,
-                "gaveUp": self.gave_up, "leasesExpired": self.leases_expired,
+                "gaveUp": self.timed_out, "leasesExpired": self.leases_expired,
                 "watches": self.watches, "watchesCompacted": self.watches_compacted,
                 "eventsWatched": self.events_watched,
-                "staleWithWildClocks": self.stale_with_wild_clocks,
+                "staleWithWildClocks": self.stale_with_excessive_drift,
             },
             "cluster": {
                 "events": self.events, "plans": self.plans, "views": self.views,
                 "promotions": self.promotions, "superseded": self.superseded,
-                "processEnds": self.process_ends, "volumesLost": self.volumes_lost,
+                "processEnds": self.process_exits, "volumesLost": self.volumes_lost,
                 "volumesGivenUp": self.discards, "snapshots": self.snapshots,
-                "operatorsCameToLead": self.leaders, "operatorsLostTheLead": self.leaders_lost,
+                "operatorsCameToLead": self.leadership_acquired, "operatorsLostTheLead": self.leadership_lost,
                 "heals": self.heals, "longestHealSeconds": crate::time::seconds(self.longest_heal),
             },
             "actions": self.actions,
         })
+    }
+}
+
+/// An action's key in the JSON report. These strings are released and must not change.
+fn action_name(action: &Action) -> &'static str {
+    match action {
+        Action::RecordView { .. } => "RecordView",
+        Action::PushView { .. } => "Push",
+        Action::StepDown { .. } => "StepDown",
+        Action::PublishEndpoint { .. } => "Announce",
+        Action::WithdrawEndpoint => "Withdraw",
+        Action::CreatePvc { .. } => "CreateClaim",
+        Action::CreatePod { .. } => "CreatePod",
+        Action::DeletePod { .. } => "DeletePod",
+        Action::DeletePvc { .. } => "DeleteClaim",
+        Action::ExpandPvc { .. } => "GrowClaim",
+        Action::OwnPvc { .. } => "OwnClaim",
+        Action::LabelPod { .. } => "LabelPod",
+        Action::RetainPvcs { .. } => "RetainClaims",
+        Action::Release => "Release",
     }
 }
