@@ -1,5 +1,4 @@
-//! Starts other programs, always with a time limit, and turns their failure into a readable error.
-//! It never goes through a shell.
+//! Runs external programs with a timeout and without a shell, and polls for conditions.
 
 use std::ffi::OsStr;
 use std::process::{Output, Stdio};
@@ -18,22 +17,22 @@ pub async fn run<A: AsRef<OsStr>>(program: &str, arguments: &[A]) -> Result<Stri
     output(command, COMMAND_TIMEOUT).await
 }
 
-/// Runs a line whose words are parted by single blanks; for tools whose arguments hold none.
+/// Runs a command line, split at single spaces. Arguments must not contain spaces.
 pub async fn line(line: &str) -> Result<String> {
     let mut words = line.split(' ');
     let program = words.next().unwrap_or_default();
     run(program, &words.collect::<Vec<_>>()).await
 }
 
-/// Runs a prepared command without input and returns how it ended, whatever its exit code. Beyond `limit`
-/// it is killed.
+/// Runs a command without stdin and returns its output, whatever the exit code. Kills it after
+/// `limit`.
 pub async fn ended(command: &mut Command, limit: Duration) -> Result<Output> {
     let shown = shown(command);
     command.stdin(Stdio::null()).kill_on_drop(true);
     timeout(limit, command.output())
         .await
         .map_err(|_| Error::Timeout {
-            what: format!("`{shown}` to end"),
+            what: format!("`{shown}` to exit"),
             waited: limit,
             last: String::new(),
         })?
@@ -43,7 +42,7 @@ pub async fn ended(command: &mut Command, limit: Duration) -> Result<Output> {
         })
 }
 
-/// Runs a prepared command within `limit` and returns its standard output.
+/// Runs a command within `limit` and returns its standard output. A non-zero exit code is an error.
 pub async fn output(mut command: Command, limit: Duration) -> Result<String> {
     let done = ended(&mut command, limit).await?;
     let stdout = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -62,7 +61,7 @@ pub async fn output(mut command: Command, limit: Duration) -> Result<String> {
     })
 }
 
-/// The command as a person would type it (without quotes).
+/// Formats a command for messages, without shell quoting.
 pub fn shown(command: &Command) -> String {
     let command = command.as_std();
     let mut text = command.get_program().to_string_lossy().into_owned();
@@ -73,20 +72,20 @@ pub fn shown(command: &Command) -> String {
     text
 }
 
-/// Looks every [`POLL_INTERVAL`] until `look` finds something. `look` answers with `Err(what it saw
-/// instead)` when it is not there yet; that text is in the error when the time is up.
+/// Calls `look` every [`POLL_INTERVAL`] until it returns `Ok`. Its last `Err` describes the
+/// observed state and becomes part of the timeout error.
 pub async fn until<T, F, Fut>(what: &str, limit: Duration, mut look: F) -> Result<T>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = std::result::Result<T, String>>,
 {
     let end = Instant::now() + limit;
-    let mut last = "the look itself did not end".to_owned();
+    let mut last = "the first poll did not return".to_owned();
     loop {
         match timeout(end.saturating_duration_since(Instant::now()), look()).await {
             Ok(Ok(found)) => return Ok(found),
             Ok(Err(seen)) => last = seen,
-            // What was seen before says more.
+            // Keep the previous observation, which is more informative.
             Err(_) => {}
         }
         if Instant::now() >= end {

@@ -1,5 +1,5 @@
-//! The demo: install the product, write without a pause, kill the primary, then its host, and show
-//! that nothing was lost. It uses only what a user has: the chart, `kubectl`, an etcd client.
+//! The demo: installs Standby, writes continuously, kills the primary, then its host, and shows
+//! that no write was lost. It uses only what a user has: the chart, `kubectl` and an etcd client.
 
 use std::path::PathBuf;
 
@@ -18,20 +18,20 @@ use crate::progress::Progress;
 use crate::workload::{Load, Plan, Verdict, Workload};
 use crate::{faults, plugin};
 
-/// How the demo runs.
+/// Options of the demo.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The number of the local Kubernetes.
     pub number: u8,
-    /// Where to write the figures.
+    /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
-    /// Whether to use the local Kubernetes that is up already.
+    /// Whether to reuse a running local Kubernetes.
     pub keep: bool,
-    /// How often both faults are done.
+    /// How many times to inject both faults.
     pub rounds: u32,
 }
 
-/// What the demo found.
+/// The demo's JSON output.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report {
@@ -47,10 +47,10 @@ struct Report {
 
 const NAME: &str = "demo";
 const NAMESPACE: &str = "default";
-/// Written before the first fault, so that there is something to lose.
+/// Writes to acknowledge before the first fault, so that there is data to lose.
 const FIRST_WRITES: usize = 1_000;
 
-/// Runs the demo. It fails when anything was lost, missed or doubled.
+/// Runs the demo. Fails if a write was lost, or a watch event was missed or duplicated.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = if options.keep {
@@ -68,7 +68,7 @@ pub async fn run(options: &Options) -> Result<()> {
     step.done();
     show(&cluster, &progress).await?;
 
-    progress.say("writing with 4 writers through the Service, a watch is open");
+    progress.say("4 clients are writing through the Service, and 1 is watching");
     let run = format!("demo-{}", crate::workload::now_us());
     let workload = Workload::start(Plan::new(product.target().await?, &run)).await?;
     workload.more(FIRST_WRITES).await?;
@@ -87,12 +87,12 @@ pub async fn run(options: &Options) -> Result<()> {
     report(options, failovers, &verdict, &progress)?;
     look_around(&cluster, &progress);
     ensure(verdict.is_clean(), || {
-        format!("something is wrong: {}", verdict.examples.join("; "))
+        format!("the consistency check failed: {}", verdict.examples.join("; "))
     })
 }
 
-/// What is applied. Failovers of earlier rounds, and of earlier runs on a Kubernetes that was kept, must not
-/// hold the next one back.
+/// The manifest to apply. With several rounds or a reused Kubernetes, earlier failovers must not
+/// throttle the next one.
 fn sample(options: &Options) -> String {
     if options.keep || options.rounds > 1 {
         product::tireless_sample(NAME)
@@ -128,7 +128,7 @@ async fn show(cluster: &Cluster, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// One fault, its timeline, and the failed node's return.
+/// Injects one fault, prints the failover timeline, and waits for the failed node to rejoin.
 async fn fail(
     product: &Product<'_>,
     workload: &Workload,
@@ -140,18 +140,18 @@ async fn fail(
     let (name, node) = (primary.name_any(), host.node());
     progress.say(&match fault {
         Fault::PrimaryHostGone if leads_from(product.cluster, host).await => format!(
-            "cutting the power and the link of {node}, where {name} runs, and the leading operator: \
-             writers wait some seconds longer, until another operator leads"
+            "powering off {node}, which runs {name} and the operator leader: writes pause a few \
+             seconds longer, until another operator takes over"
         ),
         Fault::PrimaryHostGone => {
-            format!("cutting the power and the link of {node}, where {name} runs")
+            format!("powering off {node}, which runs {name}")
         }
-        _ => format!("kill -9 of {name} on {node}, in mid-write"),
+        _ => format!("kill -9 of {name} on {node}, under write load"),
     });
     let (figures, _) = failover::measure(product, workload, fault).await?;
     progress.say(&failover::timeline(&figures));
     show(product.cluster, progress).await?;
-    let step = progress.step(&format!("{} returns", figures.from));
+    let step = progress.step(&format!("waiting for {} to rejoin", figures.from));
     failover::heal(product, &figures).await?;
     step.done();
     let status = product.status().await?;
@@ -159,9 +159,9 @@ async fn fail(
         .nodes
         .into_iter()
         .find(|node| node.name == figures.from);
-    let row = row.ok_or_else(|| Error::Wrong(format!("{} has no row", figures.from)))?;
+    let row = row.ok_or_else(|| Error::Wrong(format!("{} is missing from the status", figures.from)))?;
     progress.say(&format!(
-        "  {} is back as {}: {}",
+        "  {} rejoined as {}: {}",
         row.name,
         row.role.as_str(),
         row.reason
@@ -169,7 +169,8 @@ async fn fail(
     Ok(figures)
 }
 
-/// Whether the leading operator runs on that host; no when that cannot be told, because it is only said.
+/// Whether the operator leader runs on `host`. Errors count as `false`, since this only selects a
+/// message.
 async fn leads_from(cluster: &Cluster, host: Host) -> bool {
     let leader = leading_operator(cluster).await;
     leader
@@ -184,7 +185,7 @@ fn report(
     progress: &Progress,
 ) -> Result<()> {
     progress.say(&format!(
-        "acknowledged writes {}, lost {}; watch events missed {}, doubled {}",
+        "acknowledged writes {}, lost {}; watch events missed {}, duplicated {}",
         verdict.acknowledged_writes,
         verdict.lost_writes,
         verdict.watch_events_missed,

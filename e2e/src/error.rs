@@ -1,22 +1,22 @@
-//! What can go wrong in the harness. Every message names what was tried and what would help.
+//! The harness's error type.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The result of everything in the harness.
+/// The result type of the harness.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What can go wrong in the harness.
+/// An error in the harness, or a failed check in a test.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or folder could not be used.
+    /// A file system operation failed.
     #[error("{action} {path}: {source}")]
     File {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         action: &'static str,
-        /// On what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why it failed.
+        /// The cause.
         source: std::io::Error,
     },
     /// A program could not be started.
@@ -24,51 +24,51 @@ pub enum Error {
     Start {
         /// The program.
         program: String,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// A program ended with an error.
+    /// A program exited with an error.
     #[error("`{command}` failed ({status}): {stderr}")]
     Failed {
         /// The program and its arguments.
         command: String,
         /// Its exit status.
         status: String,
-        /// What it wrote to standard error, or else to standard output.
+        /// Its standard error, or its standard output if the former is empty.
         stderr: String,
     },
-    /// Something did not happen in time.
+    /// A wait timed out.
     #[error("waited {} s for {what}{}", waited.as_secs(), if last.is_empty() { String::new() } else { format!("; last seen: {last}") })]
     Timeout {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// How long.
+        /// The timeout.
         waited: Duration,
-        /// What was seen last, or why it could not be seen.
+        /// The last observed state, or the error that prevented observing it.
         last: String,
     },
-    /// The machine lacks something that cannot be installed from here.
+    /// The test machine lacks a prerequisite that the harness cannot install.
     #[error("this machine lacks: {0}")]
     Machine(String),
-    /// The API server refused or could not be reached.
+    /// The API server rejected a request or was unreachable.
     #[error("Kubernetes: {0}")]
     Kubernetes(#[source] Box<kube::Error>),
-    /// The kubeconfig could not be used.
+    /// The kubeconfig is invalid.
     #[error("kubeconfig: {0}")]
     Kubeconfig(#[from] kube::config::KubeconfigError),
-    /// A certificate could not be made.
+    /// A certificate could not be generated.
     #[error("certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// The etcd client failed where a failure is not expected.
+    /// An etcd request failed unexpectedly.
     #[error("etcd: {0}")]
     Etcd(#[from] etcd_client::Error),
-    /// A document could not be read or written as JSON.
+    /// JSON encoding or decoding failed.
     #[error("JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// A document could not be read or written as YAML.
+    /// YAML encoding or decoding failed.
     #[error("YAML: {0}")]
     Yaml(#[from] serde_yaml::Error),
-    /// What was found is not what must be true.
+    /// An expectation did not hold.
     #[error("{0}")]
     Wrong(String),
 }

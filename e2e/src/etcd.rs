@@ -1,5 +1,4 @@
-//! Real etcd as a plain process on loopback: to test the writers and the checker against something
-//! known, and to compare with.
+//! Runs real etcd on loopback, as a reference for the checkers and a baseline for benchmarks.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::limits::{API_READY_TIMEOUT, GONE_TIMEOUT};
 use crate::parts::Programs;
 
-/// One member. Dropping it kills its process.
+/// An etcd member. Dropping it kills its process.
 pub struct Member {
     program: PathBuf,
     arguments: Vec<String>,
@@ -22,7 +21,7 @@ pub struct Member {
     pub url: String,
 }
 
-/// Starts a cluster of that many members with data and logs below `folder`.
+/// Starts a cluster of `count` members, with data and logs under `folder`.
 pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<Vec<Member>> {
     let ports = free_ports(2 * count)?;
     let peers: Vec<String> = (0..count)
@@ -58,7 +57,7 @@ pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<V
     let ctl = programs.text("etcdctl");
     let urls: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let endpoints = format!("--endpoints={}", urls.join(","));
-    until("etcd to answer", API_READY_TIMEOUT, async || {
+    until("etcd to become healthy", API_READY_TIMEOUT, async || {
         let health = run(&ctl, &[&endpoints, "endpoint", "health"]).await;
         health.map(drop).map_err(|error| error.to_string())
     })
@@ -67,7 +66,7 @@ pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<V
 }
 
 impl Member {
-    /// Starts its process.
+    /// Starts the member's process.
     pub fn start(&mut self) -> Result<()> {
         let log = std::fs::OpenOptions::new()
             .create(true)
@@ -89,19 +88,19 @@ impl Member {
         Ok(())
     }
 
-    /// Kills its process by SIGKILL and waits until it is gone.
+    /// Kills the member with SIGKILL and waits for it to exit.
     pub async fn kill(&mut self) -> Result<()> {
         let Some(mut child) = self.child.take() else {
             return Ok(());
         };
         tokio::time::timeout(GONE_TIMEOUT, child.kill())
             .await
-            .map_err(|_| Error::Wrong("etcd does not end".to_owned()))?
+            .map_err(|_| Error::Wrong("etcd did not exit after SIGKILL".to_owned()))?
             .map_err(Error::file("kill", &self.program))
     }
 }
 
-/// Ports that nobody listens on now.
+/// Finds `count` ports that are currently unused.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners: std::io::Result<Vec<_>> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0"))

@@ -1,5 +1,5 @@
-//! One failover on purpose, measured by the writers and by the status. The demo, the tests and the
-//! benchmark use the same.
+//! Triggers one failover and measures it, from the client side and from the status. Shared by the
+//! demo, the tests and the benchmarks.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,24 @@ use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use crate::product::{NODE_CONTAINER, Product, leading_operator};
 use crate::workload::{Load, now_us};
 
-/// What is done to a cluster.
+/// The fault that triggers a measured failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
     /// SIGKILL to the primary's process.
     PrimaryKilled,
-    /// The primary's host loses power and link.
+    /// The primary's host loses power.
     PrimaryHostGone,
-    /// The same host, which the leading operator shares ([`arrange`] sees to that).
+    /// The primary's host loses power while it also runs the operator leader (see [`arrange`]).
     LeaderAndPrimaryGone,
     /// SIGKILL to the synchronous standby's process.
     StandbyKilled,
-    /// No failure: somebody orders a switchover.
+    /// A requested switchover, without any failure.
     Switchover,
 }
 
 impl Fault {
-    /// The name in reports.
+    /// The name in reports and for `--only`.
     pub fn name(self) -> &'static str {
         match self {
             Self::PrimaryKilled => "primary-killed",
@@ -44,28 +44,29 @@ impl Fault {
     }
 }
 
-/// What a fault cost.
+/// The measurements of one failover.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Figures {
-    /// What was done.
+    /// The name of the fault.
     pub fault: &'static str,
-    /// The longest time without an acknowledgement, as the writers saw it, in milliseconds.
+    /// The longest time without an acknowledged write, in milliseconds.
     pub gap_ms: f64,
-    /// When that time began, in milliseconds after the fault; negative before it.
+    /// The start of that gap, in milliseconds after the fault. Negative if it began before.
     pub gap_began_ms: i64,
-    /// When each step was done, in milliseconds after the fault.
+    /// The completion time of each step, in milliseconds after the fault.
     pub steps: BTreeMap<&'static str, i64>,
     /// The node that failed.
     pub from: String,
-    /// The primary afterwards.
+    /// The primary after the failover.
     pub to: String,
 }
 
-/// How many writes must be acknowledged before and after a fault, so that there is a gap between.
+/// Writes to acknowledge before and after a fault, so that the gap has two ends.
 const WRITES_AROUND: usize = 200;
 
-/// Does it, waits until writes go again, and heals it; the cluster is Ready before and after.
+/// Waits for a Ready cluster, injects the fault, and waits for writes to resume. Call [`heal`]
+/// afterwards.
 pub async fn measure(
     product: &Product<'_>,
     workload: &impl Load,
@@ -102,7 +103,7 @@ pub async fn measure(
     Ok((figures, failover))
 }
 
-/// Undoes what [`measure`] did and waits until the failed node follows again.
+/// Reverts the fault of [`measure`] and waits for the failed node to rejoin.
 pub async fn heal(product: &Product<'_>, figures: &Figures) -> Result<()> {
     faults::heal(product.cluster).await?;
     product.healthy(&figures.from).await?;
@@ -126,8 +127,8 @@ async fn switch_over(product: &Product<'_>, to: &str) -> Result<()> {
     product.order_switchover(to, epoch).await
 }
 
-/// Moves the primary to where `fault` wants it: to the leading operator's host, or away from it. What
-/// is measured must not depend on where it happens to be.
+/// Moves the primary onto the operator leader's host or away from it, as `fault` requires, so that
+/// the measurement does not depend on scheduling.
 pub async fn arrange(product: &Product<'_>, fault: Fault) -> Result<()> {
     let together = match fault {
         Fault::LeaderAndPrimaryGone => true,
@@ -150,7 +151,7 @@ pub async fn arrange(product: &Product<'_>, fault: Fault) -> Result<()> {
         }
     }
     let to =
-        to.ok_or_else(|| Error::Wrong(format!("no node is where {} wants it", fault.name())))?;
+        to.ok_or_else(|| Error::Wrong(format!("no node is on a host that suits {}", fault.name())))?;
     switch_over(product, &to).await?;
     product
         .until("the switchover", FAILOVER_TIMEOUT, |status| {
@@ -164,7 +165,7 @@ pub async fn arrange(product: &Product<'_>, fault: Fault) -> Result<()> {
     product.ready(CLUSTER_READY_TIMEOUT).await
 }
 
-/// The status counts from the operator's first notice; here everything counts from the fault.
+/// Converts step times, which the status counts from the first suspicion, to times since the fault.
 fn steps_after(failover: &FailoverStatus, at_us: i64) -> BTreeMap<&'static str, i64> {
     let noticed_ms = (failover.time.0.as_microsecond() - at_us) / 1000;
     let FailoverSteps {
@@ -187,7 +188,7 @@ fn steps_after(failover: &FailoverStatus, at_us: i64) -> BTreeMap<&'static str, 
     .collect()
 }
 
-/// A timeline for a person.
+/// Formats the steps of a failover for the terminal.
 pub fn timeline(figures: &Figures) -> String {
     let titles = [
         ("noticedMs", "noticed"),
@@ -195,7 +196,7 @@ pub fn timeline(figures: &Figures) -> String {
         ("viewRecordedMs", "view recorded"),
         ("promotedMs", "promoted"),
         ("announcedMs", "announced"),
-        ("synchronousAgainMs", "synchronous again"),
+        ("synchronousAgainMs", "standby in sync"),
     ];
     let mut lines = vec![format!(
         "  {}: {} -> {}",
@@ -208,7 +209,7 @@ pub fn timeline(figures: &Figures) -> String {
     }
     lines.push(format!(
         "    {:<18} {:>6.0} ms",
-        "writers waited", figures.gap_ms
+        "writes paused", figures.gap_ms
     ));
     lines.join("\n")
 }

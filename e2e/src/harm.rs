@@ -1,5 +1,5 @@
-//! One fault of many, to be done to whoever has a role just now: what `soak` draws from, and what
-//! `bench detection` measures.
+//! The catalog of faults that `soak` draws from and `bench detection` measures. Each targets the
+//! node that currently holds a role.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::product::{
     NODE_CONTAINER, OPERATOR_CONTAINER, Product, leading_operator, operator_pods,
 };
 
-/// What can be done to a cluster.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
     /// SIGKILL to the primary.
@@ -30,45 +30,45 @@ pub enum Harm {
     PrimaryStopped,
     /// SIGSTOP to the standby.
     StandbyStopped,
-    /// The primary's host loses power and link.
+    /// The primary's host loses power.
     PrimaryHostGone,
-    /// The standby's host loses power and link.
+    /// The standby's host loses power.
     StandbyHostGone,
     /// The primary's volume hangs.
     PrimaryFrozen,
     /// The standby's volume hangs.
     StandbyFrozen,
-    /// Nothing that the primary's host sends arrives.
+    /// All packets from the primary's host are dropped.
     PrimaryMute,
-    /// Nothing that is sent to the primary's host arrives.
+    /// All packets to the primary's host are dropped.
     PrimaryDeaf,
-    /// Primary and standby do not hear each other.
+    /// The primary and the standby are partitioned from each other.
     PairParted,
-    /// No operator hears the primary, nor it them.
+    /// The primary is partitioned from all operators.
     OperatorsParted,
-    /// The leading operator is killed.
+    /// SIGKILL to the operator leader.
     LeaderKilled,
-    /// The leading operator is stopped.
+    /// SIGSTOP to the operator leader.
     LeaderStopped,
-    /// The API server dies.
+    /// SIGKILL to the API server.
     ApiServerKilled,
     /// The primary's pod is deleted.
     PodDeleted,
-    /// Somebody orders a switchover.
+    /// A switchover is requested.
     Switchover,
-    /// The primary's wall clock is hours ahead.
+    /// The primary's wall clock jumps ahead by hours.
     ClockJumped,
-    /// Packets to the primary's host come up to 300 ms late.
+    /// Packets to the primary's host are delayed by up to 300 ms.
     Jitter,
-    /// One packet in ten to the primary's host is lost.
+    /// One in ten packets to the primary's host is dropped.
     PacketsLost,
-    /// The primary gets a fifth of a processor.
+    /// The primary is limited to 20% of a CPU.
     Starved,
     /// The primary's synchronous writes are throttled.
     SlowDisk,
 }
 
-/// All of them.
+/// Every kind of fault.
 pub const ALL: [Harm; 23] = [
     Harm::PrimaryKilled,
     Harm::StandbyKilled,
@@ -95,24 +95,25 @@ pub const ALL: [Harm; 23] = [
     Harm::SlowDisk,
 ];
 
-/// How late packets come at most.
+/// The maximum packet delay.
 const JITTER_MAX: Duration = Duration::from_millis(300);
-/// One packet in so many is lost.
+/// One in this many packets is dropped.
 const LOST_EACH: u32 = 10;
-/// What a starved process gets, in thousandths of one processor.
+/// The CPU limit of a starved process, in millicores.
 const STARVED: u64 = 200;
-/// What a slow disk writes, in bytes a second.
+/// The write throughput of a slow disk, in bytes per second.
 const SLOW: u64 = 300_000;
-/// How far a clock jumps, in seconds.
+/// The size of a clock jump, in seconds.
 const JUMP: i32 = 5 * 3600;
 
 impl Harm {
-    /// The name in reports.
+    /// The name in reports. These are keys of the JSON output and must not change.
     pub fn name(self) -> String {
         format!("{self:?}")
     }
 
-    /// Does it. It lasts as long as what is returned; `faults::heal` undoes the rest.
+    /// Injects the fault. It lasts until the returned guards are dropped; `faults::heal` reverts
+    /// faults that have no guard.
     pub fn strike<'a>(self, product: &'a Product<'_>) -> BoxFuture<'a, Result<Vec<Fault>>> {
         Box::pin(async move {
             match self.to_node(product).await? {
@@ -122,7 +123,7 @@ impl Harm {
         })
     }
 
-    /// What is done to a process or a volume of a node; nothing for the rest.
+    /// Injects a fault into a node's process or volume. Returns `None` for the other kinds.
     async fn to_node(self, product: &Product<'_>) -> Result<Option<Vec<Fault>>> {
         let cluster = product.cluster;
         let fault = match self {
@@ -153,7 +154,7 @@ impl Harm {
         Ok(Some(vec![fault]))
     }
 
-    /// What is done to hosts, to the network, to the operator and to Kubernetes.
+    /// Injects a fault into a host, the network, the operator or Kubernetes.
     async fn to_surroundings(self, product: &Product<'_>) -> Result<Vec<Fault>> {
         let cluster = product.cluster;
         let host =
@@ -190,7 +191,7 @@ impl Harm {
         Ok(vec![fault])
     }
 
-    /// What needs no undoing: somebody dies, or somebody wants something.
+    /// Injects a fault that needs no guard: a kill, a deletion or a request.
     async fn by_order(self, product: &Product<'_>) -> Result<Vec<Fault>> {
         let cluster = product.cluster;
         match self {
@@ -204,7 +205,7 @@ impl Harm {
                 let epoch = product.status().await?.epoch.unwrap_or(0);
                 product.order_switchover(SWITCHOVER_ANY, epoch).await?;
             }
-            other => unreachable!("{other:?} is done to a node or to its surroundings"),
+            other => unreachable!("{other:?} is a node or infrastructure fault"),
         }
         Ok(Vec::new())
     }

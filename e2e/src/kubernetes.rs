@@ -1,5 +1,5 @@
-//! The ways a test talks to Kubernetes: a typed client, `kubectl` and `helm` with the right
-//! kubeconfig, waits with a limit, and a namespace that cleans up after itself.
+//! Access to the Kubernetes API: a typed client, `kubectl` and `helm`, waits with timeouts, and
+//! per-test namespaces.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,9 +30,9 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Prepares a connection; nothing is sent yet.
+    /// Creates a client without sending a request.
     pub async fn connect(layout: Layout, programs: &Programs) -> Result<Self> {
-        // Two TLS providers may be linked in; the process must say which one it means.
+        // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let kubeconfig = layout.kubeconfig();
         let read = Kubeconfig::read_from(&kubeconfig)?;
@@ -48,7 +48,7 @@ impl Kubernetes {
         })
     }
 
-    /// Whether the API server says that it is ready.
+    /// Succeeds if the API server reports that it is ready.
     pub async fn is_ready(&self) -> Result<()> {
         let request = http_get("/readyz");
         self.client
@@ -58,7 +58,7 @@ impl Kubernetes {
             .map_err(Error::from)
     }
 
-    /// All objects of a kind in a namespace.
+    /// The API for one kind of object in a namespace.
     pub fn objects<K>(&self, namespace: &str) -> Api<K>
     where
         K: Resource<Scope = NamespaceResourceScope>,
@@ -67,7 +67,7 @@ impl Kubernetes {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// Runs `kubectl` and returns what it printed.
+    /// Runs `kubectl` and returns its standard output.
     pub async fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.kubectl);
         command
@@ -77,7 +77,8 @@ impl Kubernetes {
         command::output(command, COMMAND_TIMEOUT * 5).await
     }
 
-    /// Runs commands as a person would type them, with a `kubectl` that works in `namespace`; ends at the first that fails.
+    /// Runs a shell script in which `kubectl` defaults to `namespace`. Stops at the first failing
+    /// command.
     pub async fn shell(&self, namespace: &str, commands: &str) -> Result<String> {
         let script = format!("kubectl() {{ \"$KUBECTL\" -n {namespace} \"$@\"; }}\n{commands}");
         let mut command = Command::new("sh");
@@ -89,7 +90,7 @@ impl Kubernetes {
         command::output(command, COMMAND_TIMEOUT * 5).await
     }
 
-    /// How often the status of a `StandbyCluster` was written since the API server started, as it counts.
+    /// The number of `StandbyCluster` status writes since the API server started, from its metrics.
     pub async fn status_writes(&self) -> Result<u64> {
         let text = self.kubectl(&["get", "--raw", "/metrics"]).await?;
         let of_status = |line: &&str| {
@@ -102,11 +103,11 @@ impl Kubernetes {
         Ok(counts.sum())
     }
 
-    /// Runs `helm` and returns what it printed.
+    /// Runs `helm` and returns its standard output.
     pub async fn helm(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.helm);
         command.args(arguments).env("KUBECONFIG", &self.kubeconfig);
-        // Nothing of the person's own helm setup, and nothing left in it.
+        // Neither read nor modify the user's own Helm configuration.
         let home = self.kubeconfig.with_file_name("helm");
         command
             .env("HELM_CACHE_HOME", &home)
@@ -115,7 +116,7 @@ impl Kubernetes {
         command::output(command, COMMAND_TIMEOUT * 5).await
     }
 
-    /// Applies YAML documents (server-side).
+    /// Applies YAML documents with server-side apply.
     pub async fn apply_text(&self, text: &str) -> Result<String> {
         let name = format!("apply-{}-{}.yaml", std::process::id(), text.len());
         let file = self.kubeconfig.with_file_name(name);
@@ -128,7 +129,7 @@ impl Kubernetes {
         answer
     }
 
-    /// Whether that many nodes are Ready; else what is seen instead.
+    /// Succeeds if exactly `count` Nodes are Ready; otherwise describes which are.
     pub async fn nodes_ready(&self, count: usize) -> std::result::Result<(), String> {
         let nodes: Api<Node> = Api::all(self.client.clone());
         let list = nodes
@@ -178,7 +179,7 @@ impl Kubernetes {
         .await
     }
 
-    /// Waits until an object is as `look` wants it; `look` says what is missing.
+    /// Polls an object until `look` returns `Ok`. Its `Err` describes the observed state.
     pub async fn wait_for<K, T>(
         &self,
         what: &str,
@@ -193,12 +194,12 @@ impl Kubernetes {
         let api: Api<K> = self.objects(namespace);
         until(what, limit, async || {
             let found = api.get_opt(name).await.map_err(|error| error.to_string())?;
-            look(&found.ok_or_else(|| format!("{name} is not there"))?)
+            look(&found.ok_or_else(|| format!("{name} does not exist"))?)
         })
         .await
     }
 
-    /// Makes a namespace for one test; removes first what a killed run left of it.
+    /// Creates a namespace for one test, after removing any leftover of an interrupted run.
     pub async fn namespace(&self, name: &str) -> Result<TestNamespace> {
         let api: Api<Namespace> = Api::all(self.client.clone());
         if api.get_opt(name).await?.is_some() {
@@ -222,7 +223,7 @@ impl Kubernetes {
         })
     }
 
-    /// The volumes that belong to claims of a namespace.
+    /// The persistent volumes bound to the PVCs of a namespace.
     pub async fn volumes_of(&self, namespace: &str) -> Result<Vec<PersistentVolume>> {
         let api: Api<PersistentVolume> = Api::all(self.client.clone());
         let list = api.list(&ListParams::default()).await?;
@@ -236,7 +237,7 @@ impl Kubernetes {
         Ok(list.items.into_iter().filter(of).collect())
     }
 
-    /// What a person would look at after a failure: pods, events, and the end of every log.
+    /// Collects a namespace's objects, Events and log tails, for diagnosing a failure.
     pub async fn story_of(&self, namespace: &str) -> String {
         let mut story = Vec::new();
         let wide = [
@@ -252,7 +253,7 @@ impl Kubernetes {
         let pods: Api<Pod> = self.objects(namespace);
         let names: Vec<String> = match pods.list(&ListParams::default()).await {
             Ok(list) => list.items.iter().map(ResourceExt::name_any).collect(),
-            Err(error) => return format!("cannot look: {error}"),
+            Err(error) => return format!("cannot list pods: {error}"),
         };
         for name in &names {
             let log = [
@@ -293,7 +294,7 @@ fn node_is_ready(node: &Node) -> bool {
     })
 }
 
-/// A namespace of one test. Call [`TestNamespace::remove`] at its end.
+/// The namespace of one test. Call [`TestNamespace::remove`] when the test is done.
 pub struct TestNamespace {
     api: Kubernetes,
     /// Its name.
@@ -301,7 +302,7 @@ pub struct TestNamespace {
 }
 
 impl TestNamespace {
-    /// Begins to delete it with everything in it.
+    /// Starts deleting the namespace, without waiting.
     pub async fn delete(&self) -> Result<()> {
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
         let deleted = namespaces
@@ -313,12 +314,12 @@ impl TestNamespace {
         Ok(())
     }
 
-    /// Deletes it and waits until it, and its volumes, are gone.
+    /// Deletes the namespace and waits until it and its volumes are gone.
     pub async fn remove(self) -> Result<()> {
         self.delete().await?;
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
         until(
-            &format!("namespace {} to go", self.name),
+            &format!("namespace {} to be deleted", self.name),
             NAMESPACE_GONE_TIMEOUT,
             async || {
                 match namespaces.get_opt(&self.name).await {
@@ -341,7 +342,7 @@ fn is_not_found(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 404)
 }
 
-/// What Kubernetes says about a namespace that does not go.
+/// The condition messages of a namespace that is stuck terminating.
 fn why_left(namespace: &Namespace) -> String {
     let conditions = namespace
         .status
@@ -354,7 +355,7 @@ fn why_left(namespace: &Namespace) -> String {
     texts.collect::<Vec<_>>().join("; ")
 }
 
-/// The last lines of a file, or why it cannot be read.
+/// The last lines of a file, or the error from reading it.
 pub fn tail(file: &Path) -> String {
     match std::fs::read_to_string(file) {
         Ok(text) => {

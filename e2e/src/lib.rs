@@ -1,7 +1,6 @@
-//! A local multi-node Kubernetes, faults on purpose, writers and a checker: what the tests, the demo
-//! and the benchmarks of Standby stand on.
-//!
-//! It is no part of the product, and the product never depends on it.
+//! The end-to-end harness of Standby: a local multi-node Kubernetes, fault injection, load
+//! generators and consistency checkers. Used by the e2e tests, the demo and the benchmarks; not
+//! part of the product.
 
 pub mod audit;
 pub mod bench;

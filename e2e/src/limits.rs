@@ -1,79 +1,81 @@
-//! Every wait, pace and size of the harness, in one place. It never computes: constants only.
+//! Timeouts, intervals and sizes of the harness.
 
 use std::time::Duration;
 
-/// How long one call of a system tool (ip, mount, nft, kubectl) may take.
+/// Timeout of one call to a system tool (ip, mount, nft, kubectl).
 pub const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a package manager or a build may take; builds of a cold cache on two busy cores are slow.
+/// Timeout of a package installation or build. Cold builds on two busy cores are slow.
 pub const BUILD_TIMEOUT: Duration = Duration::from_hours(3);
-/// How long the API server may take from its start to `/readyz`.
+/// Timeout for the API server to pass `/readyz` after it starts.
 pub const API_READY_TIMEOUT: Duration = Duration::from_secs(90);
-/// How long a host may take from its start to a Ready node.
+/// Timeout for a host's Node to become Ready after it starts.
 pub const NODE_READY_TIMEOUT: Duration = Duration::from_mins(2);
-/// How long `containerd` may take to answer after its start.
+/// Timeout for `containerd` to respond after it starts.
 pub const CONTAINERD_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a namespace of a test may take to vanish.
+/// Timeout for the deletion of a test's namespace.
 pub const NAMESPACE_GONE_TIMEOUT: Duration = Duration::from_mins(2);
-/// How long killed processes, and the cgroups they leave, may take to vanish.
+/// Timeout for killed processes and their cgroups to disappear.
 pub const GONE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long one command of the plugin may take; with `--wait` it has a time of its own.
+/// Timeout of one plugin command. With `--wait` the plugin also applies its own.
 pub const PLUGIN_TIMEOUT: Duration = Duration::from_mins(10);
-/// How long one `StandbyCluster` may take to become Ready.
+/// Timeout for a `StandbyCluster` to become Ready.
 pub const CLUSTER_READY_TIMEOUT: Duration = Duration::from_mins(2);
-/// How long a pod may take to be replaced, with the minute that a lost host is given.
+/// Timeout for a pod to be replaced, including the one-minute grace period of a lost host.
 pub const POD_REPLACED_TIMEOUT: Duration = Duration::from_mins(3);
-/// How long a failover may take before a test gives up on it.
+/// Timeout of a failover.
 pub const FAILOVER_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long reading back what the writers wrote may take.
+/// Timeout for reading back all written data.
 pub const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long one call to the API server may take (the client itself has no read timeout).
+/// Timeout of one API request. The client has no read timeout by default.
 pub const API_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause between two looks at something that is waited for.
+/// The interval between two polls of an awaited condition.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a writer waits for the answer to one put before it gives up and connects anew.
+/// Timeout of one put, after which the writer reconnects.
 pub const PUT_TIMEOUT: Duration = Duration::from_millis(500);
-/// The same for a patient writer, its connection included.
+/// Timeout of one put, including the connection, for writers on a slow network.
 pub const PATIENT_PUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a writer waits for a connection. Short, because a connect that was begun toward a dead
-/// host is never moved to the new endpoint.
+/// Timeout of a writer's connection attempt. Short, because a pending connect to a dead host is
+/// never redirected to the new endpoint.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// The pause of a writer after a failed attempt.
+/// A writer's delay after a failed attempt.
 pub const RECONNECT_PAUSE: Duration = Duration::from_millis(5);
-/// Keep-alive pings of the watch: how often, and how long an answer may take.
+/// The interval of a watch connection's keep-alive pings.
 pub const WATCH_KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// See [`WATCH_KEEP_ALIVE`].
+/// Timeout of one keep-alive ping.
 pub const WATCH_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How many keys one page holds when everything is read back.
+/// The page size for reading back all keys.
 pub const READ_PAGE_KEYS: i64 = 2_000;
 
-/// The lines of a log that are shown when something failed.
+/// The number of log lines shown after a failure.
 pub const LOG_TAIL_LINES: usize = 60;
-/// How long one story may take before it counts as failed.
+/// The default timeout of one e2e test.
 pub const STORY_TIMEOUT: Duration = Duration::from_mins(5);
-/// One round of `soak`: several faults, each of which may take as long to heal as a cluster to become Ready.
+/// Timeout of one `soak` round. Each of its faults may take up to [`CLUSTER_READY_TIMEOUT`] to
+/// heal.
 pub const SOAK_ROUND_TIMEOUT: Duration = Duration::from_mins(15);
 
-/// Over how many keys the judged load is spread: few, so that its requests meet.
+/// The number of keys in the checked load. Small, so that requests contend.
 pub const AUDIT_KEYS: u32 = 10;
-/// How many clients of the judged load go through the Service.
+/// The number of checked-load clients that connect through the Service.
 pub const AUDIT_CLIENTS: usize = 4;
-/// The pause of such a client after an answer: the judge's work grows faster than the history.
+/// The delay between a checked-load client's requests. Checking time grows superlinearly with the
+/// history.
 pub const AUDIT_PAUSE: Duration = Duration::from_millis(10);
-/// How often the client of one node asks it something.
+/// The request interval of a client that is pinned to one node.
 pub const PINNED_INTERVAL: Duration = Duration::from_millis(100);
-/// How many requests of such a client may be under way.
+/// The maximum number of in-flight requests of a pinned client.
 pub const PINNED_OUTSTANDING: usize = 64;
-/// How long such a client waits for an answer: longer than a node is stopped in any story.
+/// The request timeout of a pinned client: longer than any test keeps a node stopped.
 pub const PINNED_TIMEOUT: Duration = Duration::from_secs(20);
-/// The pause of the watcher of one node before it connects again.
+/// The delay before a checked-load watcher reconnects.
 pub const PINNED_PAUSE: Duration = Duration::from_millis(50);
-/// How often the addresses of the nodes are looked up.
+/// The interval between lookups of the nodes' addresses.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a watch may take to arrive at the end of what was written.
+/// Timeout for a watch to catch up with the last write.
 pub const WATCH_SETTLE: Duration = Duration::from_secs(15);
-/// How long porcupine searches for an order before it is given that of the revisions.
+/// How long porcupine searches for a linearization before the checker falls back to revision order.
 pub const JUDGE_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the judge may take in all before a history counts as not judged.
+/// Timeout of one run of the history checker.
 pub const JUDGE_TIMEOUT: Duration = Duration::from_mins(4);

@@ -1,7 +1,5 @@
-//! The programs that come from Go modules: Kubernetes, etcd, containerd and the rest. Each is built
-//! once per version into the user's cache folder and found there by every clone.
-//!
-//! Never fetches a finished binary: everything is built from the pinned modules in `e2e/go`.
+//! Builds Kubernetes, etcd, containerd and the other Go programs from the pinned modules in
+//! `e2e/go`. Binaries are cached per source version and shared between clones; none is downloaded.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -12,14 +10,14 @@ use sha2::{Digest, Sha256};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// One Go module of `e2e/go` and the programs it gives.
+/// A Go module in `e2e/go` and the programs built from it.
 pub struct Part {
-    /// The folder below `e2e/go`.
+    /// The module's directory under `e2e/go`. Part of the cache key.
     pub folder: &'static str,
-    /// What a person calls it.
+    /// The name in progress messages.
     pub title: &'static str,
     programs: &'static [(&'static str, &'static str)],
-    /// Other names the first program is started under.
+    /// Symlinks to the first program, which is a multi-call binary.
     links: &'static [&'static str],
     cgo: bool,
     tags: &'static str,
@@ -32,7 +30,7 @@ const KUBE_FLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.3
 const CONTAINERD_FLAGS: &str =
     "-s -w -X github.com/containerd/containerd/v2/version.Version=v2.4.2";
 
-/// Everything that is built, the small ones first so that a mistake shows early.
+/// The modules of a local Kubernetes, smallest first so that build errors show early.
 pub const PARTS: &[Part] = &[
     Part {
         folder: "pause",
@@ -130,7 +128,7 @@ pub const PARTS: &[Part] = &[
     },
 ];
 
-/// etcd's own load generator, needed by `bench etcd` only.
+/// etcd's load generator, used only by `bench etcd`.
 pub const BENCHMARK: Part = Part {
     folder: "benchmark",
     title: "etcd's benchmark",
@@ -138,10 +136,10 @@ pub const BENCHMARK: Part = Part {
     ..PLAIN
 };
 
-/// The judge of histories, needed by the stories and by `soak`.
+/// The history checker, used by the e2e tests and `soak`.
 pub const JUDGE: Part = Part {
     folder: "judge",
-    title: "judge of histories",
+    title: "history checker",
     programs: &[("judge", ".")],
     ..PLAIN
 };
@@ -156,7 +154,7 @@ const PLAIN: Part = Part {
     ldflags: STRIPPED,
 };
 
-/// Where the built programs are.
+/// The locations of the built programs.
 #[derive(Clone, Debug, Default)]
 pub struct Programs {
     folders: Vec<PathBuf>,
@@ -166,33 +164,33 @@ impl Programs {
     /// The path of a program.
     ///
     /// # Panics
-    /// When no part gives a program of that name: a mistake in the harness itself.
+    /// If no built module provides the program, which is a bug in the harness.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folders
             .iter()
             .map(|folder| folder.join(name))
             .find(|path| path.exists())
-            .unwrap_or_else(|| panic!("no part gives the program `{name}`"))
+            .unwrap_or_else(|| panic!("no Go module provides the program `{name}`"))
     }
 
-    /// The same as text, for configuration files and arguments.
+    /// The path of a program as a string, for configuration files and arguments.
     pub fn text(&self, name: &str) -> String {
         self.path(name).to_string_lossy().into_owned()
     }
 
-    /// The folder a program lies in.
+    /// The directory that contains a program.
     ///
     /// # Panics
-    /// As [`Programs::path`].
+    /// Like [`Programs::path`].
     pub fn folder_of(&self, name: &str) -> PathBuf {
         self.path(name)
             .parent()
-            .expect("a program lies in a folder")
+            .expect("a program has a parent directory")
             .to_owned()
     }
 }
 
-/// `~/.cache/standby`, where everything lies that other clones can use again.
+/// `~/.cache/standby`, the cache that all clones share.
 pub fn cache_folder() -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_else(|| "/root".into()));
     let caches = std::env::var_os("XDG_CACHE_HOME");
@@ -204,15 +202,15 @@ pub fn cache_folder() -> PathBuf {
 /// The root of this clone.
 ///
 /// # Panics
-/// Never: this crate lies in the workspace.
+/// Never: this crate is a workspace member.
 pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("e2e lies in the workspace")
+        .expect("e2e has a parent directory")
         .to_owned()
 }
 
-/// Builds what the cache does not have of [`PARTS`] and returns where all of it is.
+/// Builds all of [`PARTS`] that are not cached.
 pub fn build_all(progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
@@ -232,7 +230,7 @@ pub fn build_all(progress: &Progress) -> Result<Programs> {
     Ok(programs)
 }
 
-/// Builds what the cache does not have of the parts in those folders.
+/// Builds the modules in the given directories unless they are cached.
 pub fn build_some(folders: &[&str], progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
@@ -242,7 +240,7 @@ pub fn build_some(folders: &[&str], progress: &Progress) -> Result<Programs> {
     Ok(programs)
 }
 
-/// Builds etcd's load generator if the cache does not have it, and etcd.
+/// Builds etcd and its load generator unless they are cached.
 pub fn build_benchmark(progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
@@ -256,7 +254,7 @@ pub fn build_benchmark(progress: &Progress) -> Result<Programs> {
     Ok(programs)
 }
 
-/// Builds the judge of histories if the cache does not have it.
+/// Builds the history checker unless it is cached.
 pub fn build_judge(progress: &Progress) -> Result<Programs> {
     let folder = JUDGE.build(&go_version()?, "", progress)?;
     Ok(Programs {
@@ -296,7 +294,7 @@ impl Part {
         repository().join("e2e/go").join(self.folder)
     }
 
-    /// The cache folder for exactly these sources, flags and compiler.
+    /// The cache directory for exactly these sources, flags and compiler version.
     fn target(&self, go: &str) -> Result<PathBuf> {
         let source = self.source();
         let mut names = std::fs::read_dir(&source)
@@ -333,9 +331,9 @@ impl Part {
         if target.exists() {
             return Ok(target);
         }
-        let bin = target.parent().expect("the target lies in a folder");
+        let bin = target.parent().expect("the target has a parent directory");
         std::fs::create_dir_all(bin).map_err(Error::file("make", bin))?;
-        // Two clones may build at once: each in a folder of its own, the first rename wins.
+        // Two clones may build at once. Each uses its own directory, and the first rename wins.
         let unfinished = bin.join(format!(".{}-{}", self.folder, std::process::id()));
         std::fs::create_dir_all(&unfinished).map_err(Error::file("make", &unfinished))?;
         for (name, package) in self.programs {
@@ -347,9 +345,9 @@ impl Part {
                 .map_err(Error::file("link", &path))?;
         }
         if std::fs::rename(&unfinished, &target).is_err() && !target.exists() {
-            return Err(Error::Wrong(format!("cannot name {}", target.display())));
+            return Err(Error::Wrong(format!("cannot create {}", target.display())));
         }
-        // Ignored: left over only when another clone was first.
+        // The directory still exists only if another clone won the rename.
         let _ = std::fs::remove_dir_all(&unfinished);
         Ok(target)
     }
@@ -408,7 +406,7 @@ impl Part {
                 program: "go build".into(),
                 source,
             })?;
-        // `-v` names each package once it is compiled; everything else is an error to be shown.
+        // `-v` prints the name of each compiled package. Any other line is an error message.
         let mut complaints = String::new();
         let stderr = child.stderr.take().expect("standard error is piped");
         for line in BufReader::new(stderr)
@@ -438,10 +436,10 @@ impl Part {
     }
 }
 
-/// Bytes as lower-case hexadecimal digits.
+/// Formats bytes as lowercase hexadecimal.
 ///
 /// # Panics
-/// Never: half a byte is always a digit.
+/// Never: every nibble is a hexadecimal digit.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         text.push(char::from_digit(u32::from(byte >> 4), 16).expect("a nibble is a digit"));

@@ -1,5 +1,4 @@
-//! `kubectl-standby` as a person would run it, against the local Kubernetes: its words, its JSON and
-//! its exit codes.
+//! Runs the `kubectl-standby` plugin against the local Kubernetes, as a user would.
 
 use std::path::PathBuf;
 
@@ -15,25 +14,25 @@ use crate::limits::PLUGIN_TIMEOUT;
 /// The name of the binary.
 pub const BINARY: &str = "kubectl-standby";
 
-/// The plugin, with the kubeconfig of one local Kubernetes.
+/// The plugin, configured for one local Kubernetes.
 pub struct Plugin {
     binary: PathBuf,
     kubeconfig: PathBuf,
 }
 
-/// How a command of the plugin ended.
+/// The result of a plugin command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// The exit code, as docs/kubectl.md lists them.
+    /// The exit code.
     pub code: i32,
-    /// What it printed.
+    /// Standard output.
     pub printed: String,
-    /// What it wrote to standard error.
+    /// Standard error.
     pub said: String,
 }
 
 impl Plugin {
-    /// The plugin that was compiled together with the images.
+    /// Finds the plugin that was compiled together with the images.
     pub fn of(cluster: &Cluster) -> Result<Self> {
         let binary = Profile::Fast.binary(BINARY);
         if !binary.exists() {
@@ -49,7 +48,7 @@ impl Plugin {
         })
     }
 
-    /// Runs it, and returns how it ended, whatever its exit code.
+    /// Runs a command and returns its result, whatever the exit code.
     pub async fn run(&self, arguments: &[&str]) -> Result<Ended> {
         let mut command = self.command(arguments);
         let done = ended(&mut command, PLUGIN_TIMEOUT).await?;
@@ -65,7 +64,7 @@ impl Plugin {
         })
     }
 
-    /// Runs it, and returns what it printed; any exit code but 0 is an error.
+    /// Runs a command and returns its standard output. A non-zero exit code is an error.
     pub async fn text(&self, arguments: &[&str]) -> Result<String> {
         let ended = self.run(arguments).await?;
         if ended.code == 0 {
@@ -78,7 +77,7 @@ impl Plugin {
         })
     }
 
-    /// The same with `-o json`, read.
+    /// Runs a command with `-o json` and parses the output.
     pub async fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let text = self.text(&[arguments, &["-o", "json"]].concat()).await?;
         Ok(serde_json::from_str(&text)?)
@@ -89,7 +88,7 @@ impl Plugin {
         command
             .args(arguments)
             .env("KUBECONFIG", &self.kubeconfig)
-            // The local Kubernetes is reached directly, whatever this machine's setup.
+            // Bypass any proxy configured on this machine.
             .env_remove("HTTPS_PROXY")
             .env_remove("https_proxy");
         command

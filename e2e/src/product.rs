@@ -1,5 +1,4 @@
-//! The product on the local Kubernetes: the operator by its chart, one `StandbyCluster`, and what a
-//! test wants to know about it. It asks only what a user could ask.
+//! A `StandbyCluster` under test. Observes and changes it only through interfaces that users have.
 
 mod alarms;
 mod operators;
@@ -30,14 +29,14 @@ pub use operators::{
 pub const OPERATOR_NAMESPACE: &str = "standby-system";
 /// The name of the Helm release.
 pub const RELEASE: &str = "standby";
-/// The container of a storage node's pod.
+/// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";
-/// The container of an operator's pod.
+/// The container name in an operator's pod.
 pub const OPERATOR_CONTAINER: &str = "operator";
-/// Where a node serves clients.
+/// The port on which a node serves clients.
 pub(crate) const CLIENT_PORT: u16 = 2379;
 
-/// One `StandbyCluster` on the local Kubernetes.
+/// A `StandbyCluster` on the local Kubernetes.
 pub struct Product<'a> {
     /// The local Kubernetes.
     pub cluster: &'a Cluster,
@@ -48,12 +47,12 @@ pub struct Product<'a> {
 }
 
 impl<'a> Product<'a> {
-    /// Applies a `StandbyCluster` of three nodes and waits until it is Ready.
+    /// Creates a three-node `StandbyCluster` and waits until it is Ready.
     pub async fn create(cluster: &'a Cluster, namespace: &str, name: &str) -> Result<Self> {
         Self::apply(cluster, namespace, &sample(name)).await
     }
 
-    /// Applies that `StandbyCluster` and waits until it is Ready.
+    /// Applies a `StandbyCluster` manifest and waits until it is Ready.
     pub async fn apply(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
         let object: serde_yaml::Value = serde_yaml::from_str(text)?;
         let name = object["metadata"]["name"].as_str();
@@ -77,12 +76,12 @@ impl<'a> Product<'a> {
         self.cluster.api.client.clone()
     }
 
-    /// The resource.
+    /// The `StandbyCluster` API in this namespace.
     pub fn resource(&self) -> Api<StandbyCluster> {
         Api::namespaced(self.client(), &self.namespace)
     }
 
-    /// Its status.
+    /// Fetches the status.
     pub async fn status(&self) -> Result<StandbyClusterStatus> {
         Ok(self
             .resource()
@@ -92,7 +91,7 @@ impl<'a> Product<'a> {
             .unwrap_or_default())
     }
 
-    /// Waits until its status is as `look` wants it; `look` says what is missing.
+    /// Polls the status until `look` returns `Ok`. Its `Err` describes the observed state.
     pub async fn until<T>(
         &self,
         what: &str,
@@ -107,7 +106,7 @@ impl<'a> Product<'a> {
         .await
     }
 
-    /// Waits until it is Ready, and safe, for what is asked for now.
+    /// Waits until the cluster is Ready and Safe for the current generation of its spec.
     pub async fn ready(&self, limit: Duration) -> Result<()> {
         let resource = self.resource();
         until(&format!("{} to be Ready", self.name), limit, async || {
@@ -117,11 +116,11 @@ impl<'a> Product<'a> {
                 .map_err(|error| error.to_string())?;
             let status = object.status.unwrap_or_default();
             if status.observed_generation != object.metadata.generation {
-                return Err("the operator has not looked at it yet".to_owned());
+                return Err("the operator has not observed this generation yet".to_owned());
             }
             condition(&status, "Ready")?;
             match object.spec.instances {
-                // One copy is never safe.
+                // A single node is never Safe.
                 1 => Ok(()),
                 _ => condition(&status, "Safe"),
             }
@@ -129,7 +128,7 @@ impl<'a> Product<'a> {
         .await
     }
 
-    /// Waits until a condition gives that reason.
+    /// Waits until the condition of type `kind` has the given reason.
     pub async fn says(&self, kind: &str, reason: &str) -> Result<()> {
         self.until(
             &format!("{kind}: {reason}"),
@@ -142,9 +141,9 @@ impl<'a> Product<'a> {
         .await
     }
 
-    /// Waits until primary and synchronous standby are other nodes than these.
+    /// Waits until none of `nodes` is the primary or a synchronous standby.
     pub async fn relieved(&self, nodes: &[String]) -> Result<()> {
-        self.until("others to have the roles", FAILOVER_TIMEOUT, |now| {
+        self.until("other nodes to take over the roles", FAILOVER_TIMEOUT, |now| {
             let mut pair = now.primary.iter().chain(&now.synchronous);
             let others = !now.synchronous.is_empty() && !pair.any(|one| nodes.contains(one));
             others
@@ -154,7 +153,8 @@ impl<'a> Product<'a> {
         .await
     }
 
-    /// Cordons a host and evicts this cluster's pods from it, for so long at most. Cluster DNS and the operators stay.
+    /// Cordons a host and evicts this cluster's pods from it within `limit`. Cluster DNS and the
+    /// operators stay.
     pub async fn drain(&self, host: &str, limit: Duration) -> Result<()> {
         let ours = format!("--pod-selector={}={}", names::LABEL_CLUSTER, self.name);
         let limit = format!("--timeout={}s", limit.as_secs());
@@ -162,12 +162,12 @@ impl<'a> Product<'a> {
         self.cluster.api.kubectl(&words).await.map(drop)
     }
 
-    /// Waits until another pod has taken the name of this one, and is ready.
+    /// Waits until the pod has been recreated and is ready.
     pub async fn replaced(&self, old: &Pod) -> Result<()> {
         let name = old.name_any();
         let look = |pod: &Pod| match (pod.uid() == old.uid(), is_ready(pod)) {
-            (true, _) => Err("it is still the old one".to_owned()),
-            (false, false) => Err("it is not ready".to_owned()),
+            (true, _) => Err("the old pod still exists".to_owned()),
+            (false, false) => Err("the new pod is not ready".to_owned()),
             (false, true) => Ok(()),
         };
         let (what, place) = (format!("a new pod {name}"), (&*self.namespace, &*name));
@@ -175,13 +175,13 @@ impl<'a> Product<'a> {
         api.wait_for(&what, place, POD_REPLACED_TIMEOUT, look).await
     }
 
-    /// Orders a switchover in the view of `epoch`, to a node or to [`names::SWITCHOVER_ANY`].
+    /// Requests a switchover in `epoch`, to a node or to [`names::SWITCHOVER_ANY`].
     pub async fn order_switchover(&self, to: &str, epoch: i64) -> Result<()> {
         self.order(names::ANNOTATION_SWITCHOVER, &format!("{to}@{epoch}"))
             .await
     }
 
-    /// Gives an order by an annotation; an empty value takes it back.
+    /// Sets an annotation. An empty value removes it.
     pub async fn order(&self, annotation: &str, value: &str) -> Result<()> {
         let set = if value.is_empty() {
             format!("{annotation}-")
@@ -200,7 +200,7 @@ impl<'a> Product<'a> {
         self.cluster.api.kubectl(&words).await.map(drop)
     }
 
-    /// Changes its specification: a JSON merge patch below `spec`.
+    /// Applies a JSON merge patch to the spec.
     pub async fn change(&self, spec: &serde_json::Value) -> Result<()> {
         let patch = serde_json::json!({ "spec": spec }).to_string();
         let resource = format!("standbycluster/{}", self.name);
@@ -216,7 +216,7 @@ impl<'a> Product<'a> {
         self.cluster.api.kubectl(&words).await.map(drop)
     }
 
-    /// The pod of that name.
+    /// Fetches a pod by name.
     pub async fn pod(&self, name: &str) -> Result<Pod> {
         self.cluster
             .api
@@ -233,14 +233,15 @@ impl<'a> Product<'a> {
             .await
     }
 
-    /// One pod is called primary, and the read-write Service leads to it alone; waits until it is so.
+    /// Waits until exactly the primary's pod has the primary label and is the read-write Service's
+    /// endpoint.
     pub async fn one_primary(&self) -> Result<()> {
         let pods: Api<Pod> = self.cluster.api.objects(&self.namespace);
         let slices: Api<EndpointSlice> = self.cluster.api.objects(&self.namespace);
         let cluster = format!("{}={}", names::LABEL_CLUSTER, self.name);
         let called = format!("{cluster},{}=primary", names::LABEL_ROLE);
         let service = format!("kubernetes.io/service-name={}-rw", self.name);
-        until("one primary", FAILOVER_TIMEOUT, async || {
+        until("exactly one primary", FAILOVER_TIMEOUT, async || {
             let wanted = self
                 .status()
                 .await
@@ -264,7 +265,8 @@ impl<'a> Product<'a> {
                     Ok(())
                 }
                 several => Err(format!(
-                    "{:?} are called primary, {wanted:?} is, -rw leads to {addresses:?}",
+                    "{:?} have the primary label, the status names {wanted:?}, -rw points to \
+                     {addresses:?}",
                     several
                         .iter()
                         .map(ResourceExt::name_any)
@@ -298,7 +300,7 @@ impl<'a> Product<'a> {
             .await
     }
 
-    /// The volume claim of a node; it has the pod's name.
+    /// The PVC of a node. It has the same name as the pod.
     pub async fn claim(&self, pod: &Pod) -> Result<PersistentVolumeClaim> {
         let name = pod.name_any();
         self.cluster
@@ -309,12 +311,12 @@ impl<'a> Product<'a> {
             .map_err(Error::from)
     }
 
-    /// The read-write Service, with the certificates that applications use.
+    /// The read-write Service, with the client certificates that applications use.
     pub async fn target(&self) -> Result<Target> {
         self.target_of("rw").await
     }
 
-    /// One of its Services: `rw`, `ro` or `r`.
+    /// One of the cluster's Services: `rw`, `ro` or `r`.
     pub async fn target_of(&self, kind: &str) -> Result<Target> {
         let name = format!("{}-{kind}", self.name);
         let service: Service = self.cluster.api.objects(&self.namespace).get(&name).await?;
@@ -333,12 +335,12 @@ impl<'a> Product<'a> {
         self.detached().certificates(server_name).await
     }
 
-    /// The client ports of all nodes that have an address, by the names of their pods.
+    /// The client endpoint of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         self.detached().targets_of_pods().await
     }
 
-    /// What a task of its own needs to look the nodes up.
+    /// An owned handle with which a background task can look up the nodes.
     pub fn detached(&self) -> Detached {
         Detached {
             client: self.client(),
@@ -347,23 +349,23 @@ impl<'a> Product<'a> {
         }
     }
 
-    /// Waits for a finished failover with an epoch above `epoch`.
+    /// Waits for a completed failover with an epoch above `epoch`.
     pub async fn failover_after(&self, epoch: i64) -> Result<FailoverStatus> {
-        self.until("a finished failover", FAILOVER_TIMEOUT, |status| {
+        self.until("a completed failover", FAILOVER_TIMEOUT, |status| {
             let newest = status
                 .failovers
                 .iter()
                 .find(|failover| failover.epoch > epoch);
             match newest {
                 Some(failover) if failover.total_ms.is_some() => Ok(failover.clone()),
-                Some(failover) => Err(format!("under way: {:?}", failover.steps)),
+                Some(failover) => Err(format!("in progress: {:?}", failover.steps)),
                 None => Err(format!("none yet; phase: {:?}", status.phase)),
             }
         })
         .await
     }
 
-    /// Waits until a node is healthy and follows, or is, the primary.
+    /// Waits until the status reports a node as healthy.
     pub async fn healthy(&self, node: &str) -> Result<()> {
         self.until(
             &format!("{node} to be healthy"),
@@ -371,14 +373,14 @@ impl<'a> Product<'a> {
             |status| match status.nodes.iter().find(|row| row.name == node) {
                 Some(row) if row.healthy => Ok(()),
                 Some(row) => Err(row.reason.clone()),
-                None => Err("it has no row in the status".to_owned()),
+                None => Err("the node is missing from the status".to_owned()),
             },
         )
         .await
     }
 }
 
-/// One `StandbyCluster` by its names, for looking up where its nodes are.
+/// Looks up the current endpoints of a `StandbyCluster`'s nodes.
 #[derive(Clone)]
 pub struct Detached {
     client: Client,
@@ -387,7 +389,7 @@ pub struct Detached {
 }
 
 impl Detached {
-    /// The client ports of all nodes that have an address, by the names of their pods.
+    /// The client endpoint of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let of = format!("{}={}", names::LABEL_CLUSTER, self.name);
@@ -425,7 +427,7 @@ impl Detached {
     }
 }
 
-/// The smallest useful `StandbyCluster`.
+/// A minimal `StandbyCluster` manifest.
 pub fn sample(name: &str) -> String {
     format!(
         "apiVersion: standby.dev/v1alpha1\n\
@@ -435,8 +437,8 @@ pub fn sample(name: &str) -> String {
     )
 }
 
-/// The same for fault after fault: by default the sixth failover on suspicion within ten minutes is held
-/// back, which is not what is measured then.
+/// Like [`sample`], without failover throttling. By default the sixth failover on suspicion within
+/// ten minutes is delayed, which would distort measurements.
 pub fn tireless_sample(name: &str) -> String {
     sample(name) + "  failover:\n    limit:\n      withinMs: 1000\n"
 }

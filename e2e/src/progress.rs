@@ -1,17 +1,16 @@
-//! What a person sees while something takes long: a bar with the time left on a terminal, plain
-//! lines elsewhere. It never decides anything.
+//! Progress output for long steps: progress bars on a terminal, plain lines otherwise.
 
 use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Where progress is shown; standard error, so that results can be piped.
+/// Shows progress on standard error, so that results can be piped.
 pub struct Progress {
     bars: MultiProgress,
     terminal: bool,
 }
 
-/// One step that is under way.
+/// A step in progress.
 pub struct Step {
     bar: ProgressBar,
     title: String,
@@ -26,14 +25,14 @@ impl Default for Progress {
 }
 
 impl Progress {
-    /// Progress on standard error.
+    /// Creates a progress display.
     pub fn new() -> Self {
         let bars = MultiProgress::with_draw_target(ProgressDrawTarget::stderr_with_hz(8));
         let terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
         Self { bars, terminal }
     }
 
-    /// A step of unknown length.
+    /// Starts a step of unknown length.
     ///
     /// # Panics
     /// Never: the template is a constant.
@@ -43,7 +42,7 @@ impl Progress {
         self.begin(title, ProgressBar::new_spinner().with_style(style))
     }
 
-    /// A step whose parts can be counted, with the time left.
+    /// Starts a step of known length, with an estimate of the time left.
     ///
     /// # Panics
     /// Never: the template is a constant.
@@ -56,10 +55,10 @@ impl Progress {
         self.begin(title, ProgressBar::new(1).with_style(style))
     }
 
-    /// A line that stays.
+    /// Prints a line above the progress bars.
     pub fn say(&self, text: &str) {
         if self.terminal {
-            // A terminal that went away is no reason to stop.
+            // A closed terminal must not stop the run.
             let _ = self.bars.println(text);
         } else {
             eprintln!("{text}");
@@ -82,22 +81,22 @@ impl Progress {
 }
 
 impl Step {
-    /// What is being done now.
+    /// Sets the message next to the bar.
     pub fn set_message(&self, text: &str) {
         self.bar.set_message(text.to_owned());
     }
 
-    /// How many parts there are.
+    /// Sets the total number of work items.
     pub fn set_length(&self, length: u64) {
         self.bar.set_length(length);
     }
 
-    /// So many more are done.
+    /// Marks `parts` more work items as done.
     pub fn inc(&self, parts: u64) {
         self.bar.inc(parts);
     }
 
-    /// The step has ended well.
+    /// Finishes the step and prints its duration.
     pub fn done(&self) {
         let seconds = self.begun.elapsed().as_secs_f64();
         self.bar.finish_and_clear();

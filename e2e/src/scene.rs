@@ -1,5 +1,5 @@
-//! What every failure story has in common: a Ready cluster under judged load, a moment at which
-//! something is done to it, how long writers waited, and a clean and Ready end without a person.
+//! The fixture of most e2e tests: a Ready cluster under checked load. It measures write gaps after
+//! a fault, and finally verifies that the cluster recovers by itself with a clean history.
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
@@ -15,38 +15,38 @@ use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use crate::product::{Product, sample};
 use crate::workload::{Load, now_us};
 
-/// How many writes must be acknowledged for "writes go".
+/// The number of acknowledged writes that shows that the cluster accepts writes.
 const WRITES: usize = 100;
-/// The same while a fault lasts that makes most of them fail.
+/// A smaller number, for faults that make most writes fail.
 const FEW_WRITES: usize = 5;
-/// A silence of the writers that no busy machine explains, and longer than any failover.
+/// A write gap that is longer than any failover and that machine load cannot explain.
 pub const SILENCE_US: i64 = 5_000_000;
-/// How long the next view of a switchover is held back, and the silence by which its step-down is known.
+/// How long API writes are delayed to hold up the next view of a switchover.
 const HELD_SECONDS: u8 = 3;
 const STEPPED_DOWN_US: i64 = 1_000_000;
 
-/// A cluster under judged load.
+/// A cluster under checked load.
 pub struct Scene<'a> {
-    /// The cluster.
+    /// The cluster under test.
     pub product: Product<'a>,
-    /// Its load.
+    /// The load on it.
     pub load: Audit,
-    /// Its status before anything was done to it.
+    /// The status at the baseline, before the fault.
     pub before: StandbyClusterStatus,
-    /// The pod of the primary then.
+    /// The primary's pod at the baseline.
     pub primary: Pod,
-    /// The pod of the synchronous standby then.
+    /// The synchronous standby's pod at the baseline.
     pub standby: Pod,
     struck_us: i64,
 }
 
 impl<'a> Scene<'a> {
-    /// A Ready cluster of three nodes, and writes that go.
+    /// Creates a three-node cluster and waits until it accepts writes.
     pub async fn open(cluster: &'a Cluster, namespace: &str) -> Result<Self> {
         Self::open_with(cluster, namespace, &sample("db")).await
     }
 
-    /// A Ready cluster as that text says, and writes that go.
+    /// Creates a cluster from a manifest and waits until it accepts writes.
     pub async fn open_with(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
         let product = Product::apply(cluster, namespace, text).await?;
         let load = Audit::start(&product).await?;
@@ -63,7 +63,7 @@ impl<'a> Scene<'a> {
         Ok(scene)
     }
 
-    /// Looks anew at who is who: for a second act.
+    /// Waits for a Ready cluster and records a new baseline, before a further fault.
     pub async fn look_again(&mut self) -> Result<()> {
         self.product.ready(CLUSTER_READY_TIMEOUT).await?;
         self.load.more(WRITES).await?;
@@ -75,30 +75,31 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// Now: gaps are counted from here.
+    /// Marks the time of the fault, from which write gaps are measured.
     pub fn strike(&mut self) {
         self.struck_us = now_us();
     }
 
-    /// When it was struck, in microseconds since 1970.
+    /// The time of the fault, in microseconds since the Unix epoch.
     pub fn struck_us(&self) -> i64 {
         self.struck_us
     }
 
-    /// The view's number before.
+    /// The view's epoch at the baseline.
     pub fn epoch(&self) -> i64 {
         self.before.epoch.unwrap_or(0)
     }
 
-    /// Waits until writes go, and says for how long they did not since the strike.
+    /// Waits until writes succeed, then prints and returns the longest gap since the fault in
+    /// milliseconds.
     pub async fn writes_go(&self, title: &str) -> Result<f64> {
         self.load.more(WRITES).await?;
         self.load.tell_gap(title, self.struck_us)
     }
 
-    /// Waits until nothing has been acknowledged for so long.
+    /// Waits until no write has been acknowledged for `for_us`.
     pub async fn writes_wait(&self, for_us: i64) -> Result<()> {
-        until("writes to wait", FAILOVER_TIMEOUT, async || {
+        until("writes to stall", FAILOVER_TIMEOUT, async || {
             match now_us() - self.load.last_acknowledged_us() {
                 silence if silence > for_us => Ok(()),
                 silence => Err(format!("the last write was {silence} us ago")),
@@ -107,19 +108,19 @@ impl<'a> Scene<'a> {
         .await
     }
 
-    /// Lets the load run for that long since the strike; writers wait at no time for more than `max_ms`.
+    /// Runs the load until `for_us` after the fault, and checks that no write gap exceeds `max_ms`.
     pub async fn writes_go_on(&self, title: &str, for_us: i64, max_ms: f64) -> Result<()> {
         while now_us() - self.struck_us < for_us {
             self.load.more(FEW_WRITES).await?;
         }
         let gap_ms = self.load.tell_gap(title, self.struck_us)?;
         ensure(gap_ms <= max_ms, || {
-            format!("writers waited {gap_ms:.0} ms, more than {max_ms:.0} ms")
+            format!("writes paused for {gap_ms:.0} ms, more than {max_ms:.0} ms")
         })
     }
 
-    /// Orders a switchover, and returns in its middle: the primary has stepped down, and the next view is on its way
-    /// through an API server that is slow until the fault is undone.
+    /// Requests a switchover and returns halfway through it: the primary has stepped down, and a
+    /// slow API server holds up the next view until the returned guard is dropped.
     pub async fn begin_switchover(&self) -> Result<Fault> {
         let Product {
             cluster, namespace, ..
@@ -131,7 +132,7 @@ impl<'a> Scene<'a> {
         Ok(slow)
     }
 
-    /// Waits for a failover since the last look; the old primary is not the new one.
+    /// Waits for a failover since the baseline, and checks that the primary changed.
     pub async fn failed_over(&self) -> Result<()> {
         let failover = self.product.failover_after(self.epoch()).await?;
         let now = self.product.status().await?.primary;
@@ -140,14 +141,14 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// Waits until that node is primary; with none, any other than at the last look.
+    /// Waits until `node` is primary or, with `None`, until the primary differs from the baseline.
     pub async fn led_by(&self, node: Option<&str>) -> Result<()> {
         let leads = |now: &StandbyClusterStatus| {
             let wanted = match node {
                 Some(name) => now.primary.as_deref() == Some(name),
                 None => now.primary.is_some() && now.primary != self.before.primary,
             };
-            let seen = || format!("{:?}; orders: {:?}", now.primary, now.orders);
+            let seen = || format!("{:?}; requests: {:?}", now.primary, now.orders);
             wanted.then_some(()).ok_or_else(seen)
         };
         self.product
@@ -155,15 +156,16 @@ impl<'a> Scene<'a> {
             .await
     }
 
-    /// Waits until the role has moved since the last look, and did so by plan (V8): nobody had to find a failure.
+    /// Waits for a change of primary since the baseline, and checks that it was a switchover (V8)
+    /// and not a failover.
     pub async fn switched_over(&self) -> Result<()> {
         let moved = self.product.failover_after(self.epoch()).await?;
         ensure(moved.fault == "Handover" && moved.from != moved.to, || {
-            format!("it was no switchover: {moved:?}")
+            format!("not a switchover: {moved:?}")
         })
     }
 
-    /// Waits until every pod since the last look is replaced: the replica's first, the primary's last.
+    /// Waits until all three pods are replaced, and checks the order: replica, standby, primary.
     pub async fn rolled(&self, replica: &Pod) -> Result<()> {
         let mut made = Vec::new();
         for old in [replica, &self.standby, &self.primary] {
@@ -180,7 +182,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// The primary is the same one, and was all the time.
+    /// Checks that the primary has not changed since the baseline, not even temporarily.
     pub async fn same_primary(&self) -> Result<()> {
         let now = self.product.status().await?;
         let newest = now.failovers.first().map_or(0, |failover| failover.epoch);
@@ -188,15 +190,16 @@ impl<'a> Scene<'a> {
             now.primary == self.before.primary && newest <= self.epoch(),
             || {
                 format!(
-                    "{:?} led in {:?}, now {:?} in {:?}: {:?}",
+                    "the primary was {:?} in epoch {:?} and is {:?} in epoch {:?}: {:?}",
                     self.before.primary, self.before.epoch, now.primary, now.epoch, now.failovers
                 )
             },
         )
     }
 
-    /// Undoes every fault; the cluster is Ready and Safe again without a person, every node is healthy,
-    /// writes go, and the history is clean.
+    /// Reverts all faults, and checks that the cluster becomes Ready and Safe without manual
+    /// intervention, that every node is healthy, that writes succeed, and that the history is
+    /// clean.
     pub fn close(self) -> BoxFuture<'a, Result<Verdict>> {
         Box::pin(async move {
             let name = self.product.namespace.clone();
@@ -207,7 +210,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// The same without the judgement.
+    /// Like [`Scene::close`], but returns the history instead of checking it.
     pub fn end(self) -> BoxFuture<'a, Result<Record>> {
         Box::pin(async move {
             let Self { product, load, .. } = self;
@@ -222,7 +225,7 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// The name of the primary before.
+    /// The primary's name at the baseline.
     pub fn primary_name(&self) -> String {
         self.primary.name_any()
     }

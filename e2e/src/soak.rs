@@ -1,5 +1,5 @@
-//! `soak`: random faults on the local cluster for as long as one likes, round after round, each with a
-//! fresh cluster, a judged history, and a Ready end without a person.
+//! `soak`: injects random faults round after round. Each round uses a fresh cluster, has its
+//! history checked, and must end Ready without manual intervention.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,19 +23,19 @@ use crate::progress::Progress;
 use crate::scene::Scene;
 use crate::workload::Load;
 
-/// What to do.
+/// Options of `soak`.
 pub struct Options {
     /// The number of the local Kubernetes.
     pub number: u8,
-    /// How long.
+    /// The duration in minutes.
     pub minutes: u64,
-    /// The seed of the choices; the machine's timing is not in it.
+    /// Seeds the choice of faults. Timing is not reproducible.
     pub seed: u64,
-    /// Where the figures go.
+    /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
 }
 
-/// What came out.
+/// The JSON output.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Figures {
@@ -43,30 +43,30 @@ struct Figures {
     minutes: f64,
     rounds: usize,
     faults: BTreeMap<String, usize>,
-    /// Faults that were drawn and found nobody to strike.
+    /// Faults that were drawn but had no target.
     faults_not_done: usize,
-    /// The longest time writers waited after each fault, in milliseconds.
+    /// The longest write gap per kind of fault, in milliseconds.
     longest_gap_ms: BTreeMap<String, f64>,
     failovers: usize,
     acknowledged: usize,
     in_doubt: usize,
     reads: usize,
     watch_events: usize,
-    /// Rounds whose history is not clean: something was lost, stale, doubled or missed.
+    /// Rounds whose history shows a lost write, a stale read, or a duplicated or missed event.
     violations: usize,
-    /// Rounds that did not end Ready by themselves.
+    /// Rounds that did not become Ready again by themselves.
     stuck: usize,
     problems: Vec<String>,
 }
 
-/// How many faults are done to one cluster, one after another.
+/// The number of faults injected into each cluster.
 const FAULTS_A_ROUND: usize = 4;
-/// How long a fault lasts at most.
+/// The maximum duration of a fault.
 const LASTS_MAX: Duration = Duration::from_secs(8);
-/// How often a fault comes while the one before lasts.
+/// The probability that the next fault overlaps the current one.
 const TOGETHER: f64 = 0.3;
 
-/// Soaks the product in faults.
+/// Runs the soak test.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
@@ -84,7 +84,7 @@ pub async fn run(options: &Options) -> Result<()> {
         let namespace = cluster.api.namespace(&name).await?;
         let played = Box::pin(round(&cluster, &name, &mut random, &mut figures));
         let played = tokio::time::timeout(SOAK_ROUND_TIMEOUT, played).await;
-        let endless = |_| Err(Error::Wrong("the round did not end".into()));
+        let endless = |_| Err(Error::Wrong("the round timed out".into()));
         if let Err(error) = played.unwrap_or_else(endless) {
             figures.stuck += 1;
             progress.say(&cluster.api.story_of(&name).await);
@@ -124,7 +124,7 @@ async fn round(
     let mut scene = Scene::open(cluster, name).await?;
     let mut lasting = Vec::new();
     for number in 0..FAULTS_A_ROUND {
-        let harm = *ALL.choose(random).expect("there are faults to choose from");
+        let harm = *ALL.choose(random).expect("the catalog is not empty");
         eprintln!("       {name}: {}", harm.name());
         scene.strike();
         let struck = match harm.strike(&scene.product).await {
@@ -134,9 +134,9 @@ async fn round(
                 tokio::time::sleep(random.random_range(Duration::ZERO..LASTS_MAX)).await;
                 true
             }
-            // Whoever it was meant for may have no process or role just now, or the API server be away.
+            // After an earlier fault, the target role may be vacant or the API server down.
             Err(error) if number > 0 => {
-                eprintln!("       {} could not be done: {error}", harm.name());
+                eprintln!("       {} could not be injected: {error}", harm.name());
                 figures.faults_not_done += 1;
                 false
             }

@@ -1,5 +1,5 @@
-//! What the fleet is told on its standard input and answers on its standard output: one JSON object a
-//! line, one answer to each command, in order.
+//! The fleet's protocol on standard input and output: one JSON object per line, and one response
+//! per command, in order.
 
 use std::net::SocketAddr;
 
@@ -11,68 +11,68 @@ use serde::{Deserialize, Serialize};
 pub enum Command {
     /// Starts a new node with an empty volume.
     Add(Box<Member>),
-    /// Nodes die as by SIGKILL: connections break, further ones are refused.
+    /// Kills nodes as if by SIGKILL: open connections break, and new ones are refused.
     Kill(Vec<Name>),
-    /// Killed nodes start again, with what they had stored.
+    /// Restarts killed nodes with their stored state.
     Start(Vec<Name>),
-    /// Asks for the counters.
+    /// Requests the counters.
     Count,
 }
 
-/// Which node.
+/// Identifies a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Name {
-    /// Its cluster, by any name that no other cluster has.
+    /// Any unique name of its cluster.
     pub cluster: String,
     /// Its pod.
     pub pod: String,
 }
 
-/// A node to be started.
+/// The configuration of a new node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Which.
+    /// The node's name.
     pub name: Name,
-    /// The identity that goes onto its volume.
+    /// The cluster ID stored on its volume.
     pub cluster_id: String,
-    /// The identity of the volume.
+    /// The volume ID.
     pub volume: String,
-    /// Its control port.
+    /// The address of its control port.
     pub address: SocketAddr,
-    /// Its certificate, PEM.
+    /// Its certificate, in PEM format.
     pub certificate: String,
-    /// The key to it, PEM.
+    /// Its private key, in PEM format.
     pub key: String,
-    /// The cluster's CA, PEM.
+    /// The cluster's CA certificate, in PEM format.
     pub authority: String,
 }
 
-/// The answer to a command.
+/// The response to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Answer {
-    /// Done.
+    /// The command succeeded.
     Done,
-    /// Not done, and why.
+    /// The command failed with this error.
     Failed(String),
     /// The counters.
     Counted(Counters),
 }
 
-/// What was counted since the fleet started, over all connections.
+/// Traffic totals across all connections since the fleet started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Counters {
-    /// Bytes from the operator: TLS records, without the headers of TCP and IP.
+    /// Bytes from the operator, including TLS but not TCP/IP headers.
     pub received_bytes: u64,
-    /// Bytes to the operator, likewise.
+    /// Bytes to the operator, counted the same way.
     pub sent_bytes: u64,
-    /// Orders of the operator.
+    /// Commands from the operator.
     pub orders: u64,
     /// Reports to the operator.
     pub reports: u64,
-    /// Sessions that were opened.
+    /// Sessions opened.
     pub sessions: u64,
 }

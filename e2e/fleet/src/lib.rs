@@ -1,9 +1,9 @@
-//! A fleet of simulated storage nodes in one process: each answers the control protocol at an address
-//! of its own, adopts the views it is told and dies when it is told. It is there to measure an operator
-//! that looks after many clusters, on one machine.
+//! Simulates many storage nodes in one process, for benchmarking an operator with many clusters on
+//! one machine. Each node serves the control protocol at its own address, adopts pushed views, and
+//! can be killed.
 //!
-//! It never stores an entry and never serves a client: what a node does between its ports is replaced
-//! by the end of a log that every living follower of a cluster shares with its primary.
+//! The nodes store no entries and serve no clients. Replication is reduced to a log position that
+//! running followers copy from their primary.
 
 pub mod command;
 pub mod limits;

@@ -1,4 +1,4 @@
-//! The simulated fleet as a process: commands on standard input, answers on standard output.
+//! The fleet process: reads commands from standard input and writes responses to standard output.
 
 use std::io::{BufRead, Write};
 
@@ -7,15 +7,15 @@ use standby_fleet::command::{Answer, Command};
 use standby_fleet::serve::Fleet;
 use tokio::sync::mpsc;
 
-/// Commands that were read and not yet obeyed.
+/// The maximum number of commands that have been read but not yet executed.
 const COMMANDS_QUEUED_MAX: usize = 64;
 
-// One thread: what the fleet takes of the machine is bounded, and the rest is the operator's.
+// A single thread bounds the fleet's CPU usage and leaves the rest to the operator.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     rustls::crypto::ring::default_provider()
         .install_default()
-        .map_err(|_| anyhow::anyhow!("another TLS provider was installed before"))?;
+        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
     let (send, mut commands) = mpsc::channel(COMMANDS_QUEUED_MAX);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
@@ -26,13 +26,13 @@ async fn main() -> Result<()> {
     });
     let mut fleet = Fleet::default();
     let mut answers = std::io::stdout().lock();
-    // Ends with its standard input.
+    // Exit when standard input closes.
     while let Some(line) = commands.recv().await {
         let answer = match serde_json::from_str::<Command>(&line) {
             Ok(command) => fleet.obey(command).await,
             Err(error) => Answer::Failed(format!("{error} in {line}")),
         };
-        let mut text = serde_json::to_string(&answer).context("an answer is always JSON")?;
+        let mut text = serde_json::to_string(&answer).context("cannot serialize the response")?;
         text.push('\n');
         answers.write_all(text.as_bytes())?;
         answers.flush()?;

@@ -1,5 +1,5 @@
-//! What the nodes of one simulated cluster know, as a pure value: views, roles, and the end of a log.
-//! It follows the rules of views (V1 to V4, V8) as far as the operator can see them.
+//! The state of one simulated cluster: views, roles and log positions. It follows rules V1 to V4
+//! and V8 as far as the operator can observe them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,12 @@ use standby_core::{Epoch, Index, NodeId, Position, View};
 
 use crate::limits::DISK_BYTES;
 
-/// One node.
+/// A simulated node.
 #[derive(Clone, Debug)]
 pub struct Node {
     id: NodeId,
     cluster_id: String,
-    /// Counts the runs of its process.
+    /// Incremented on every restart.
     run: u64,
     alive: bool,
     role: v1::Role,
@@ -59,7 +59,7 @@ impl Node {
             self.view = Some(view);
         }
         if self.role == v1::Role::Primary {
-            // A promise to wait ends only with the epoch (V4).
+            // A pending standby is awaited until the epoch ends (V4).
             self.awaited.extend(awaited);
         }
     }
@@ -74,20 +74,20 @@ impl Node {
 pub struct Cluster(BTreeMap<String, Node>);
 
 impl Cluster {
-    /// Adds a node; one of that name that was there before is gone.
+    /// Adds a node, replacing any node of the same name.
     pub fn add(&mut self, node: Node) {
         self.0.insert(node.id.name.clone(), node);
         self.settle();
     }
 
-    /// The node's process ends at once, or starts again.
+    /// Kills or restarts a node's process.
     pub fn set_alive(&mut self, pod: &str, alive: bool) {
         let Some(node) = self.0.get_mut(pod) else {
             return;
         };
         if alive && !node.alive {
             node.run += 1;
-            // Primacy, and what was promised, belong to a run (V3).
+            // The primary role and its pending standbys do not survive a restart (V3).
             if matches!(node.role, v1::Role::Primary | v1::Role::SteppedDown) {
                 node.role = v1::Role::Restarted;
             }
@@ -98,7 +98,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// The node is told a view.
+    /// Pushes a view to a node.
     pub fn push(&mut self, pod: &str, view: View, awaited: BTreeSet<NodeId>) {
         if let Some(node) = self.0.get_mut(pod) {
             node.adopt(view, awaited);
@@ -106,7 +106,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// The node is told to step down (V8).
+    /// Commands a node to step down (V8).
     pub fn step_down(&mut self, pod: &str, epoch: Epoch) {
         if let Some(node) = self.0.get_mut(pod)
             && node.role == v1::Role::Primary
@@ -116,7 +116,7 @@ impl Cluster {
         }
     }
 
-    /// Followers get everything the primary has, and it commits what all whom it waits for have (V1).
+    /// Brings the followers in sync, and commits if every awaited standby is among them (V1).
     fn settle(&mut self) {
         let Some(mut primary) = self.primary().cloned() else {
             return;
@@ -138,7 +138,7 @@ impl Cluster {
         self.0.insert(primary.id.name.clone(), primary);
     }
 
-    /// The living primary of the highest epoch.
+    /// The running primary with the highest epoch.
     fn primary(&self) -> Option<&Node> {
         self.0
             .values()
@@ -158,7 +158,7 @@ impl Cluster {
             })
     }
 
-    /// What a node reports; none when it is dead.
+    /// A node's report, or `None` if it is not running.
     #[must_use]
     pub fn report(&self, pod: &str) -> Option<v1::Report> {
         let node = self.0.get(pod).filter(|node| node.alive)?;
@@ -258,10 +258,10 @@ mod tests {
     }
 
     fn report(cluster: &Cluster, name: &str) -> v1::Report {
-        cluster.report(name).expect("it is alive")
+        cluster.report(name).expect("the node is running")
     }
 
-    /// `a` leads in epoch 2, and waits for `b`.
+    /// A cluster in epoch 2, with `a` as primary and `b` as synchronous standby.
     fn serving() -> (Cluster, View) {
         let mut cluster = three();
         let first = View::first(ClusterId("x".into()), id("a"));
@@ -279,7 +279,7 @@ mod tests {
         let peers = report(&cluster, "a").peers;
         let complete: Vec<bool> = peers.iter().map(|peer| peer.complete).collect();
         assert_eq!((peers.len(), complete), (2, vec![true, false]));
-        assert!(!report(&cluster, "a").serving, "nobody is synchronous yet");
+        assert!(!report(&cluster, "a").serving, "there is no synchronous standby yet");
     }
 
     #[test]
@@ -296,7 +296,7 @@ mod tests {
     fn followers_of_a_dead_primary_say_that_it_refuses() {
         let (mut cluster, _) = serving();
         cluster.set_alive("a", false);
-        let link = report(&cluster, "b").primary_link.expect("it follows");
+        let link = report(&cluster, "b").primary_link.expect("b is a follower");
         assert_eq!(link.state(), v1::LinkState::Refused);
     }
 

@@ -1,5 +1,5 @@
-//! The control ports of the fleet: one listener and one TLS identity a node, as if
-//! each were a process of its own.
+//! Serves the fleet's control ports. Each node has its own listener and TLS identity, as if it were
+//! a separate process.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS};
 use crate::model::{Cluster, Node};
 use crate::wire::{Counts, Wire, count};
 
-/// One cluster's nodes, and who wants to hear of changes.
+/// The state of one cluster, and a channel that notifies its sessions of changes.
 struct Shared {
     cluster: Mutex<Cluster>,
     changed: watch::Sender<u64>,
@@ -42,14 +42,14 @@ impl Shared {
     }
 }
 
-/// What a node needs to be started again.
+/// What is needed to restart a node's listener.
 struct Place {
     address: SocketAddr,
     tls: TlsAcceptor,
     killed: CancellationToken,
 }
 
-/// The whole fleet.
+/// All simulated clusters.
 #[derive(Default)]
 pub struct Fleet {
     clusters: HashMap<String, Arc<Shared>>,
@@ -58,7 +58,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Does what it is told.
+    /// Executes a command.
     pub async fn obey(&mut self, command: Command) -> Answer {
         let done = match command {
             Command::Add(member) => self.add(*member).await,
@@ -177,7 +177,7 @@ impl Accepting {
             let wire = node.wire(stream);
             tokio::spawn(async move {
                 let limit = Duration::from_millis(HANDSHAKE_MS);
-                // Who is not let in sees it for itself.
+                // A failed handshake is visible to the client and needs no handling here.
                 if let Ok(Ok(stream)) = tokio::time::timeout(limit, tls.accept(wire)).await {
                     node.serve(stream).await;
                 }
@@ -198,7 +198,7 @@ type Operator = NodeSession<TlsStream<Wire>>;
 
 impl Serving {
     fn wire(&self, stream: TcpStream) -> Wire {
-        // A socket that refuses is closed soon anyway.
+        // This fails only on a socket that is about to close.
         let _ = stream.set_nodelay(true);
         Wire::new(stream, self.killed.clone(), self.counts.clone())
     }
@@ -206,13 +206,13 @@ impl Serving {
     async fn serve(&self, stream: TlsStream<Wire>) {
         count(&self.counts.sessions);
         tokio::select! {
-            // Operator and node both go on with another session.
+            // Ignore session errors: the operator reconnects.
             _ = self.session(NodeSession::new(stream)) => {}
             () = self.killed.cancelled() => {}
         }
     }
 
-    /// Ends with the operator, the node, or an error of either.
+    /// Runs until the operator disconnects, the node is killed, or an error occurs.
     async fn session(&self, mut operator: Operator) -> Result<()> {
         let mut changed = self.shared.changed.subscribe();
         let mut told = None;
@@ -224,7 +224,7 @@ impl Serving {
             }
             tokio::select! {
                 order = operator.hear() => {
-                    let order = order?.context("the operator has gone")?;
+                    let order = order?.context("the operator disconnected")?;
                     count(&self.counts.orders);
                     let sequence = order.sequence;
                     self.obey(order)?;
@@ -240,7 +240,7 @@ impl Serving {
 
     fn report(&self) -> Result<v1::Report> {
         let report = self.shared.cluster().report(&self.pod);
-        report.context("there is no such node any more")
+        report.context("the node is no longer running")
     }
 
     fn tell(&self, operator: &mut Operator, report: &v1::Report) -> Result<()> {

@@ -1,4 +1,4 @@
-//! A connection of a simulated node: counts what passes, and breaks when the node is killed.
+//! A simulated node's TCP connection. It counts bytes and breaks when the node is killed.
 
 use std::io;
 use std::pin::Pin;
@@ -12,21 +12,21 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::command::Counters;
 
-/// Counters of all connections.
+/// Counters shared by all connections.
 #[derive(Debug, Default)]
 pub struct Counts {
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
-    /// Orders of the operator.
+    /// Commands from the operator.
     pub orders: AtomicU64,
     /// Reports to the operator.
     pub reports: AtomicU64,
-    /// Sessions that were opened.
+    /// Sessions opened.
     pub sessions: AtomicU64,
 }
 
 impl Counts {
-    /// What they are now.
+    /// Reads the current values.
     #[must_use]
     pub fn now(&self) -> Counters {
         let now = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -40,12 +40,12 @@ impl Counts {
     }
 }
 
-/// Counts one more.
+/// Increments a counter.
 pub fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// One connection.
+/// A metered connection.
 pub struct Wire {
     stream: TcpStream,
     killed: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -53,7 +53,7 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// A connection that breaks once `killed` is cancelled.
+    /// Wraps a connection, which breaks once `killed` is canceled.
     #[must_use]
     pub fn new(stream: TcpStream, killed: CancellationToken, counts: Arc<Counts>) -> Self {
         Self {

@@ -1,5 +1,6 @@
-//! The clients that make history: some through the Service, as applications do, and one for each node
-//! that talks to nobody else and waits long, so that what a stopped node answers later is seen too.
+//! The clients of the checked load. Some connect through the Service, like applications. One is
+//! pinned to each node, with a long timeout, so that late responses of a stopped node are recorded
+//! too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +22,10 @@ use crate::limits::{
 };
 use crate::workload::Target;
 
-/// Of how many requests of a pinned client one is a write.
+/// One in this many requests of a pinned client is a write.
 const PINNED_WRITE_EACH: u32 = 8;
 
-/// A request that was not sent yet.
+/// A request that has not been sent yet.
 pub(super) struct Ask {
     kind: Kind,
     key: String,
@@ -46,7 +47,7 @@ impl Ask {
         }
     }
 
-    /// Reads everything.
+    /// A read of the whole key range.
     pub(super) fn everything() -> Self {
         let mut ask = Self::of(Kind::Read, PREFIX.to_owned());
         PREFIX_END.clone_into(&mut ask.end);
@@ -91,14 +92,14 @@ fn revision(header: Option<&ResponseHeader>) -> Result<i64, String> {
     let revision = header.map(ResponseHeader::revision);
     revision
         .filter(|revision| *revision > 0)
-        .ok_or_else(|| "an answer without revision".to_owned())
+        .ok_or_else(|| "a response without a revision".to_owned())
 }
 
 fn pairs(found: &GetResponse) -> Vec<Pair> {
     found.kvs().iter().map(Pair::from).collect()
 }
 
-/// One sender of requests, one after another.
+/// Sends the requests of one logical client sequentially.
 pub(super) struct Sender {
     recorder: Arc<Recorder>,
     client: u64,
@@ -115,7 +116,7 @@ impl Sender {
         }
     }
 
-    /// Sends one request, waits for its answer until `end`, and records what became of it.
+    /// Sends a request, waits for the response until `end` resolves, and records the outcome.
     pub(super) async fn ask(
         &mut self,
         client: &mut Client,
@@ -125,7 +126,7 @@ impl Sender {
         let call = self.recorder.now().max(self.free_at + 1);
         let outcome = tokio::select! {
             outcome = ask.send(client) => outcome,
-            () = end => Err("no answer in time".to_owned()),
+            () = end => Err("timed out".to_owned()),
         };
         let returned = self.recorder.now().max(call + 1);
         self.free_at = returned;
@@ -150,7 +151,7 @@ impl Sender {
     }
 }
 
-/// Sends all kinds of requests through the Service until it is told to stop.
+/// Sends a random mix of requests through the Service until stopped.
 pub(super) async fn mixed(target: Target, recorder: Arc<Recorder>, stop: signal::Receiver<bool>) {
     let mut sender = Sender::new(recorder.clone());
     let mut known: BTreeMap<String, i64> = BTreeMap::new();
@@ -196,7 +197,7 @@ fn choose(recorder: &Recorder, known: &BTreeMap<String, i64>) -> Ask {
         65..73 => Ask::of(Kind::Delete, key),
         73..88 => Ask::of(Kind::Read, key),
         88..96 => Ask::everything(),
-        // An older revision: what was there once must not change.
+        // Read an older revision: history must never change.
         _ => Ask {
             revision: random.random_range(2..=recorder.newest().max(2)),
             ..Ask::everything()
@@ -211,7 +212,7 @@ fn written(kind: Kind, key: String, recorder: &Recorder) -> Ask {
     }
 }
 
-/// Talks to one node only, without waiting for one answer before it asks again.
+/// Sends requests to a single node at a fixed rate, without waiting for earlier responses.
 pub(super) async fn pinned(
     node: String,
     mut nodes: Nodes,
@@ -259,7 +260,7 @@ pub(super) async fn pinned(
     while under_way.join_next().await.is_some() {}
 }
 
-/// Ends after `limit`, or soon after the load is told to stop.
+/// Resolves after `limit`, or shortly after the load is stopped.
 async fn stopped_or(limit: Duration, mut stop: signal::Receiver<bool>) {
     tokio::select! {
         () = sleep(limit) => {}

@@ -1,5 +1,5 @@
-//! Hands a record to the judge and reads its verdict. The judge is a program of its own
-//! (`e2e/go/judge`), because what it judges by is etcd's and porcupine's, not ours.
+//! Runs the history checker on a recorded history. The checker is a Go program (`e2e/go/judge`), so
+//! that it can use etcd's robustness packages and porcupine.
 
 use std::path::{Path, PathBuf};
 
@@ -14,35 +14,35 @@ use crate::parts::{self, cache_folder};
 use crate::progress::Progress;
 use crate::workload::now_us;
 
-/// What the judge says.
+/// The checker's result.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {
-    /// Whether nothing at all is wrong.
+    /// Whether every check passed.
     pub clean: bool,
-    /// All requests.
+    /// The number of requests.
     pub operations: usize,
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub acknowledged: usize,
-    /// Writes whose outcome their client never learnt.
+    /// The number of writes whose outcome the client never learned.
     pub in_doubt: usize,
-    /// Of those, the ones that happened.
+    /// The number of in-doubt writes that took effect.
     pub doubt_happened: usize,
-    /// Reads.
+    /// The number of reads.
     pub reads: usize,
-    /// Events of all watches.
+    /// The number of events across all watches.
     pub watch_events: usize,
-    /// Revisions that were made.
+    /// The number of revisions created.
     pub revisions: usize,
-    /// What porcupine says.
+    /// The result of porcupine's linearizability check.
     pub linearizable: String,
-    /// What etcd's watch checks say.
+    /// The result of etcd's watch checks.
     pub watch: String,
-    /// What is said of reads at older revisions.
+    /// The result of checking reads at older revisions.
     pub serializable: String,
-    /// How long it took, in seconds.
+    /// The checking time in seconds.
     pub seconds: f64,
-    /// What is wrong, for a person.
+    /// Descriptions of the violations.
     pub problems: Option<Vec<String>>,
 }
 
@@ -50,7 +50,7 @@ impl std::fmt::Display for Verdict {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} acknowledged, {} in doubt ({} happened), {} reads, {} events; judged in {:.1} s",
+            "{} acknowledged, {} in doubt ({} applied), {} reads, {} events; checked in {:.1} s",
             self.acknowledged,
             self.in_doubt,
             self.doubt_happened,
@@ -62,7 +62,7 @@ impl std::fmt::Display for Verdict {
 }
 
 impl Verdict {
-    /// An error that says what is wrong, unless nothing is.
+    /// Returns the violations as an error, if there are any.
     pub fn must_be_clean(&self) -> Result<()> {
         ensure(self.clean, || {
             format!("the history is not clean: {:?}", self.problems)
@@ -70,7 +70,7 @@ impl Verdict {
     }
 }
 
-/// Judges a record. One that is not clean is kept, with a picture, below the cache folder.
+/// Checks a history. One with violations is kept in the cache directory, with a visualization.
 pub async fn judge(record: &Record, name: &str) -> Result<Verdict> {
     let program = parts::build_judge(&Progress::new())?.path("judge");
     let folder = cache_folder().join("histories");
@@ -97,7 +97,7 @@ pub async fn judge(record: &Record, name: &str) -> Result<Verdict> {
     Ok(found)
 }
 
-/// How much of what etcd's checks print is shown, in characters.
+/// The maximum number of characters shown of the checker's output.
 const SAID_MAX: usize = 2_000;
 
 async fn ask(

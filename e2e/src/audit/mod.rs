@@ -1,8 +1,9 @@
-//! Load whose history is judged by a published checker: puts, compare-and-swap, deletions, reads and
-//! watches by several clients over few keys, and at the end what every node tells of all revisions.
+//! Load whose history is checked for linearizability and etcd's watch guarantees: puts,
+//! compare-and-swaps, deletes, reads and watches on a few keys, and finally each node's full event
+//! log.
 //!
-//! The store must be fresh, and nobody else may write to it. The judge's work grows faster than the
-//! history, so this load is slower than `workload`'s.
+//! The store must be empty and have no other writers. Checking time grows superlinearly with the
+//! history, so this load is slower than [`crate::workload`].
 
 mod client;
 mod judge;
@@ -30,15 +31,15 @@ use crate::limits::{
 use crate::product::Product;
 use crate::workload::{Gap, Load, Target};
 
-/// What every key begins with.
+/// The prefix of every key.
 pub(crate) const PREFIX: &str = "k/";
-/// The end of that range.
+/// The exclusive end of the key range.
 pub(crate) const PREFIX_END: &str = "k0";
 
-/// Where each node is now.
+/// The current endpoint of each node, by name.
 type Nodes = signal::Receiver<BTreeMap<String, Target>>;
 
-/// Load that is being made.
+/// A running checked load.
 pub struct Audit {
     service: Target,
     nodes: Nodes,
@@ -48,12 +49,12 @@ pub struct Audit {
     clients: JoinSet<()>,
     watches: JoinSet<()>,
     lookup: JoinSet<()>,
-    /// The watcher of each node, and that of the Service under an empty name.
+    /// The client ID of each node's watcher. The Service's watcher has the empty name.
     watchers: BTreeMap<String, u64>,
 }
 
 impl Audit {
-    /// Load on a cluster of the product, through its Service and at each of its nodes.
+    /// Starts load on a `StandbyCluster`, through its Service and directly on each node.
     pub async fn start(product: &Product<'_>) -> Result<Self> {
         let (tell, nodes) = signal::channel(product.targets_of_pods().await?);
         let own = product.detached();
@@ -62,7 +63,7 @@ impl Audit {
             let mut tick = interval(LOOKUP_INTERVAL);
             loop {
                 tick.tick().await;
-                // Without an answer the addresses stay as they were.
+                // Keep the previous endpoints if the lookup fails.
                 if let Ok(found) = own.targets_of_pods().await {
                     tell.send_replace(found);
                 }
@@ -71,7 +72,7 @@ impl Audit {
         Self::start_at(product.target().await?, nodes, lookup).await
     }
 
-    /// Load on servers that stay where they are, to test the judge by.
+    /// Starts load on servers with fixed addresses, for testing the checker itself.
     pub async fn start_on(service: Target, servers: BTreeMap<String, Target>) -> Result<Self> {
         let (tell, nodes) = signal::channel(servers);
         let mut lookup = JoinSet::new();
@@ -80,10 +81,10 @@ impl Audit {
     }
 
     async fn start_at(service: Target, nodes: Nodes, lookup: JoinSet<()>) -> Result<Self> {
-        // Two TLS providers may be linked in; the process must say which one it means.
+        // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let recorder = Arc::new(Recorder::new());
-        // The model begins with an empty store, and wants to see that it is empty.
+        // The checker's model starts from an empty store and needs a read that confirms it.
         read_everything(&service, &recorder).await?;
         let (stop_clients, enough) = signal::channel(false);
         let (stop_watches, end) = signal::channel(false);
@@ -128,23 +129,24 @@ impl Audit {
         })
     }
 
-    /// The same as [`Audit::finish`] when the cluster was made anew meanwhile: its clients end as they are,
-    /// and the last questions go to the new one.
+    /// Like [`Audit::finish`], for a cluster that has been recreated: the final reads go to the new
+    /// cluster.
     pub async fn finish_at(mut self, product: &Product<'_>) -> Result<Record> {
         self.lookup.shutdown().await;
         self.service = product.target().await?;
         let (_, nodes) = signal::channel(product.targets_of_pods().await?);
         self.nodes = nodes;
-        // The watches were at nodes that are gone.
+        // The watched nodes no longer exist.
         self.watchers.clear();
         Box::pin(self.finish()).await
     }
 
-    /// Ends the load, reads everything, lets the watches arrive, and asks every node for all it has.
+    /// Stops the clients, reads all keys, waits for the watches to catch up, and fetches each
+    /// node's event log.
     pub async fn finish(mut self) -> Result<Record> {
         self.stop_clients.send_replace(true);
         while self.clients.join_next().await.is_some() {}
-        // What was given up without an answer may still happen: until nothing does any more.
+        // A timed-out write may still take effect, so repeat until the revision is stable.
         let (last, logs) = loop {
             let last = read_everything(&self.service, &self.recorder).await?;
             let logs = logs(&self.nodes, last).await?;
@@ -158,8 +160,8 @@ impl Audit {
             .filter(|(name, _)| name.is_empty() || logs.iter().any(|log| log.node == **name))
             .map(|(_, client)| *client)
             .collect();
-        // Whatever has not arrived then is the judge's to tell.
-        let _ = until("the watches to arrive", WATCH_SETTLE, async || match arrive
+        // The checker reports any watch that is still behind after the timeout.
+        let _ = until("the watches to catch up", WATCH_SETTLE, async || match arrive
             .iter()
             .find(|client| self.recorder.seen(**client) < last)
         {
@@ -176,7 +178,7 @@ impl Audit {
         Ok(record)
     }
 
-    /// Ends the load and has it judged: an error unless everything is right.
+    /// Stops the load and checks its history. Any violation is an error.
     pub async fn finish_clean(self, name: &str) -> Result<Verdict> {
         let verdict = judge(&Box::pin(self.finish()).await?, name).await?;
         eprintln!("       {verdict}");
@@ -199,15 +201,15 @@ impl Load for Audit {
     }
 }
 
-/// What every node tells of all revisions up to `last`.
+/// Fetches each node's events up to revision `last`.
 async fn logs(nodes: &Nodes, last: i64) -> Result<Vec<NodeLog>> {
     let names: Vec<String> = nodes.borrow().keys().cloned().collect();
     let mut logs = Vec::new();
     for name in names {
         let look = async || {
-            // A pod that was just deleted comes back at another address.
+            // A pod that was just deleted comes back with a different IP.
             let target = nodes.borrow().get(&name).cloned();
-            let target = target.ok_or_else(|| "it has no address".to_owned())?;
+            let target = target.ok_or_else(|| "the node has no address".to_owned())?;
             let log = watcher::log_of(&name, &target, last).await;
             log.map_err(|error| error.to_string())
         };
@@ -216,16 +218,16 @@ async fn logs(nodes: &Nodes, last: i64) -> Result<Vec<NodeLog>> {
     Ok(logs)
 }
 
-/// Reads everything, as soon as somebody answers, and returns the store's revision.
+/// Reads all keys, retrying until the cluster responds, and returns the store's revision.
 async fn read_everything(service: &Target, recorder: &Arc<Recorder>) -> Result<i64> {
-    until("a linearizable answer", FAILOVER_TIMEOUT, async || {
+    until("a linearizable read", FAILOVER_TIMEOUT, async || {
         let client = service.quick_client().await;
         let mut client = client.map_err(|error| error.to_string())?;
         let mut sender = Sender::new(recorder.clone());
         let answer = sender
             .ask(&mut client, Ask::everything(), sleep(PUT_TIMEOUT))
             .await;
-        let answer = answer.ok_or_else(|| "no answer".to_owned())?;
+        let answer = answer.ok_or_else(|| "no response".to_owned())?;
         Ok(answer.revision)
     })
     .await

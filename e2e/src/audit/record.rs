@@ -1,5 +1,4 @@
-//! What the clients of one run saw, in the form that the judge (`e2e/go/judge`) reads. It holds facts
-//! only; what they mean is the judge's business.
+//! The history of one run, in the JSON format that the checker (`e2e/go/judge`) reads.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::workload::{Gap, now_us};
 
-/// What a request asks for.
+/// The type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -18,65 +17,65 @@ pub enum Kind {
     Put,
     /// Delete a key.
     Delete,
-    /// Write a key if its last change is the expected one.
+    /// Write a key if its mod revision is the expected one.
     Swap,
-    /// Read a key or a range, linearizable.
+    /// A linearizable read of a key or a range.
     Read,
 }
 
-/// One request and what became of it.
+/// A request and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Who sent it; one client sends one after another.
+    /// The sender's ID. A client's requests never overlap.
     pub client: u64,
-    /// When it was sent, in nanoseconds of the run's clock.
+    /// The send time, in nanoseconds since the start of the run.
     pub call: i64,
-    /// When the answer, or the end of the wait for it, came.
+    /// The time of the response or timeout.
     #[serde(rename = "return")]
     pub returned: i64,
-    /// What it asks for.
+    /// The type of the request.
     pub kind: Kind,
     /// The key.
     pub key: String,
-    /// The end of the range of a read; empty for one key.
+    /// The range end of a read; empty for a single key.
     pub end: String,
     /// The value, unique among all writes of the run.
     pub value: String,
-    /// The revision that a swap asks for; 0 asks for no key.
+    /// The mod revision that a swap expects; 0 expects the key to be absent.
     pub expected: i64,
-    /// The revision that a read asks for; 0 is the newest.
+    /// The revision to read at; 0 is the latest.
     pub revision: i64,
-    /// The answer; without one the request may have happened.
+    /// The response. Without one, the request may or may not have taken effect.
     pub answer: Option<Answer>,
-    /// Why there is no answer.
+    /// The error, if there is no response.
     pub doubt: String,
 }
 
-/// An answer.
+/// The response to a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The store's revision in it.
+    /// The revision in the response header.
     pub revision: i64,
-    /// What a read found.
+    /// The result of a read.
     pub pairs: Vec<Pair>,
-    /// How many keys a read found.
+    /// The number of keys that a read matched.
     pub count: i64,
-    /// How many keys were deleted.
+    /// The number of keys deleted.
     pub deleted: i64,
-    /// Whether a swap found what it expected.
+    /// Whether a swap's comparison succeeded.
     pub succeeded: bool,
 }
 
-/// A key as it is, or was.
+/// A key-value pair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair {
     /// The key.
     pub key: String,
     /// The value.
     pub value: String,
-    /// The revision of its last change.
+    /// The mod revision.
     pub revision: i64,
-    /// How often it was changed since it was made.
+    /// The number of writes since the key was created.
     pub version: i64,
 }
 
@@ -94,28 +93,28 @@ impl From<&etcd_client::KeyValue> for Pair {
 /// One stream of a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// Who watches.
+    /// The watcher's client ID.
     pub client: u64,
-    /// What every key begins with.
+    /// The watched prefix.
     pub key: String,
-    /// The first revision asked for.
+    /// The start revision.
     pub revision: i64,
-    /// What came.
+    /// The responses received.
     pub responses: Vec<Response>,
 }
 
-/// One message of a watch.
+/// One response on a watch stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response {
-    /// The store's revision in it.
+    /// The revision in the response header.
     pub revision: i64,
-    /// Whether it only says how far the watch has come.
+    /// Whether this is a progress notification.
     pub progress: bool,
     /// Its events.
     pub events: Vec<Event>,
 }
 
-/// One change of one key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// The key.
@@ -126,14 +125,14 @@ pub struct Event {
     pub deleted: bool,
     /// The revision of the change.
     pub revision: i64,
-    /// Whether the key was not there before.
+    /// Whether the change created the key.
     pub created: bool,
-    /// What it was before, if the watch said so.
+    /// The previous key-value pair, if the watch included it.
     pub previous: Option<Pair>,
 }
 
 impl Event {
-    /// An event of a watch; nothing for one without a key, which no server sends.
+    /// Converts a watch event. Returns `None` for one without a key, which no server sends.
     pub fn of(event: &etcd_client::Event) -> Option<Self> {
         let pair = event.kv()?;
         let deleted = event.event_type() == etcd_client::EventType::Delete;
@@ -148,38 +147,38 @@ impl Event {
     }
 }
 
-/// Every event that one node tells of when it is asked at the end.
+/// All events that one node returns at the end of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeLog {
     /// The node.
     pub node: String,
-    /// From the first revision on.
+    /// The events, from the first revision on.
     pub events: Vec<Event>,
 }
 
-/// Everything that the clients of one run saw.
+/// Everything that the clients of one run observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// All requests.
     pub operations: Vec<Operation>,
-    /// All streams of watches.
+    /// All watch streams.
     pub watches: Vec<Watch>,
-    /// What the nodes tell at the end.
+    /// Each node's final event log.
     pub logs: Vec<NodeLog>,
-    /// The clients whose watch must get to the end.
+    /// The clients whose watch must reach the last revision.
     pub arrive: Vec<u64>,
 }
 
 #[derive(Default)]
 struct Grown {
     record: Record,
-    /// When writes were acknowledged, in microseconds since 1970.
+    /// The times of acknowledged writes, in microseconds since the Unix epoch.
     acknowledged_us: Vec<i64>,
-    /// How far each watcher has come.
+    /// The last revision that each watcher has seen.
     seen: BTreeMap<u64, i64>,
 }
 
-/// A record while it grows.
+/// Collects the history while the load runs.
 pub(super) struct Recorder {
     begun: Instant,
     clients: AtomicU64,
@@ -199,22 +198,22 @@ impl Recorder {
         }
     }
 
-    /// Now, by the run's clock, which never goes back.
+    /// Monotonic nanoseconds since the start of the run.
     pub(super) fn now(&self) -> i64 {
         i64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(i64::MAX)
     }
 
-    /// A client that nobody was before.
+    /// Allocates a client ID.
     pub(super) fn client(&self) -> u64 {
         self.clients.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// A value that nobody wrote before.
+    /// Generates a unique value.
     pub(super) fn value(&self) -> String {
         format!("v{}", self.values.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The highest revision that any answer had.
+    /// The highest revision in any response so far.
     pub(super) fn newest(&self) -> i64 {
         self.newest.load(Ordering::Relaxed)
     }
@@ -224,7 +223,7 @@ impl Recorder {
             &mut self
                 .grown
                 .lock()
-                .expect("nobody panics while holding the record"),
+                .expect("the history lock is not poisoned"),
         )
     }
 
@@ -241,7 +240,7 @@ impl Recorder {
         });
     }
 
-    /// Adds a message to the newest stream of a watcher.
+    /// Appends a response to the watcher's latest stream.
     pub(super) fn response(&self, client: u64, response: Response) {
         self.change(|grown| {
             if let Some(last) = response.events.last() {

@@ -1,5 +1,5 @@
-//! Watches that are kept open, one through the Service and one at each node, and what each node tells
-//! of all revisions at the end.
+//! The watchers of the checked load, one through the Service and one per node, and the final dump
+//! of each node's events.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use crate::error::{Error, Result};
 use crate::limits::{CHECK_TIMEOUT, PINNED_PAUSE};
 use crate::workload::Target;
 
-/// Where a watcher connects to.
+/// The endpoint that a watcher connects to.
 pub(super) enum At {
-    /// Through the Service.
+    /// The Service.
     Service(Target),
-    /// One node, wherever its pod is.
+    /// One node, at its pod's current address.
     Node(String, Nodes),
 }
 
@@ -30,7 +30,7 @@ impl At {
     }
 }
 
-/// Watches until it is told to stop; goes on after the last revision it has seen.
+/// Watches until stopped, resuming after the last seen revision.
 pub(super) async fn run(
     at: At,
     client: u64,
@@ -41,7 +41,7 @@ pub(super) async fn run(
     while !*stop.borrow() {
         if let Some(target) = at.target() {
             tokio::select! {
-                // A stream that ended is opened again; why does not matter.
+                // Reopen the stream however it ended.
                 _ = follow(&target, &mut next, client, &recorder) => {}
                 _ = stop.changed() => return,
             }
@@ -92,18 +92,18 @@ async fn follow(target: &Target, next: &mut i64, client: u64, notes: &Recorder) 
 
 fn cancelled(answer: &WatchResponse) -> Error {
     Error::Wrong(format!(
-        "watch cancelled: {} (compacted at {})",
+        "watch canceled: {} (compacted at {})",
         answer.cancel_reason(),
         answer.compact_revision()
     ))
 }
 
-/// Every event that a node has up to revision `last`.
+/// Fetches a node's events up to revision `last`.
 pub(super) async fn log_of(node: &str, target: &Target, last: i64) -> Result<NodeLog> {
     let mut connection = target.watch_client().await?;
     let events = timeout(CHECK_TIMEOUT, told(&mut connection, last));
     let events = events.await.map_err(|_| Error::Timeout {
-        what: format!("{node} to tell of everything up to revision {last}"),
+        what: format!("{node} to return all events up to revision {last}"),
         waited: CHECK_TIMEOUT,
         last: String::new(),
     })??;
@@ -119,7 +119,7 @@ async fn told(connection: &mut Client, last: i64) -> Result<Vec<Event>> {
     let mut events: Vec<Event> = Vec::new();
     while events.last().map_or(1, |event| event.revision) < last {
         let answer = stream.message().await?;
-        let answer = answer.ok_or_else(|| Error::Wrong("the watch ended".to_owned()))?;
+        let answer = answer.ok_or_else(|| Error::Wrong("the watch stream closed".to_owned()))?;
         if answer.canceled() {
             return Err(cancelled(&answer));
         }

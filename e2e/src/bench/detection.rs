@@ -1,5 +1,5 @@
-//! `bench detection`: how long each true fault takes to be noticed and failed over, and that a node that
-//! lives under jitter, pauses and starvation is not.
+//! `bench detection`: measures the detection and failover time of real faults, and checks that
+//! jitter, pauses and CPU starvation cause no failover.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,21 +19,21 @@ use crate::product::{self, Product, tireless_sample};
 use crate::progress::Progress;
 use crate::workload::{Load, Plan, Workload, now_us};
 
-/// What to do.
+/// Options of `bench detection`.
 pub struct Options {
     /// The number of the local Kubernetes.
     pub number: u8,
-    /// How often each fault is done.
+    /// How many times to inject each fault.
     pub runs: usize,
-    /// For how many minutes in all what is no fault is borne.
+    /// The total duration of the false-positive runs, in minutes.
     pub minutes: u64,
-    /// Where the figures go.
+    /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
-    /// Where the picture goes.
+    /// Where to write the chart as SVG.
     pub figure: Option<PathBuf>,
 }
 
-/// What must be failed over.
+/// The faults that must cause a failover.
 const TRUE: [Harm; 6] = [
     Harm::PrimaryKilled,
     Harm::PrimaryHostGone,
@@ -42,18 +42,18 @@ const TRUE: [Harm; 6] = [
     Harm::PrimaryDeaf,
     Harm::PrimaryFrozen,
 ];
-/// Writes that must be acknowledged before and after a fault, so that there is a gap between.
+/// Writes to acknowledge before and after a fault, so that the gap has two ends.
 const WRITES_AROUND: usize = 200;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Figures {
     cases: Vec<Case>,
-    /// Minutes and failovers of each thing that is no fault.
+    /// The result of each false-positive run.
     borne: Vec<Borne>,
 }
 
-/// Measures.
+/// Runs the benchmark.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
@@ -79,7 +79,7 @@ pub async fn run(options: &Options) -> Result<()> {
     save(&figures, options.json.as_deref())?;
     if let Some(file) = &options.figure {
         let picture = figure::dots(
-            "From the fault until it is detected, and until writes go again",
+            "Time from the fault to its detection, and until writes resume",
             &times,
         );
         std::fs::write(file, picture).map_err(Error::file("write", file))?;
@@ -95,11 +95,11 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     let failovers: usize = figures.borne.iter().map(|one| one.failovers).sum();
     ensure(failovers == 0, || {
-        format!("{failovers} failovers of nodes that lived")
+        format!("{failovers} failovers of a healthy primary")
     })
 }
 
-/// The times of every true fault in milliseconds, by what they are of.
+/// Returns the measured times in milliseconds, by fault and step.
 async fn measure(
     cluster: &Cluster,
     namespace: &str,
@@ -139,7 +139,8 @@ async fn once(
     load: &Workload,
     harm: Harm,
 ) -> Result<Vec<(&'static str, f64)>> {
-    // Away from the leading operator: a fault of that host would add an election to what is measured.
+    // Keep the primary off the operator leader's host, or the times would include a leader
+    // election.
     failover::arrange(product, Fault::PrimaryHostGone).await?;
     load.more(WRITES_AROUND).await?;
     let status = product.status().await?;

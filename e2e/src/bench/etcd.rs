@@ -1,5 +1,5 @@
-//! `bench etcd`: etcd's own load generator against a primary with its synchronous standby and, in the
-//! same minutes, against three members of etcd. All on loopback, without TLS, with data on disk.
+//! `bench etcd`: runs etcd's load generator alternately against a primary with a synchronous
+//! standby and against a three-member etcd. Both run on loopback, without TLS, with data on disk.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ use crate::limits::COMMAND_TIMEOUT;
 use crate::parts::{self, Programs, cache_folder};
 use crate::progress::Progress;
 
-/// How often everything is measured unless more is asked for; the median counts.
+/// The default number of rounds. The median is reported.
 pub const ROUNDS: usize = 3;
 
-/// One kind of load: its name and what the load generator is told.
+/// The name and load generator arguments of each workload.
 const LOADS: &[(&str, &str)] = &[
     (
         "put-1",
@@ -59,15 +59,15 @@ const LOADS: &[(&str, &str)] = &[
 
 #[derive(Default, Serialize)]
 struct Figures {
-    /// Requests a second of ours by those of etcd; for the watch, etcd's p50 by ours.
+    /// Standby's throughput divided by etcd's. For watch latency, etcd's p50 divided by Standby's.
     ratios: BTreeMap<String, f64>,
     cases: Vec<Case>,
     per_second: BTreeMap<String, f64>,
-    /// Of every round, so that the spread can be seen.
+    /// The throughput of every round, to show the spread.
     per_second_by_round: BTreeMap<String, Vec<f64>>,
 }
 
-/// What the load generator said.
+/// The load generator's report of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Said {
     per_second: f64,
@@ -75,7 +75,7 @@ struct Said {
     p99_ms: f64,
 }
 
-/// Measures the loads that `only` names, or all, so many times.
+/// Runs the workloads named in `only`, or all of them, `rounds` times.
 pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<()> {
     let loads = chosen(LOADS, |(name, _)| *name, only)?;
     let progress = Progress::new();
@@ -109,7 +109,7 @@ async fn measure(
     let theirs = theirs.join(",");
     let pair = LoopbackCluster::start(&Profile::Release.binary("standby-node"), 2, Some(folder))
         .await
-        .map_err(|error| Error::Wrong(format!("a pair on loopback: {error:#}")))?;
+        .map_err(|error| Error::Wrong(format!("cannot start two nodes on loopback: {error:#}")))?;
     let ours = pair.client_url(0);
     let step = progress.counted("etcd's load generator");
     step.set_length(u64::try_from(rounds * loads.len() * 2).unwrap_or(u64::MAX));
@@ -117,7 +117,7 @@ async fn measure(
     for round in 0..rounds {
         for (name, load) in loads {
             let mut sides = [("standby", &ours), ("etcd", &theirs)];
-            // Whoever comes second finds a warmer machine, or a fuller one.
+            // Alternate the order: the second run finds warmer caches, or a fuller disk.
             if round % 2 == 1 {
                 sides.reverse();
             }
@@ -175,15 +175,15 @@ async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Said> 
     let mut command = Command::new(program);
     command.arg(format!("--endpoints={plain}"));
     if plain.contains(',') {
-        // Best for etcd: a follower would have to pass every write on.
+        // This favors etcd: a follower would have to forward every write.
         command.arg("--target-leader");
     }
     command.args(load.split_whitespace());
     let text = command::output(command, COMMAND_TIMEOUT * 10).await?;
-    parse(&text).ok_or_else(|| Error::Wrong(format!("the load generator said: {text}")))
+    parse(&text).ok_or_else(|| Error::Wrong(format!("cannot parse the load generator's output: {text}")))
 }
 
-/// Reads the report of the load generator; of two reports, as for watches, the last.
+/// Parses the load generator's output. Watch workloads print two reports; the last one is used.
 fn parse(text: &str) -> Option<Said> {
     let find = |start: &str, end: &str| {
         let lines = text

@@ -1,4 +1,5 @@
-//! `bench failover`: kill after kill on the local Kubernetes, as the writers and the status see it.
+//! `bench failover`: measures repeated failovers on the local Kubernetes, from the client side and
+//! from the status.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,13 +18,13 @@ use crate::workload::{Plan, Verdict, Workload};
 #[derive(Serialize)]
 struct Figures {
     cases: Vec<Case>,
-    /// One after another, to see what a long gap consists of.
+    /// Every run in order, for breaking down a long gap.
     runs: Vec<failover::Figures>,
-    /// None when the measurement broke off.
+    /// `None` if the benchmark was aborted.
     verdict: Option<Verdict>,
 }
 
-/// The times of every step, by fault and step, in ms.
+/// Times in milliseconds, by fault and step.
 type Times = BTreeMap<String, Vec<f64>>;
 
 fn times(runs: &[failover::Figures]) -> Times {
@@ -50,7 +51,8 @@ const FAULTS: [Fault; 5] = [
     Fault::LeaderAndPrimaryGone,
 ];
 
-/// Measures `kills` of each fault that `only` names, or of all. What breaks off is left as it is, for a look.
+/// Injects each fault named in `only`, or every fault, `kills` times. After an error the cluster is
+/// left in place for debugging.
 pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>) -> Result<()> {
     let faults = chosen(&FAULTS, |fault| fault.name(), only)?;
     let progress = Progress::new();

@@ -1,22 +1,22 @@
-//! Plain pictures of measurements, as SVG text: rows of dots over one axis of time. It measures nothing.
+//! Renders measurements as an SVG dot plot.
 
 use std::fmt::Write;
 
-/// Where the axis begins; the names stand left of it.
+/// The x coordinate of the axis origin. Row labels are left of it.
 const LEFT: f64 = 260.0;
-/// How long the axis is.
+/// The length of the axis.
 const WIDTH: f64 = 620.0;
 /// The height of one row.
 const ROW: f64 = 26.0;
-/// Where the first row is.
+/// The y coordinate of the first row.
 const TOP: f64 = 60.0;
-/// How many parts the axis has.
+/// The number of intervals on the axis.
 const TICKS: u32 = 5;
 
-/// One row for each name, one dot for each time in milliseconds, a stroke at the median.
+/// Draws one row per name, with a dot per time in milliseconds and a line at the median.
 ///
 /// # Panics
-/// Never: writing to a text does not fail.
+/// Never: writing to a `String` cannot fail.
 pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
     let longest = rows.iter().flat_map(|(_, times)| times).copied();
     let end = round_up(longest.fold(1.0, f64::max));
@@ -29,7 +29,7 @@ pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
          <text x=\"20\" y=\"28\" font-size=\"16\">{title}</text>\n",
         LEFT + WIDTH + 60.0
     );
-    let mut line = |words: String| writeln!(text, "{words}").expect("a text takes everything");
+    let mut line = |words: String| writeln!(text, "{words}").expect("writing to a String cannot fail");
     let bottom = height - 36.0;
     for tick in 0..=TICKS {
         let time_ms = end * f64::from(tick) / f64::from(TICKS);
@@ -67,7 +67,7 @@ pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
     text
 }
 
-/// The next 1, 2 or 5 followed by zeros.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_up(value: f64) -> f64 {
     let mut step = 1.0;
     loop {

@@ -1,5 +1,5 @@
-//! `bench footprint`: what an idle cluster takes: memory of nodes and operators, their processor
-//! time, and the size of the images.
+//! `bench footprint`: measures the memory and CPU usage of idle nodes and operators, and the image
+//! sizes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::faults::container_processes;
 use crate::product::{self, NODE_CONTAINER, OPERATOR_NAMESPACE, Product};
 use crate::progress::Progress;
 
-/// How long processor time is counted.
+/// The duration of the CPU measurement.
 const IDLE: Duration = Duration::from_secs(20);
 const BYTES_PER_MB: f64 = 1e6;
 
@@ -45,7 +45,7 @@ struct Process {
     taken: Taken,
 }
 
-/// Measures an idle cluster of three nodes under two operators.
+/// Measures an idle three-node cluster with two operators.
 pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
@@ -67,7 +67,7 @@ pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
     }
     for one in &figures.processes {
         progress.say(&format!(
-            "{:<32} {:>6.1} MiB  {:>5.2} % of a processor",
+            "{:<32} {:>6.1} MiB  {:>5.2} % CPU",
             one.pod, one.taken.resident_mib, one.taken.processor_percent
         ));
     }
@@ -77,7 +77,7 @@ pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
 fn size(name: &'static str) -> Result<Size> {
     let path = Profile::Release.binary(name);
     let bytes = std::fs::metadata(&path)
-        .map_err(Error::file("look at", path))?
+        .map_err(Error::file("stat", path))?
         .len();
     let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
     Ok(Size {
@@ -104,7 +104,7 @@ async fn measure(cluster: &Cluster, namespace: &str, progress: &Progress) -> Res
             }
         }
     }
-    let step = progress.step("counting the processor time of an idle cluster");
+    let step = progress.step("measuring the CPU usage of an idle cluster");
     sleep(IDLE).await;
     step.done();
     found

@@ -1,5 +1,5 @@
-//! The second half of `bench detection`: what a living primary must bear without being failed over. Never changes a
-//! setting of the cluster.
+//! The second half of `bench detection`: degraded conditions that must not cause a failover with
+//! the default settings.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -13,18 +13,18 @@ use crate::harm::Harm;
 use crate::product::{NODE_CONTAINER, Product};
 use crate::workload::{Load, Plan, Workload, now_us};
 
-/// How long the primary's process is stopped each time.
+/// The duration of each pause of the primary's process.
 const PAUSE: Duration = Duration::from_millis(500);
-/// From one pause to the next.
+/// The time between two pauses.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(3);
-/// What a starved primary gets, in thousandths of one processor: less than its writers ask of it.
+/// The CPU limit of a starved primary in millicores, which is less than the load needs.
 const STARVED_THOUSANDTHS: u64 = 50;
-/// The pause of a writer after each answer: an hour's keys must fit the volume.
+/// Each writer's delay between puts, so that an hour of keys fits on the volume.
 const WRITER_PAUSE_MS: u64 = 10;
-/// Writes before and after, so that every gap has two ends.
+/// Writes to acknowledge before and after the run, so that every gap has two ends.
 const WRITES_AROUND: usize = 200;
 
-/// What is done to the primary.
+/// A combination of degraded conditions on the primary.
 pub(super) struct Hardship {
     pub name: &'static str,
     jitter: bool,
@@ -60,14 +60,14 @@ pub(super) const ALL: [Hardship; COUNT as usize] = [
     },
 ];
 
-/// What came of it.
+/// The result of one run.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Borne {
     name: &'static str,
     minutes: f64,
     pub failovers: usize,
-    /// Also those that only replaced the standby.
+    /// Includes views that only replaced the standby.
     new_views: i64,
     acknowledged: usize,
     longest_gap_ms: f64,
@@ -89,7 +89,8 @@ impl fmt::Display for Borne {
 }
 
 impl Hardship {
-    /// Does it for so long to a new cluster, whose detectors have got used to nothing.
+    /// Applies the conditions for `lasts` to a new cluster, whose failure detectors have not
+    /// adapted to them yet.
     pub async fn bear(&self, cluster: &Cluster, lasts: Duration) -> Result<Borne> {
         let namespace = cluster.api.namespace("bench-hardship").await?;
         let product = Product::create(cluster, &namespace.name, "db").await?;

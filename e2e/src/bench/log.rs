@@ -1,5 +1,5 @@
-//! `bench log`: the commit log against bare appends with fdatasync. The measurement stands beside the
-//! log itself; this builds it for speed and runs it.
+//! `bench log`: compares the commit log with plain appends and fdatasync. Builds and runs the
+//! `log_bench` example of `standby-store`.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -10,9 +10,9 @@ use crate::cargo;
 use crate::error::{Error, Result};
 use crate::parts::cache_folder;
 
-/// Runs it; its own words say what came out.
+/// Runs the benchmark, which prints its own results.
 pub async fn run(json: Option<&Path>) -> Result<()> {
-    // Next to the cache: on a disk, and none of the clone's folders.
+    // The cache directory is on a real disk and outside the clone.
     let folder = cache_folder();
     std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
     let mut command = Command::from(cargo::command());
@@ -36,6 +36,6 @@ pub async fn run(json: Option<&Path>) -> Result<()> {
         return Ok(());
     }
     Err(Error::Wrong(format!(
-        "the log's measurement ended with {status}"
+        "the log benchmark failed: {status}"
     )))
 }

@@ -1,5 +1,5 @@
-//! Measurements: each says what it did and writes its figures as JSON. Ratios come from runs that
-//! alternate in the same minutes, because a shared machine is never twice the same.
+//! Benchmarks. Each prints its results and can write them as JSON. Ratios come from alternating
+//! runs, because the speed of a shared machine varies over time.
 
 pub mod detection;
 pub mod etcd;
@@ -17,22 +17,22 @@ use serde::Serialize;
 
 use crate::error::{Error, Result};
 
-/// Times of something that was done several times.
+/// Latency percentiles of a repeated operation.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Case {
-    /// What was done.
+    /// The operation.
     pub name: String,
-    /// How often.
+    /// The number of samples.
     pub runs: usize,
-    /// Half of them were at most so long, in milliseconds.
+    /// The median, in milliseconds.
     pub p50_ms: f64,
-    /// 99 of 100 were at most so long, in milliseconds.
+    /// The 99th percentile, in milliseconds.
     pub p99_ms: f64,
 }
 
 impl Case {
-    /// Sums up times in milliseconds; nothing without any.
+    /// Summarizes times in milliseconds. Returns `None` if there are none.
     pub fn of(name: impl Into<String>, times_ms: &[f64]) -> Option<Self> {
         let p50_ms = percentile(times_ms, 50)?;
         let p99_ms = percentile(times_ms, 99)?;
@@ -45,10 +45,10 @@ impl Case {
     }
 }
 
-/// Those of `all` that were asked for by their whole name; all of them when none was.
+/// Selects the items of `all` whose exact name is in `only`, or every item if `only` is empty.
 ///
 /// # Errors
-/// When nothing has that name.
+/// If a name in `only` is unknown.
 pub fn chosen<'a, T>(
     all: &'a [T],
     name: impl Fn(&T) -> &'static str,
@@ -57,7 +57,7 @@ pub fn chosen<'a, T>(
     let names: Vec<&str> = all.iter().map(&name).collect();
     if let Some(unknown) = only.iter().find(|only| !names.contains(&only.as_str())) {
         return Err(Error::Wrong(format!(
-            "--only {unknown}: must be one of {}, or several with commas between",
+            "--only {unknown}: must be one of {}, or a comma-separated list of them",
             names.join(", ")
         )));
     }
@@ -65,7 +65,7 @@ pub fn chosen<'a, T>(
     Ok(all.iter().filter(wanted).collect())
 }
 
-/// The smallest value that at least `percent` of 100 values do not exceed.
+/// The nearest-rank percentile of `values`.
 pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -73,19 +73,20 @@ pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     sorted.get(rank - 1).copied()
 }
 
-/// Reads the name of a file that is written at the end of a run: its folder must be there at the start.
+/// Parses the path of an output file, so that a missing directory is reported before a long run and
+/// not after it.
 ///
 /// # Errors
-/// When it is not, with its name.
+/// If the parent directory does not exist.
 pub fn file_to_write(text: &str) -> std::result::Result<PathBuf, String> {
     let file = std::path::absolute(text).map_err(|error| error.to_string())?;
     match file.parent() {
-        Some(folder) if !folder.is_dir() => Err(format!("there is no folder {}", folder.display())),
+        Some(folder) if !folder.is_dir() => Err(format!("directory {} does not exist", folder.display())),
         _ => Ok(file),
     }
 }
 
-/// Writes figures to a file, if one was named.
+/// Writes results as JSON, if a file was given.
 pub fn save(figures: &impl Serialize, file: Option<&Path>) -> Result<()> {
     let Some(file) = file else { return Ok(()) };
     let text = serde_json::to_string_pretty(figures)? + "\n";
@@ -100,7 +101,7 @@ mod tests {
     fn a_file_in_a_missing_folder_is_refused() {
         let here = std::env::current_dir().unwrap();
         assert_eq!(file_to_write("new.json"), Ok(here.join("new.json")));
-        let refusal = format!("there is no folder {}", here.join("missing").display());
+        let refusal = format!("directory {} does not exist", here.join("missing").display());
         assert_eq!(file_to_write("missing/new.json"), Err(refusal));
     }
 

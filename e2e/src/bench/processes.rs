@@ -1,4 +1,4 @@
-//! What processes of this machine take: memory and processor time, from `/proc`.
+//! Measures the memory and CPU usage of local processes through `/proc`.
 
 use std::time::Duration;
 
@@ -10,15 +10,15 @@ use crate::error::{Error, Result};
 
 const KIB_PER_MIB: f64 = 1024.0;
 
-/// What a process took during a measurement.
+/// The resource usage of a process during a measurement.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Taken {
-    /// Memory at the end, in MiB.
+    /// Resident memory at the end, in MiB.
     pub resident_mib: f64,
-    /// The most memory it ever had, in MiB.
+    /// Peak resident memory, in MiB.
     pub peak_mib: f64,
-    /// Processor time, as a share of one processor.
+    /// CPU usage, in percent of one core.
     pub processor_percent: f64,
 }
 
@@ -30,13 +30,13 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Begins to count.
+    /// Starts measuring.
     pub fn begin(process: i32) -> Result<Self> {
         let spent = spent(&of(process)?.stat().map_err(unreadable(process))?);
         Ok(Self { process, spent })
     }
 
-    /// What it took since, in so many seconds.
+    /// Returns the usage since the start, which was `seconds` ago.
     pub fn end(self, seconds: f64) -> Result<Taken> {
         let process = of(self.process)?;
         let unreadable = unreadable(self.process);
@@ -55,7 +55,7 @@ impl Watched {
     }
 }
 
-/// Processor time so far.
+/// The total CPU time of a process.
 fn spent(stat: &Stat) -> Duration {
     let ticks = stat.utime + stat.stime;
     Duration::from_millis(ticks * 1_000 / procfs::ticks_per_second())
@@ -66,7 +66,7 @@ fn of(process: i32) -> Result<Process> {
 }
 
 fn unreadable(process: i32) -> impl Fn(ProcError) -> Error {
-    move |error| Error::Wrong(format!("process {process} cannot be looked at: {error}"))
+    move |error| Error::Wrong(format!("cannot inspect process {process}: {error}"))
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
     fn this_process_takes_some_memory() {
         let process = i32::try_from(std::process::id()).expect("small");
         let taken = Watched::begin(process).and_then(|it| it.end(1.0));
-        let taken = taken.expect("it can be read");
+        let taken = taken.expect("the test's own process is readable");
         assert!(taken.resident_mib > 1.0 && taken.peak_mib >= taken.resident_mib);
     }
 }

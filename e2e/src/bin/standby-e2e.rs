@@ -1,4 +1,4 @@
-//! The harness as a command; `cargo xtask` checks the machine and then calls it.
+//! The harness's command line. `cargo xtask` checks the machine's prerequisites and then runs it.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ use standby_e2e::{bench, demo, images, parts, soak};
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
-    /// Which local cluster: two numbers are two clusters that do not meet.
+    /// The number of the local Kubernetes. Clusters with different numbers are independent.
     #[arg(long, global = true, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=99))]
     number: u8,
     #[command(subcommand)]
@@ -24,47 +24,48 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Bring the local Kubernetes up (anew, if it is up already).
+    /// Start the local Kubernetes, recreating it if it is already running.
     Up,
-    /// Remove everything that `up` made.
+    /// Remove everything that `up` created.
     Down,
-    /// Build the images, and load them if the local Kubernetes is up.
+    /// Build the images, and load them if the local Kubernetes is running.
     Images,
-    /// Show the product at work: install, write, kill the primary, then its host, lose nothing.
+    /// Install Standby, write to it, kill the primary and then its host, and verify that no write
+    /// was lost.
     Demo {
-        /// Write the figures to this file.
+        /// Write the results to this file as JSON.
         #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
         json: Option<PathBuf>,
-        /// Use the local Kubernetes that is up already instead of a new one.
+        /// Reuse a running local Kubernetes instead of creating a new one.
         #[arg(long)]
         keep: bool,
-        /// How often both faults are done.
+        /// How many times to inject both faults.
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
     },
-    /// Measure, and write the figures to a file.
+    /// Run a benchmark.
     Bench {
         #[command(subcommand)]
         what: Bench,
-        /// Write the figures to this file.
+        /// Write the results to this file as JSON.
         #[arg(long, global = true, value_name = "FILE", value_parser = bench::file_to_write)]
         json: Option<PathBuf>,
     },
-    /// Random faults for some minutes, with every history judged.
+    /// Inject random faults and check every client history.
     Soak {
-        /// How long.
+        /// The duration in minutes.
         #[arg(long, default_value_t = 60)]
         minutes: u64,
-        /// The seed of the choices.
+        /// The seed for the choice of faults.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Write the figures to this file.
+        /// Write the results to this file as JSON.
         #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
         json: Option<PathBuf>,
     },
     /// Write the custom resource definitions to `crds/`.
     Crds {
-        /// Only compare, and fail when they differ.
+        /// Do not write; fail if the files are out of date.
         #[arg(long)]
         check: bool,
     },
@@ -72,55 +73,55 @@ enum Task {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// Kill after kill on the local Kubernetes: the writers' gap and every step.
+    /// Measure the write gap and each step of repeated failovers on the local Kubernetes.
     Failover {
-        /// How often each fault is done.
+        /// How many times to inject each fault.
         #[arg(long, default_value_t = 20)]
         kills: usize,
-        /// Only these faults, with commas between.
+        /// Inject only these faults (comma-separated).
         #[arg(long, value_name = "NAMES", value_delimiter = ',')]
         only: Vec<String>,
     },
-    /// etcd's own load generator against this product and against three members of etcd.
+    /// Compare Standby with a three-member etcd, using etcd's load generator.
     Etcd {
-        /// Only these loads, with commas between.
+        /// Run only these workloads (comma-separated).
         #[arg(long, value_name = "NAMES", value_delimiter = ',')]
         only: Vec<String>,
-        /// How often everything is measured; the median counts.
+        /// The number of rounds. The median is reported.
         #[arg(long, default_value_t = bench::etcd::ROUNDS)]
         rounds: usize,
     },
-    /// The commit log against bare synced appends.
+    /// Compare the commit log with plain synced appends.
     Log,
-    /// Memory and processor time of an idle cluster, sizes of the images.
+    /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
     Footprint,
-    /// How long each fault takes to be noticed, and that what lives is not failed over.
+    /// Measure failure detection times, and check that a slow primary is not failed over.
     Detection {
-        /// How often each fault is done.
+        /// How many times to inject each fault.
         #[arg(long, default_value_t = 10)]
         runs: usize,
-        /// For how many minutes in all jitter, pauses and starvation are borne.
+        /// The total duration of the runs with jitter, pauses and CPU starvation, in minutes.
         #[arg(long, default_value_t = 60)]
         minutes: u64,
-        /// Write a figure to this file (SVG).
+        /// Write a chart to this file as SVG.
         #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
         figure: Option<PathBuf>,
     },
-    /// One operator with many simulated clusters: memory, processor time and requests, at rest and while
-    /// many of them fail over at once.
+    /// Measure one operator's memory, CPU and API requests with many simulated clusters, both idle
+    /// and during concurrent failovers.
     Operator {
-        /// How many clusters of three nodes.
+        /// The number of three-node clusters.
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_300))]
         clusters: u16,
-        /// How many of them lose their primary at once.
+        /// The number of clusters that lose their primary at once.
         #[arg(long, default_value_t = 50)]
         failovers: u16,
-        /// For how many seconds it is watched at rest: at least as long as the operator's slowest regular
-        /// work takes to come round.
+        /// The duration of the idle measurement in seconds. It should cover the operator's longest
+        /// periodic task.
         #[arg(long, default_value_t = 330)]
         rest: u64,
-        /// `heartbeatIntervalMs` of every cluster. With the default, 1,000 clusters and their simulated
-        /// nodes exchange 24,000 messages a second.
+        /// `heartbeatIntervalMs` of every cluster. With the default, the operator and the nodes of
+        /// 1,000 clusters exchange 24,000 messages per second.
         #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u32).range(20..=2_500))]
         heartbeat_ms: u32,
     },
@@ -227,7 +228,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// The definitions are generated from the types; the files are there to be read and installed.
+/// Generates the checked-in CRD files from the Rust types, or checks that they are up to date.
 fn crds(check: bool) -> Result<()> {
     for (name, text) in standby_api::crds() {
         for folder in ["crds", "charts/standby/files/crds"] {

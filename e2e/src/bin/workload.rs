@@ -1,7 +1,7 @@
-//! Makes load from where it is started: in a pod, or in the network of a host. It reads a plan from
-//! its standard input or from `--plan`, and ends by printing what came out as JSON.
+//! The load generator, for running in a pod or in a host's network namespace. It reads a plan from
+//! standard input or `--plan`, and prints the result as JSON.
 
-// Its output is its purpose.
+// The result goes to standard output.
 #![allow(clippy::print_stdout)]
 
 use std::io::{BufRead, Read};
@@ -14,10 +14,10 @@ use standby_e2e::workload::{Load, Plan, Said, Workload};
 use tokio::sync::mpsc;
 use tokio::time::{interval, sleep};
 
-/// Writers, a watch and a checker for a cluster that speaks etcd v3.
+/// Writes to an etcd v3 endpoint, watches it, and checks the result.
 #[derive(Parser)]
 struct Arguments {
-    /// Take the plan from the first line of standard input, and end when standard input does.
+    /// Read the plan from the first line of standard input, and stop when standard input closes.
     #[arg(long, conflicts_with = "plan")]
     interactive: bool,
     /// A file with the plan as JSON.
@@ -28,7 +28,7 @@ struct Arguments {
     seconds: u64,
 }
 
-/// How often the number of acknowledged writes is told.
+/// The interval between reports of the number of acknowledged writes.
 const TELL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::main(flavor = "current_thread")]
@@ -41,7 +41,7 @@ async fn main() -> Result<()> {
             sleep(Duration::from_secs(arguments.seconds)).await;
             let (_, verdict) = workload.finish().await?;
             println!("{}", serde_json::to_string(&verdict)?);
-            ensure!(verdict.is_clean(), "something was lost, missed or doubled");
+            ensure!(verdict.is_clean(), "the consistency check failed");
             Ok(())
         }
         None => interactive().await,
@@ -58,7 +58,7 @@ async fn interactive() -> Result<()> {
     let workload = Workload::start(plan).await?;
     let (ended, mut end) = mpsc::channel::<()>(1);
     std::thread::spawn(move || {
-        // Whatever comes, or an error: only the end counts, and dropping the sender tells it.
+        // Discard further input and errors. Dropping the sender signals the end of input.
         let _ = std::io::stdin().lock().read_to_end(&mut Vec::new());
         drop(ended);
     });

@@ -1,5 +1,5 @@
-//! A control plane without hosts: etcd and the API server, for measurements whose hosts and pods are
-//! simulated. It has no controllers and no scheduler, so nothing happens that the measurement does not do.
+//! A control plane without hosts, for benchmarks that simulate hosts and pods. It runs only etcd
+//! and the API server, so no controller or scheduler interferes.
 
 use std::path::PathBuf;
 
@@ -16,27 +16,27 @@ use crate::kubernetes::Kubernetes;
 use crate::parts::{self, Programs};
 use crate::progress::Progress;
 
-/// What is needed of [`parts::PARTS`].
+/// The modules of [`parts::PARTS`] that it needs.
 const FOLDERS: [&str; 3] = ["etcd", "kube", "helm"];
-/// How long the token of a service account is good, in seconds.
+/// The lifetime of a ServiceAccount token, in seconds.
 const TOKEN_SECONDS: i64 = 24 * 60 * 60;
-/// Who did what is logged once, when it is answered: no objects, and no watch but its begin.
+/// Logs request metadata without bodies, and omits the `RequestReceived` stage.
 const AUDIT_POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
     omitStages: [RequestReceived]\nomitManagedFields: true\nrules:\n- level: Metadata\n";
 
-/// A control plane that is up.
+/// A running control plane.
 pub struct ControlPlane {
-    /// Its names, addresses and folders.
+    /// Its names, addresses and directories.
     pub layout: Layout,
-    /// Where its programs are.
+    /// The locations of its programs.
     pub programs: Programs,
     /// Its API server.
     pub api: Kubernetes,
 }
 
 impl ControlPlane {
-    /// Brings the control plane of cluster `number` up from nothing; removes first what an earlier run of
-    /// that number left.
+    /// Starts the control plane of cluster `number`, after removing any leftovers of an earlier
+    /// run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
         let programs = parts::build_some(&FOLDERS, progress)?;
         let layout = Layout::new(number);
@@ -63,17 +63,17 @@ impl ControlPlane {
         })
     }
 
-    /// Removes it.
+    /// Stops and removes the control plane.
     pub async fn down(self) -> Result<()> {
         remove(self.layout).await
     }
 
-    /// Where the API server writes who asked for what.
+    /// The path of the API server's audit log.
     pub fn audit_log(&self) -> PathBuf {
         audit_log(self.layout)
     }
 
-    /// Makes a service account: without controllers nobody else does, and pods need one.
+    /// Creates a ServiceAccount. Pods need one, and no controller is running to create it.
     pub async fn account(&self, namespace: &str, name: &str) -> Result<()> {
         let account = serde_json::from_value(json!({"metadata": {"name": name}}))?;
         let accounts: Api<ServiceAccount> = self.api.objects(namespace);
@@ -84,7 +84,7 @@ impl ControlPlane {
             .map_err(Error::from)
     }
 
-    /// Writes a kubeconfig with which a process outside is that service account.
+    /// Writes a kubeconfig that authenticates as the given ServiceAccount.
     pub async fn kubeconfig_of(&self, namespace: &str, account: &str) -> Result<PathBuf> {
         let accounts: Api<ServiceAccount> = self.api.objects(namespace);
         let request = TokenRequest {

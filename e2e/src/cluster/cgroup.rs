@@ -1,5 +1,5 @@
-//! The cgroups of hosts and of the control plane, for both versions of the kernel's interface. They
-//! limit pods, and they are the list of everything that must be killed at the end.
+//! The cgroups (v1 or v2) of the hosts and the control plane. They enforce pod limits and track
+//! every process to kill at teardown.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::limits::GONE_TIMEOUT;
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// The version 1 hierarchies that the kubelet and runc use.
+/// The cgroup v1 hierarchies that the kubelet and runc use.
 const CONTROLLERS: &[&str] = &[
     "cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids", "systemd",
 ];
@@ -20,7 +20,7 @@ pub fn is_unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
-/// The folders of the cgroup `name` in every hierarchy that the machine has.
+/// The directories of the cgroup `name` in every mounted hierarchy.
 fn folders(name: &str) -> Vec<PathBuf> {
     if is_unified() {
         return vec![Path::new(ROOT).join(name)];
@@ -33,8 +33,7 @@ fn folders(name: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Makes the cgroup `name` (with `/` between levels) ready for processes, and returns the files
-/// into which a process writes its id to move there.
+/// Creates the cgroup `name` (levels separated by `/`) and returns its `cgroup.procs` files.
 pub fn make(name: &str) -> Result<Vec<PathBuf>> {
     if is_unified() {
         let controllers = Path::new(ROOT).join("cgroup.controllers");
@@ -46,7 +45,7 @@ pub fn make(name: &str) -> Result<Vec<PathBuf>> {
             .join(" ");
         let mut level = PathBuf::from(ROOT);
         for part in name.split('/') {
-            // Refused where a controller cannot be handed down; the kubelet then says which.
+            // Fails if a controller cannot be delegated. The kubelet then reports which one.
             let _ = std::fs::write(level.join("cgroup.subtree_control"), &names);
             level.push(part);
             std::fs::create_dir_all(&level).map_err(Error::file("make", &level))?;
@@ -63,7 +62,7 @@ pub fn make(name: &str) -> Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// A version 1 cpuset is unusable until every level names its processors and memory.
+/// A v1 cpuset is unusable until every level lists its CPUs and memory nodes.
 fn fill_cpuset(name: &str) -> Result<()> {
     let mut level = Path::new(ROOT).join("cpuset");
     if !level.exists() {
@@ -82,7 +81,7 @@ fn fill_cpuset(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// The hierarchy that lists processes.
+/// The cgroup's directory in the hierarchy that is used to list processes.
 fn listing(name: &str) -> PathBuf {
     let root = Path::new(ROOT);
     if is_unified() {
@@ -92,11 +91,11 @@ fn listing(name: &str) -> PathBuf {
     }
 }
 
-/// The processes in the cgroup and everything below it, as the machine numbers them.
+/// The PIDs in the cgroup and its descendants, in the test machine's PID namespace.
 pub fn processes(name: &str) -> Vec<i32> {
     let mut found = Vec::new();
     for folder in tree(&listing(name)) {
-        // A folder may vanish while it is read: then it has no processes.
+        // A cgroup that is removed concurrently has no processes.
         let text = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
         found.extend(
             text.lines()
@@ -106,8 +105,8 @@ pub fn processes(name: &str) -> Vec<i32> {
     found
 }
 
-/// The folder of a container below the cgroup of its host, in the hierarchy `controller` of
-/// version 1, or the only one of version 2.
+/// Finds a container's cgroup under its host's: in the `controller` hierarchy on v1, or in the
+/// unified one on v2.
 pub fn of_container(host_cgroup: &str, controller: &str, container_id: &str) -> Option<PathBuf> {
     let root = Path::new(ROOT);
     let top = if is_unified() {
@@ -130,7 +129,7 @@ pub fn container_processes(host_cgroup: &str, container_id: &str) -> Vec<i32> {
         .collect()
 }
 
-/// A folder and everything below it, the top first.
+/// A directory and its descendants, parents first.
 fn tree(top: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut open = vec![top.to_owned()];
@@ -149,17 +148,17 @@ fn tree(top: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Sends a signal to a process; one that is already gone is no error.
+/// Sends a signal to a process. A process that has already exited is ignored.
 pub fn signal(process: i32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(process) {
         let _ = kill_process(pid, signal);
     }
 }
 
-/// Kills everything in the cgroup and waits until nothing is left.
+/// Kills every process in the cgroup and waits until all have exited.
 pub async fn kill(name: &str) -> Result<()> {
     until(
-        &format!("the processes of {name} to end"),
+        &format!("the processes of {name} to exit"),
         GONE_TIMEOUT,
         async || {
             let left = processes(name);
@@ -169,20 +168,20 @@ pub async fn kill(name: &str) -> Result<()> {
             if left.is_empty() {
                 Ok(())
             } else {
-                Err(format!("still there: {left:?}"))
+                Err(format!("still running: {left:?}"))
             }
         },
     )
     .await
 }
 
-/// Removes the cgroup and everything below it, once it has no processes.
+/// Removes the cgroup and its descendants once they have no processes.
 pub async fn remove(name: &str) -> Result<()> {
     let mut tops = folders(name);
-    // runc makes its own here where version 2 is mounted beside version 1.
+    // runc also creates cgroups here when v2 is mounted alongside v1.
     tops.push(Path::new(ROOT).join("unified").join(name));
     until(
-        &format!("the cgroups of {name} to go"),
+        &format!("the cgroups of {name} to be removed"),
         GONE_TIMEOUT,
         async || {
             for top in &tops {
@@ -192,14 +191,14 @@ pub async fn remove(name: &str) -> Result<()> {
             }
             match tops.iter().find(|top| top.exists()) {
                 None => Ok(()),
-                Some(left) => Err(format!("{} is still there", left.display())),
+                Some(left) => Err(format!("{} still exists", left.display())),
             }
         },
     )
     .await
 }
 
-/// The names of all top cgroups that begin with `prefix`.
+/// The names of all top-level cgroups that start with `prefix`.
 pub fn with_prefix(prefix: &str) -> Vec<String> {
     let mut names: Vec<String> = ["", "pids", "systemd", "unified", "memory"]
         .iter()

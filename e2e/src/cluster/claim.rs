@@ -1,6 +1,5 @@
-//! One run at a time uses a local cluster: another would remove it under the first one's feet.
-//!
-//! A claim is a locked file, so it ends with its process, however that ends.
+//! Gives one process exclusive use of a local cluster, so that another run cannot tear it down. The
+//! lock is a file lock, so it is released however the process exits.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,10 +11,10 @@ use std::sync::{Mutex, PoisonError};
 use crate::error::{Error, Result};
 use crate::parts::cache_folder;
 
-/// What this process has claimed, until it ends.
+/// The locks that this process holds until it exits.
 static CLAIMED: Mutex<BTreeMap<u8, File>> = Mutex::new(BTreeMap::new());
 
-/// Claims cluster `number` for this process.
+/// Locks cluster `number` for this process.
 pub fn claim(number: u8) -> Result<()> {
     let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Entry::Vacant(free) = claimed.entry(number) {
@@ -34,11 +33,11 @@ fn claim_file(path: &Path) -> Result<File> {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
             let mut process = String::new();
-            // Who it is helps, but is not needed.
+            // The holder's PID only improves the message.
             let _ = file.read_to_string(&mut process);
             return Err(Error::Wrong(format!(
-                "process {} uses this local Kubernetes: wait until it has ended, or end it; \
-                 `--number 1` is another one beside it",
+                "process {} uses this local Kubernetes: wait for it to exit, stop it, or use \
+                 another cluster with `--number 1`",
                 process.trim()
             )));
         }
@@ -60,12 +59,12 @@ mod tests {
     #[test]
     fn a_second_run_is_refused_until_the_first_has_ended() {
         let path = std::env::temp_dir().join(format!("claim-{}", std::process::id()));
-        let first = claim_file(&path).expect("nobody else has it");
-        let error = claim_file(&path).expect_err("it is taken").to_string();
+        let first = claim_file(&path).expect("the lock is free");
+        let error = claim_file(&path).expect_err("the lock is held").to_string();
         let own = format!("process {} uses", std::process::id());
         assert!(error.contains(&own), "{error}");
         drop(first);
-        claim_file(&path).expect("it is free again");
-        std::fs::remove_file(path).expect("it was made");
+        claim_file(&path).expect("the lock was released");
+        std::fs::remove_file(path).expect("the lock file exists");
     }
 }

@@ -1,5 +1,5 @@
-//! etcd, the API server, the controllers and the scheduler, as processes of the machine. Each can be
-//! stopped and started by itself. Nothing restarts one that dies alone.
+//! etcd, the API server, the controller manager and the scheduler, as processes on the test
+//! machine. Each can be stopped and started separately, and none is restarted automatically.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,17 +18,17 @@ use crate::parts::Programs;
 /// One program of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// The control plane's own store, not the product.
+    /// The etcd that backs the API server.
     Etcd,
     /// The API server.
     ApiServer,
-    /// The controllers.
+    /// The controller manager.
     Controllers,
     /// The scheduler.
     Scheduler,
 }
 
-/// All of them in the order in which they start.
+/// All programs, in start order.
 pub const ALL: [Program; 4] = [
     Program::Etcd,
     Program::ApiServer,
@@ -36,11 +36,11 @@ pub const ALL: [Program; 4] = [
     Program::Scheduler,
 ];
 
-/// How long a program may take to end by itself before it is killed.
+/// The grace period between SIGTERM and SIGKILL.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 impl Program {
-    /// The name of the program's file.
+    /// The name of the binary.
     pub fn name(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
@@ -63,22 +63,22 @@ impl Program {
         PidFile(layout.control().join(format!("{}.pid", self.name())))
     }
 
-    /// Where its output goes.
+    /// The path of the log file.
     pub fn log(self, layout: Layout) -> PathBuf {
         layout.control().join(format!("{}.log", self.name()))
     }
 
-    /// Its process, if it lives.
+    /// The PID, if the program is running.
     pub fn process(self, layout: Layout) -> Option<i32> {
         self.pid_file(layout).living()
     }
 
-    /// Starts it unless it lives already.
+    /// Starts the program unless it is running.
     pub fn start(self, layout: Layout, programs: &Programs) -> Result<()> {
         self.start_with(layout, programs, &[])
     }
 
-    /// Starts it with further flags unless it lives already.
+    /// Starts the program with additional flags unless it is running.
     pub fn start_with(self, layout: Layout, programs: &Programs, more: &[String]) -> Result<()> {
         if self.process(layout).is_some() {
             return Ok(());
@@ -92,12 +92,12 @@ impl Program {
         self.pid_file(layout).write(process)
     }
 
-    /// Kills it without a warning and waits until it is gone.
+    /// Kills the program with SIGKILL and waits for it to exit.
     pub async fn kill(self, layout: Layout) -> Result<()> {
         self.end(layout, Signal::KILL, GONE_TIMEOUT).await
     }
 
-    /// Asks it to end, and kills it when it does not.
+    /// Stops the program with SIGTERM, then with SIGKILL after a grace period.
     pub async fn stop(self, layout: Layout) -> Result<()> {
         match self.end(layout, Signal::TERM, STOP_GRACE).await {
             Ok(()) => Ok(()),
@@ -110,11 +110,11 @@ impl Program {
             cgroup::signal(process, signal);
         }
         until(
-            &format!("{} to end", self.name()),
+            &format!("{} to exit", self.name()),
             limit,
             async || match self.process(layout) {
                 None => Ok(()),
-                Some(process) => Err(format!("process {process} is still there")),
+                Some(process) => Err(format!("process {process} is still running")),
             },
         )
         .await
@@ -142,7 +142,7 @@ fn etcd(layout: Layout) -> Vec<String> {
         format!("--key-file={}", pki(layout, "etcd.key")),
         format!("--trusted-ca-file={}", pki(layout, "ca-etcd.crt")),
         "--client-cert-auth".into(),
-        // The control plane's disk is not what is tested, and shares one with what is.
+        // This etcd's durability is not under test, and it shares a disk with the nodes that are.
         "--unsafe-no-fsync".into(),
     ]
 }
@@ -216,7 +216,7 @@ fn controllers(layout: Layout) -> Vec<String> {
         "--controllers=*,-certificatesigningrequest-signing-controller,\
          -certificatesigningrequest-approving-controller"
             .into(),
-        // At the default of 20 a second it needs 5 s only to start its controllers.
+        // At the default of 20 QPS, starting the controllers alone takes 5 s.
         "--kube-api-qps=1000".into(),
         "--kube-api-burst=2000".into(),
         format!("--cert-dir={}", layout.control().join("certs").display()),

@@ -1,6 +1,6 @@
-//! One worker host: a process tree with its own network, mounts, processes, host name and IPC, in
-//! which containerd, kubelet, kube-proxy and the volume provisioner run. Killing its first process
-//! is cutting its power.
+//! A worker host: a process tree in its own network, mount, PID, UTS and IPC namespaces, which runs
+//! containerd, the kubelet, kube-proxy and the volume provisioner. Killing its init process
+//! simulates a power loss.
 
 use std::path::{Path, PathBuf};
 
@@ -26,17 +26,17 @@ pub struct Host {
 }
 
 impl Host {
-    /// Its name in Kubernetes.
+    /// The name of its Kubernetes Node.
     pub fn node(self) -> String {
         self.layout.node_name(self.name)
     }
 
-    /// Its folder, which outlives its power.
+    /// The host's directory, which survives a power loss.
     pub fn folder(self) -> PathBuf {
         self.layout.host_folder(self.name)
     }
 
-    /// Where its programs write what they have to say.
+    /// The log directory of the host's programs.
     pub fn logs(self) -> PathBuf {
         self.folder().join("logs")
     }
@@ -45,12 +45,12 @@ impl Host {
         PidFile(self.folder().join("power.pid"))
     }
 
-    /// The process that holds the host's power, if it is on: killing its child kills the host.
+    /// The PID of the parent of the host's init process, if the host is powered on.
     pub fn power(self) -> Option<i32> {
         self.pid_file().living()
     }
 
-    /// The host's first process, as the machine numbers it.
+    /// The PID of the host's init process, in the test machine's PID namespace.
     pub fn init(self) -> Option<i32> {
         let holder = self.power()?;
         let children = format!("/proc/{holder}/task/{holder}/children");
@@ -67,7 +67,7 @@ impl Host {
         host_files::write(self, programs)
     }
 
-    /// Switches it on: plugs the cable in and starts its first process, which starts the rest.
+    /// Powers the host on: brings its link up and starts its init process.
     pub async fn power_on(self) -> Result<()> {
         if self.power().is_some() {
             return Ok(());
@@ -99,12 +99,12 @@ impl Host {
         self.pid_file().write(process)
     }
 
-    /// Cuts its power: everything on it dies in one stroke, its mounts go, its cable is dead.
-    /// What it had written to its disk is there when it comes back.
+    /// Powers the host off: its link goes down, all its processes die at once, and its mounts
+    /// disappear. Data written to its disk survives.
     pub async fn power_off(self) -> Result<()> {
-        // The cable first: a dying machine sends no last reset.
+        // Take the link down first: a host that loses power sends no TCP resets.
         network::set_link(self.layout, self.name, false).await?;
-        // A process that writes to a frozen disk cannot be killed.
+        // A process that is blocked on a frozen file system cannot be killed.
         crate::faults::thaw(self).await?;
         if let Some(init) = self.init() {
             cgroup::signal(init, Signal::KILL);
@@ -112,7 +112,7 @@ impl Host {
         cgroup::kill(&self.node()).await?;
         network::forget(self.layout, self.name).await?;
         until(
-            &format!("the loop devices of {} to go", self.node()),
+            &format!("the loop devices of {} to be released", self.node()),
             GONE_TIMEOUT,
             async || {
                 let left = self
@@ -129,7 +129,7 @@ impl Host {
         .await
     }
 
-    /// The loop devices that hold images of this host's volumes.
+    /// The loop devices that back this host's volumes.
     pub async fn loop_devices(self) -> Result<Vec<String>> {
         let listed = run(
             "losetup",
@@ -145,7 +145,7 @@ impl Host {
             .collect())
     }
 
-    /// Waits until its container runtime answers.
+    /// Waits until the container runtime responds.
     pub async fn runtime_ready(self, programs: &Programs) -> Result<()> {
         let ctr = programs.text("ctr");
         let socket = self.socket();
@@ -162,7 +162,7 @@ impl Host {
         .await
     }
 
-    /// Loads an image from an archive; pods made from then on use it.
+    /// Imports an image archive, for pods created from now on.
     pub async fn load(self, programs: &Programs, archive: &Path) -> Result<()> {
         let archive = archive.to_string_lossy();
         let ctr = programs.text("ctr");
@@ -183,7 +183,7 @@ impl Host {
         .map(drop)
     }
 
-    /// The socket of its container runtime.
+    /// The socket of the container runtime.
     pub fn socket(self) -> String {
         self.folder()
             .join("containerd.sock")

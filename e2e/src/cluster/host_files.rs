@@ -1,5 +1,5 @@
-//! The configuration of the programs on a host, and the script that is its first process. Written
-//! once; a host that comes back reads the same files.
+//! Generates a host's configuration files and init script. They are written once and reused after a
+//! power cycle.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use super::network::POD_BRIDGE;
 use crate::error::{Error, Result};
 use crate::parts::Programs;
 
-/// The image of every pod's first process.
+/// The sandbox image.
 pub const PAUSE_IMAGE: &str = "docker.io/local/pause:1";
 
 /// Writes all files of a host.
@@ -39,13 +39,13 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
     Ok(())
 }
 
-/// The configuration of the kube-proxy on the switch: it translates for the machine itself.
+/// The configuration of the switch's kube-proxy, which gives the test machine access to Services.
 pub fn switch_proxy(host: Host) -> String {
     pretty(&kube_proxy(host))
 }
 
 fn pretty(value: &Value) -> String {
-    serde_json::to_string_pretty(value).expect("a JSON value can be written")
+    serde_json::to_string_pretty(value).expect("a JSON value is serializable")
 }
 
 fn containerd(host: Host, programs: &Programs) -> String {
@@ -154,7 +154,7 @@ fn kubelet(host: Host) -> Value {
         "volumePluginDir": format!("{folder}/plugins"),
         "makeIPTablesUtilChains": false,
         "protectKernelDefaults": false,
-        // Several hosts share one disk, and images cannot be pulled again.
+        // The hosts share one disk, and evicted images could not be pulled again.
         "evictionHard": {
             "memory.available": "1Mi",
             "nodefs.available": "0%",
@@ -164,7 +164,7 @@ fn kubelet(host: Host) -> Value {
         },
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,
-        // A process that is killed over and over must not make the tests wait for minutes.
+        // Tests kill the same process repeatedly and must not wait minutes for its restart.
         "crashLoopBackOff": {"maxContainerRestartPeriod": "1s"},
         "nodeStatusUpdateFrequency": "1s",
         "registerNode": true,
@@ -182,7 +182,7 @@ fn kube_proxy(host: Host) -> Value {
         },
         "detectLocalMode": "BridgeInterface",
         "detectLocal": {"bridgeInterface": POD_BRIDGE},
-        // These settings of the kernel are read-only in a network namespace.
+        // These sysctls are read-only in a network namespace.
         "conntrack": {
             "maxPerCore": 0,
             "min": 0,
@@ -192,8 +192,9 @@ fn kube_proxy(host: Host) -> Value {
     })
 }
 
-/// The host's first process. It waits for `go` before it starts what needs the API server: a kubelet
-/// that finds none falls into growing pauses. When the host comes back `go` is there already.
+/// The host's init script. It waits for the file `go` before it starts anything that needs the API
+/// server, because a kubelet that cannot reach it backs off. After a power cycle the file already
+/// exists.
 fn init(host: Host, programs: &Programs) -> String {
     let folder = host.folder();
     let folder = folder.display();

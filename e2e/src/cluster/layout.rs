@@ -1,15 +1,15 @@
-//! Names, addresses and folders of cluster number C. Pure: everything follows from the number, so
-//! two clusters never meet and what a killed run left is found again.
+//! The names, addresses and directories of a local cluster. All derive from its number, so clusters
+//! never collide and the leftovers of an interrupted run can be found.
 
 use std::path::PathBuf;
 
 /// The worker hosts, one in each zone.
 pub const HOSTS: [HostName; 3] = [HostName('a'), HostName('b'), HostName('c')];
 
-/// The highest cluster number: its addresses are `10.(100+C).0.0/16`.
+/// The highest cluster number. Cluster C uses the addresses `10.(100+C).0.0/16`.
 pub const HIGHEST_NUMBER: u8 = 99;
 
-/// As many addresses as a /20 has.
+/// The number of addresses in a /20.
 const SIMULATED_PODS_MAX: u16 = 4_096;
 
 /// The name of a worker host, which is also the name of its zone.
@@ -23,13 +23,13 @@ impl std::fmt::Display for HostName {
 }
 
 impl HostName {
-    /// 1, 2, 3.
+    /// The host's one-based index.
     fn index(self) -> u8 {
         u8::try_from(u32::from(self.0) - u32::from('a')).expect("hosts are a, b and c") + 1
     }
 }
 
-/// Names, addresses and folders of one cluster.
+/// The names, addresses and directories of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     number: u8,
@@ -39,7 +39,7 @@ impl Layout {
     /// The layout of cluster `number`.
     ///
     /// # Panics
-    /// When the number is above [`HIGHEST_NUMBER`].
+    /// If the number is above [`HIGHEST_NUMBER`].
     pub fn new(number: u8) -> Self {
         assert!(
             number <= HIGHEST_NUMBER,
@@ -53,12 +53,12 @@ impl Layout {
         self.number
     }
 
-    /// The prefix of every name this cluster makes outside its folder.
+    /// The prefix of the cluster's network namespaces and cgroups.
     pub fn prefix(self) -> String {
         format!("k{}-", self.number)
     }
 
-    /// The folder of everything the cluster keeps.
+    /// The directory that holds all of the cluster's state.
     pub fn folder(self) -> PathBuf {
         PathBuf::from(format!("/var/lib/standby-{}", self.number))
     }
@@ -68,7 +68,7 @@ impl Layout {
         self.folder().join("kubeconfig")
     }
 
-    /// Links to the programs a person wants.
+    /// The directory with symlinks to `kubectl` and other client tools.
     pub fn bin(self) -> PathBuf {
         self.folder().join("bin")
     }
@@ -78,33 +78,33 @@ impl Layout {
         self.folder().join("pki")
     }
 
-    /// Data, process ids and logs of the control plane.
+    /// The directory with the control plane's data, PID files and logs.
     pub fn control(self) -> PathBuf {
         self.folder().join("control")
     }
 
-    /// The folder of a host. Short: sockets below it have at most 107 bytes for their path.
+    /// A host's directory. Kept short, because Unix socket paths are limited to 107 bytes.
     pub fn host_folder(self, host: HostName) -> PathBuf {
         self.folder().join(host.to_string())
     }
 
-    /// The Kubernetes name of a host, also that of its network namespace and of its cgroups.
+    /// A host's Node name, which also names its network namespace and cgroups.
     pub fn node_name(self, host: HostName) -> String {
         format!("k{}-{host}", self.number)
     }
 
-    /// The network namespace with the switch between all hosts. It is also the way from the machine
-    /// to Service addresses, and outlives every host.
+    /// The network namespace of the switch that connects all hosts. It also routes from the test
+    /// machine to Service IPs, and is independent of any host.
     pub fn switch(self) -> String {
         format!("k{}-switch", self.number)
     }
 
-    /// The switch's end of the cable of a host.
+    /// The switch's end of a host's veth pair.
     pub fn port(self, host: HostName) -> String {
         format!("port-{host}")
     }
 
-    /// The machine's end of its cable to the switch.
+    /// The test machine's end of its veth pair to the switch.
     pub fn root_link(self) -> String {
         format!("vk{}", self.number)
     }
@@ -118,7 +118,7 @@ impl Layout {
         format!("10.{}", 100 + u16::from(self.number))
     }
 
-    /// Where the control plane listens.
+    /// The address of the control plane.
     pub fn control_address(self) -> String {
         format!("{}.0.1", self.base())
     }
@@ -133,17 +133,18 @@ impl Layout {
         format!("{}.0.{}", self.base(), 10 + host.index())
     }
 
-    /// The addresses of a host's pods.
+    /// The pod CIDR of a host.
     pub fn pod_subnet(self, host: HostName) -> String {
         format!("{}.{}.0/24", self.base(), host.index())
     }
 
-    /// The addresses of simulated pods, on a control plane without hosts.
+    /// The CIDR of simulated pods, on a control plane without hosts.
     pub fn simulated_subnet(self) -> String {
         format!("{}.16.0/20", self.base())
     }
 
-    /// The address of the simulated pod with that number, from 0; none when all are taken.
+    /// The address of the simulated pod with the given zero-based number, or `None` if the CIDR is
+    /// exhausted.
     pub fn simulated_address(self, number: usize) -> Option<std::net::Ipv4Addr> {
         let low = u16::try_from(number)
             .ok()
@@ -157,7 +158,7 @@ impl Layout {
         ))
     }
 
-    /// The addresses of Services.
+    /// The Service CIDR.
     pub fn service_subnet(self) -> String {
         format!("{}.128.0/20", self.base())
     }
@@ -172,7 +173,7 @@ impl Layout {
         format!("{}.128.10", self.base())
     }
 
-    /// All pods and hosts.
+    /// The CIDR that covers all pods and hosts.
     pub fn whole_subnet(self) -> String {
         format!("{}.0.0/16", self.base())
     }
@@ -182,12 +183,12 @@ impl Layout {
         format!("https://{}:6443", self.control_address())
     }
 
-    /// The control plane's etcd.
+    /// The URL of the control plane's etcd.
     pub fn etcd_url(self) -> String {
         format!("https://{}:2379", self.control_address())
     }
 
-    /// The host of that Kubernetes name.
+    /// The host with the given Node name.
     pub fn host_of_node(self, node: &str) -> Option<HostName> {
         HOSTS.into_iter().find(|host| self.node_name(*host) == node)
     }

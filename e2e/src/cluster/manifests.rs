@@ -1,13 +1,13 @@
-//! What every local cluster has besides its programs: a storage class and DNS.
+//! The add-ons of every local cluster: a storage class and DNS.
 
 use super::layout::Layout;
 
-/// The storage class: an ext4 image of the claim's size, on the host its pod is scheduled to.
+/// The storage class. Each volume is an ext4 image of the PVC's size on its pod's host.
 pub const STORAGE_CLASS: &str = "standby-local";
 
 const DOCUMENTS: &str = include_str!("../../manifests/cluster.yaml");
 
-/// The documents, as one YAML text.
+/// The manifests, as one multi-document YAML string.
 pub fn all(layout: Layout) -> String {
     DOCUMENTS
         .replace("@STORAGE_CLASS@", STORAGE_CLASS)

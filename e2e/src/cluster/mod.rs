@@ -1,5 +1,5 @@
-//! A local Kubernetes with one control plane and three worker hosts in three zones, made of
-//! namespaces, cgroups and processes of this machine.
+//! A local Kubernetes with one control plane and three worker hosts in three zones, built from
+//! namespaces, cgroups and processes on the test machine.
 
 pub mod alone;
 pub mod cgroup;
@@ -31,28 +31,28 @@ use crate::limits::{API_READY_TIMEOUT, NODE_READY_TIMEOUT};
 use crate::parts::{self, Programs};
 use crate::progress::Progress;
 
-/// Folders of the machine that hosts cover with their own; made when missing, removed when empty.
+/// Directories that the hosts mount over. Created if missing, and removed at teardown if empty.
 const COVERED: [&str; 2] = ["/var/lib/cni", "/var/log/containers"];
-/// The lines a new host's own network takes to see its first answer.
+/// Timeout of a quick check, such as one readiness probe of the API server.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A local Kubernetes that is up.
+/// A running local Kubernetes.
 pub struct Cluster {
-    /// Its names, addresses and folders.
+    /// Its names, addresses and directories.
     pub layout: Layout,
-    /// Where its programs are.
+    /// The locations of its programs.
     pub programs: Programs,
     /// Its API server.
     pub api: Kubernetes,
 }
 
 impl Cluster {
-    /// Brings cluster `number` up from nothing; removes first what an earlier run of it left.
+    /// Creates cluster `number`, after removing any leftovers of an earlier run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
         claim::claim(number)?;
         let programs = parts::build_all(progress)?;
         let layout = Layout::new(number);
-        let step = progress.step("removing what an earlier run left");
+        let step = progress.step("removing leftovers of an earlier run");
         remove(layout).await?;
         step.done();
 
@@ -83,7 +83,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Finds a cluster that is up already.
+    /// Connects to a running cluster.
     pub async fn attach(number: u8) -> Result<Self> {
         let layout = Layout::new(number);
         let programs = parts::find_all()?;
@@ -93,7 +93,7 @@ impl Cluster {
             .ok()
             .and_then(Result::ok)
             .ok_or_else(|| {
-                Error::Wrong(format!("cluster {number} is not up: run `cargo xtask up`"))
+                Error::Wrong(format!("cluster {number} is not running: run `cargo xtask up`"))
             })?;
         Ok(Self {
             layout,
@@ -102,19 +102,19 @@ impl Cluster {
         })
     }
 
-    /// The cluster as it is if it is up, else a new one.
+    /// Reuses cluster `number` if it is running and intact, and recreates it otherwise.
     pub async fn attach_or_up(number: u8, progress: &Progress) -> Result<Self> {
         claim::claim(number)?;
         match Self::attach(number).await {
             Ok(cluster) if cluster.is_whole().await => {
-                progress.say("using the local Kubernetes that is up already");
+                progress.say("reusing the running local Kubernetes");
                 Ok(cluster)
             }
             _ => Self::up(number, progress).await,
         }
     }
 
-    /// Whether every host has power and every control program lives.
+    /// Whether every host is powered on and Ready, and the whole control plane is running.
     async fn is_whole(&self) -> bool {
         let hosts = HOSTS
             .into_iter()
@@ -125,13 +125,13 @@ impl Cluster {
         hosts && control && self.api.nodes_ready(HOSTS.len()).await.is_ok()
     }
 
-    /// Removes everything cluster `number` made, also half of it.
+    /// Removes cluster `number`, even if it was only partly created.
     pub async fn down(number: u8) -> Result<()> {
         claim::claim(number)?;
         remove(Layout::new(number)).await
     }
 
-    /// One of its hosts.
+    /// The host with the given name.
     pub fn host(&self, name: HostName) -> Host {
         Host {
             layout: self.layout,
@@ -139,14 +139,14 @@ impl Cluster {
         }
     }
 
-    /// The host with that Kubernetes name.
+    /// The host with the given Node name.
     pub fn host_of_node(&self, node: &str) -> Result<Host> {
         let name = self.layout.host_of_node(node);
         name.map(|name| self.host(name))
-            .ok_or_else(|| Error::Wrong(format!("no host is {node}")))
+            .ok_or_else(|| Error::Wrong(format!("no host has the Node name {node}")))
     }
 
-    /// Loads images on every host that has power.
+    /// Imports image archives on every host that is powered on.
     pub async fn load(&self, archives: &[PathBuf]) -> Result<()> {
         let hosts = HOSTS.map(|name| self.host(name));
         let alive = hosts.iter().filter(|host| host.power().is_some());
@@ -165,7 +165,7 @@ impl Cluster {
         program.start(self.layout, &self.programs)?;
         if program == Program::ApiServer {
             api_ready(self.layout, &self.programs).await?;
-            // Both give up their leases, and end, when the API server was away for long.
+            // Both lose their leases and exit during a long API server outage.
             Program::Controllers.start(self.layout, &self.programs)?;
             Program::Scheduler.start(self.layout, &self.programs)?;
         }
@@ -191,7 +191,8 @@ impl Cluster {
             .await
     }
 
-    /// The machine reaches Service addresses through the switch, so that no host's death cuts it off.
+    /// Starts the switch's kube-proxy, so that the test machine can reach Services whichever host
+    /// is down.
     fn start_switch_proxy(&self) -> Result<()> {
         let layout = self.layout;
         let host = self.host(HOSTS[0]);
@@ -205,7 +206,7 @@ impl Cluster {
         let namespace = format!("--net=/run/netns/{}", layout.switch());
         let proxy = self.programs.text("kube-proxy");
         let config = format!("--config={}", config.display());
-        // The proxy ends when the Node object that it is named after is deleted, which one story does.
+        // kube-proxy exits when the Node it is named after is deleted, which some tests do.
         let again = r#"while true; do nsenter "$@"; sleep 0.5; done"#;
         detached
             .start(
@@ -238,20 +239,20 @@ async fn api_ready(layout: Layout, programs: &Programs) -> Result<Kubernetes> {
     let api = Kubernetes::connect(layout, programs).await?;
     until("the API server", API_READY_TIMEOUT, async || {
         if Program::ApiServer.process(layout).is_none() {
-            // Waiting would not help.
+            // The process has exited, so stop waiting.
             return Ok(Err(kubernetes::tail(&Program::ApiServer.log(layout))));
         }
         match timeout(PROBE_TIMEOUT, api.is_ready()).await {
             Ok(answer) => answer.map(Ok).map_err(|error| error.to_string()),
-            Err(_) => Err("no answer".to_owned()),
+            Err(_) => Err("no response".to_owned()),
         }
     })
     .await?
-    .map_err(|log| Error::Wrong(format!("the API server ended:\n{log}")))?;
+    .map_err(|log| Error::Wrong(format!("the API server exited:\n{log}")))?;
     Ok(api)
 }
 
-/// Removes everything that carries the cluster's number.
+/// Removes every process, cgroup, network namespace and file of a cluster.
 async fn remove(layout: Layout) -> Result<()> {
     crate::faults::thaw_all(layout).await?;
     let names = cgroup::with_prefix(&layout.prefix());
@@ -259,7 +260,7 @@ async fn remove(layout: Layout) -> Result<()> {
     for name in HOSTS {
         let host = Host { layout, name };
         until(
-            &format!("the loop devices of {} to go", host.node()),
+            &format!("the loop devices of {} to be released", host.node()),
             PROBE_TIMEOUT,
             async || match host.loop_devices().await {
                 Ok(left) if left.is_empty() => Ok(()),
@@ -285,7 +286,7 @@ async fn remove(layout: Layout) -> Result<()> {
         .await?;
     }
     for covered in COVERED {
-        // Only when empty: it may be the machine's own.
+        // Removes only empty directories: a non-empty one may belong to the test machine.
         let _ = std::fs::remove_dir(covered);
     }
     Ok(())

@@ -1,14 +1,14 @@
-//! The network of one local cluster: a switch in a namespace of its own, a cable to each host and one
-//! to the machine. Nothing has a way out, and deleting the namespaces removes all of it.
+//! The network of a local cluster: a bridge in its own namespace (the switch), with a veth pair to
+//! each host and one to the test machine. It has no external connectivity.
 
 use super::layout::{HOSTS, HostName, Layout};
 use crate::command::{line, run};
 use crate::error::Result;
 
-/// The bridge on each host that its pods are connected to; the host's CNI makes it.
+/// The pod bridge on each host, created by the CNI plugin.
 pub const POD_BRIDGE: &str = "cni0";
 
-/// Lays all cables.
+/// Creates the switch, the hosts' namespaces, and all links and routes.
 pub async fn make(layout: Layout) -> Result<()> {
     let switch = layout.switch();
     line(&format!("ip netns add {switch}")).await?;
@@ -21,8 +21,8 @@ pub async fn make(layout: Layout) -> Result<()> {
     .await?;
     line(&format!("ip -n {switch} link set br0 up")).await?;
     sysctl(&switch, &["net.ipv4.ip_forward=1"]).await?;
-    // Only what is routed through the switch is for its kube-proxy; what it passes between hosts is
-    // for theirs. Without the bridge filter there is nothing to switch off.
+    // The switch's kube-proxy must see only routed traffic; bridged traffic between hosts is for
+    // theirs. Fails harmlessly if the kernel has no bridge netfilter.
     let _ = sysctl(&switch, &["net.bridge.bridge-nf-call-iptables=0"]).await;
 
     let root = layout.root_link();
@@ -54,8 +54,8 @@ pub async fn make(layout: Layout) -> Result<()> {
     Ok(())
 }
 
-/// Only the address of the control plane, and the addresses of simulated pods: all of them lead back to
-/// this machine, and all vanish with one link.
+/// Creates the network of a control plane without hosts. Its address and those of the simulated
+/// pods are local to the test machine, and are all removed with one link.
 pub async fn make_alone(layout: Layout) -> Result<()> {
     let root = layout.root_link();
     line(&format!("ip link add {root} type bridge")).await?;
@@ -88,15 +88,15 @@ async fn make_host(layout: Layout, host: HostName) -> Result<()> {
     line(&format!("ip -n {name} link set eth0 up")).await?;
     routes(layout, host).await?;
     sysctl(&name, &["net.ipv4.ip_forward=1"]).await?;
-    // Without it the answer of a pod on the same host passes the bridge untranslated.
+    // Otherwise replies from a pod on the same host cross the bridge without NAT.
     let _ = sysctl(&name, &["net.bridge.bridge-nf-call-iptables=1"]).await;
     Ok(())
 }
 
-/// The routes of a host. They vanish when its cable is pulled, so they are laid again with it.
+/// Adds a host's routes. They are lost when its link goes down, so this runs whenever it comes up.
 async fn routes(layout: Layout, host: HostName) -> Result<()> {
     let name = layout.node_name(host);
-    // A connect to a Service address needs some route before kube-proxy can translate it.
+    // A connection to a Service IP needs a route before kube-proxy can translate it.
     let services = layout.service_subnet();
     line(&format!(
         "ip -n {name} route replace {services} via {}",
@@ -115,7 +115,7 @@ async fn sysctl(namespace: &str, settings: &[&str]) -> Result<()> {
     run("ip", &arguments).await.map(drop)
 }
 
-/// Pulls or plugs in the cable of a host, at the switch's end.
+/// Brings a host's link up or down, at the switch.
 pub async fn set_link(layout: Layout, host: HostName, up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
     let (switch, port) = (layout.switch(), layout.port(host));
@@ -126,8 +126,8 @@ pub async fn set_link(layout: Layout, host: HostName, up: bool) -> Result<()> {
     Ok(())
 }
 
-/// What a kernel forgets when it loses power, and a namespace does not: who had which address, the pods'
-/// network, how Services are translated. New pods would be looked for at the old ones' places.
+/// Clears the state that a real kernel loses with power but a namespace keeps: the neighbor cache,
+/// the pod bridge and the nftables rules. Stale entries would misroute traffic to new pods.
 pub async fn forget(layout: Layout, host: HostName) -> Result<()> {
     let name = layout.node_name(host);
     line(&format!("ip -n {name} neigh flush all")).await?;
@@ -139,7 +139,7 @@ pub async fn forget(layout: Layout, host: HostName) -> Result<()> {
     Ok(())
 }
 
-/// Removes what [`make`] made, also half of it.
+/// Removes what [`make`] created, even if it did not finish.
 pub async fn remove(layout: Layout) -> Result<()> {
     let present = line("ip netns list").await?;
     let names = HOSTS.map(|host| layout.node_name(host));
@@ -151,7 +151,7 @@ pub async fn remove(layout: Layout) -> Result<()> {
             line(&format!("ip netns delete {name}")).await?;
         }
     }
-    // The cable's other end takes this one along, but only once the kernel gets to it.
+    // Deleting the switch also removes this end of the veth pair, but only asynchronously.
     let root = layout.root_link();
     if std::path::Path::new("/sys/class/net").join(&root).exists() {
         let _ = line(&format!("ip link delete {root}")).await;

@@ -1,6 +1,7 @@
-//! Remembers which process was started, across runs of the harness. A process is known by its id and by
-//! when it started, so another that was given the same id is not taken for it. Never guesses from names
-//! or cgroups: while a process becomes another program it has neither for a moment.
+//! PID files, which track processes across runs of the harness.
+//!
+//! A process is identified by its PID and start time, so a reused PID is not mistaken for it. Names
+//! and cgroups are not used, because neither is reliable while a process is in `exec`.
 
 use std::path::PathBuf;
 
@@ -8,21 +9,21 @@ use procfs::process::{Process, Stat};
 
 use crate::error::{Error, Result};
 
-/// A file that names a process.
+/// The path of a PID file.
 pub struct PidFile(pub PathBuf);
 
 impl PidFile {
-    /// Names a process that was just started.
+    /// Records a process that was just started.
     pub fn write(&self, process: u32) -> Result<()> {
         let stat = i32::try_from(process).ok().and_then(stat);
         let Some(stat) = stat else {
-            return Err(Error::Wrong(format!("process {process} ended at once")));
+            return Err(Error::Wrong(format!("process {process} exited immediately")));
         };
         let text = format!("{process} {}", stat.starttime);
         std::fs::write(&self.0, text).map_err(Error::file("write", &self.0))
     }
 
-    /// The process, if it lives.
+    /// The PID, if the process is still running.
     pub fn living(&self) -> Option<i32> {
         let text = std::fs::read_to_string(&self.0).ok()?;
         let (process, started) = text.trim().split_once(' ')?;
@@ -52,20 +53,20 @@ mod tests {
             .arg("600")
             .stdin(Stdio::null())
             .spawn()
-            .expect("it starts");
-        file.write(child.id()).expect("it can be written");
+            .expect("sleep starts");
+        file.write(child.id()).expect("the PID file is writable");
         let process = i32::try_from(child.id()).expect("small");
         assert_eq!(file.living(), Some(process));
-        std::fs::write(&path, format!("{process} 1")).expect("it can be written");
-        assert_eq!(file.living(), None, "it started at another time");
-        file.write(child.id()).expect("it can be written");
-        child.kill().expect("it can be killed");
-        child.wait().expect("it ends");
+        std::fs::write(&path, format!("{process} 1")).expect("the PID file is writable");
+        assert_eq!(file.living(), None, "the start time differs");
+        file.write(child.id()).expect("the PID file is writable");
+        child.kill().expect("sleep can be killed");
+        child.wait().expect("sleep exits");
         assert_eq!(file.living(), None);
         assert!(
             file.write(child.id()).is_err(),
-            "nothing can be said of one that ended"
+            "an exited process cannot be recorded"
         );
-        std::fs::remove_file(path).expect("it was written");
+        std::fs::remove_file(path).expect("the PID file exists");
     }
 }

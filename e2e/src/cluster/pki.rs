@@ -1,5 +1,5 @@
-//! Certificates, keys and kubeconfigs of one local cluster. They live as long as the cluster and are
-//! never used for anything else.
+//! Generates the certificates, keys and kubeconfigs of a local cluster. They are discarded with the
+//! cluster.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -15,12 +15,12 @@ use serde_json::json;
 use super::layout::{HOSTS, Layout};
 use crate::error::{Error, Result};
 
-/// One certificate authority.
+/// A certificate authority.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate says about its holder.
+/// The subject and SANs of a certificate.
 struct Holder<'a> {
     file: &'a str,
     name: &'a str,
@@ -28,7 +28,7 @@ struct Holder<'a> {
     addresses: Vec<String>,
 }
 
-/// Makes everything the programs of the cluster need to trust each other.
+/// Generates all credentials of the cluster.
 pub fn make(layout: Layout) -> Result<()> {
     let folder = layout.pki();
     std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
@@ -171,7 +171,7 @@ impl Authority {
     }
 }
 
-/// Writes the kubeconfig of the holder of `<file>.crt`, complete in one file.
+/// Writes a self-contained kubeconfig for the certificate `<file>.crt`.
 fn kubeconfig(layout: Layout, file: &str) -> Result<()> {
     let folder = layout.pki();
     let data = |name: String| -> Result<String> {

@@ -1,5 +1,5 @@
-//! Starts the programs of the cluster so that they outlive the harness, each in a cgroup by which it
-//! is found and killed again, with its output in a file.
+//! Starts the cluster's daemons. Each outlives the harness, logs to a file, and runs in a cgroup
+//! through which it can be killed later.
 
 use std::ffi::OsStr;
 use std::fs::OpenOptions;
@@ -11,22 +11,22 @@ use tokio::process::Command;
 use super::cgroup;
 use crate::error::{Error, Result};
 
-/// Moves itself into the cgroups named before `--`, then becomes the program named after it.
+/// A script that joins the cgroups listed before `--`, then executes the command after it.
 const ENTER: &str =
     r#"while [ "$1" != -- ]; do echo $$ > "$1" || exit 1; shift; done; shift; exec "$@""#;
 
 /// A program that outlives the harness.
 pub struct Detached {
-    /// Where its output is added to.
+    /// The file that its output is appended to.
     pub log: PathBuf,
     /// The cgroup it starts in.
     pub cgroup: String,
 }
 
 impl Detached {
-    /// Starts it and returns its process id.
+    /// Starts the program and returns its PID.
     pub fn start<A: AsRef<OsStr>>(&self, program: &Path, arguments: &[A]) -> Result<u32> {
-        let folder = self.log.parent().expect("a log lies in a folder");
+        let folder = self.log.parent().expect("a log file has a parent directory");
         std::fs::create_dir_all(folder).map_err(Error::file("make", folder))?;
         let log = OpenOptions::new()
             .create(true)
@@ -51,7 +51,7 @@ impl Detached {
             })?;
         child.id().ok_or_else(|| {
             Error::Wrong(format!(
-                "{} ended at once: see {}",
+                "{} exited immediately: see {}",
                 program.display(),
                 self.log.display()
             ))

@@ -1,6 +1,5 @@
-//! The wall clock of one process jumps. All hosts share one kernel, and so one clock: what jumps is what
-//! the process is told. A program asks the kernel's own code in its memory (the vDSO) for the time; there
-//! the answer is changed. Everything else of the machine keeps its time.
+//! Shifts the wall clock of a single process. All hosts share one kernel clock, so this patches
+//! `clock_gettime` in the process's vDSO instead.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -15,9 +14,9 @@ use super::{Fault, container_processes};
 use crate::cluster::{Cluster, cgroup};
 use crate::error::{Error, Result};
 
-/// What a program calls to be told the time.
+/// The vDSO symbol to patch.
 const CLOCK_FUNCTION: &str = "__vdso_clock_gettime";
-/// The time since boot and other clocks keep their time: only clock 0 is the wall clock.
+/// The replacement code up to the offset. It shifts only clock 0 (`CLOCK_REALTIME`).
 ///
 /// ```text
 /// mov eax, 228 (clock_gettime) ; syscall ; test edi, edi ; jne end
@@ -29,7 +28,7 @@ const BEFORE_SECONDS: [u8; 14] = [
 /// `ret`.
 const AFTER_SECONDS: u8 = 0xc3;
 
-/// Puts the wall clock of a container's processes that many seconds ahead (or back).
+/// Shifts the wall clock of a container's processes by `seconds`, which may be negative.
 pub fn jump_clock(cluster: &Cluster, pod: &Pod, container: &str, seconds: i32) -> Result<Fault> {
     let mut code = BEFORE_SECONDS.to_vec();
     code.extend(seconds.to_le_bytes());
@@ -51,7 +50,7 @@ pub fn jump_clock(cluster: &Cluster, pod: &Pod, container: &str, seconds: i32) -
     }
     Ok(Fault::new(move || {
         for (process, at, before) in undo {
-            // The process may be gone, and its memory with it.
+            // The process may have exited.
             if let Ok(memory) = memory_of(process) {
                 let _ = replace(process, &memory, at, &before);
             }
@@ -65,7 +64,7 @@ fn memory_of(process: i32) -> Result<File> {
     opened.map_err(Error::file("open", path))
 }
 
-/// The process is stopped meanwhile, so that nobody runs half of the old code and half of the new.
+/// Overwrites code while the process is stopped, so that no thread runs a half-written function.
 fn replace(process: i32, memory: &File, at: u64, code: &[u8]) -> Result<()> {
     cgroup::signal(process, Signal::STOP);
     let written = memory.write_all_at(code, at);
@@ -73,7 +72,7 @@ fn replace(process: i32, memory: &File, at: u64, code: &[u8]) -> Result<()> {
     written.map_err(Error::file("write", format!("/proc/{process}/mem")))
 }
 
-/// Where the kernel's code begins in a process; one that ended has none.
+/// The address of a process's vDSO, or `None` if the process has exited.
 fn vdso_of(process: i32) -> Result<Option<u64>> {
     Ok(vdso_range(&format!("/proc/{process}/maps"))?.map(|(begin, _)| begin))
 }
@@ -88,7 +87,7 @@ fn vdso_range(path: &str) -> Result<Option<(u64, u64)>> {
     }))
 }
 
-/// The kernel gives every process the same code: ours says where the function is.
+/// The offset of the function in the vDSO. It is the same in every process, so this reads our own.
 fn function_offset() -> Result<u64> {
     let (begin, end) = vdso_range("/proc/self/maps")?
         .ok_or_else(|| Error::Machine("a kernel with a vDSO".to_owned()))?;

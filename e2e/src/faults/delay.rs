@@ -1,5 +1,5 @@
-//! Packets that come later, each by a time of its own, in the order in which they came. The kernel of a
-//! test machine often lacks netem; this does the same with a queue to a thread of the harness.
+//! Delays packets by random amounts without reordering them. Test machines often lack netem, so a
+//! harness thread holds the packets back through NFQUEUE.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,26 +19,26 @@ use crate::command::run;
 use crate::error::{Error, Result};
 use crate::limits::COMMAND_TIMEOUT;
 
-/// The number of the queue, in the network namespace of the host.
+/// The NFQUEUE number in the host's network namespace.
 const QUEUE: u16 = 7;
-/// How many packets the kernel keeps at most before it drops some.
+/// The queue length at which the kernel starts dropping packets.
 const QUEUE_PACKETS: u32 = 65_536;
-/// How much of each packet is handed over: nothing of it is looked at.
+/// The bytes of each packet copied to user space. The content is never read.
 const COPIED_BYTES: u16 = 64;
-/// How often the thread looks for packets: the delay is longer by at most this. The queue's library
-/// cannot wait for packets and for their time at once.
+/// The queue's poll interval, which adds at most this much delay. The `nfq` crate cannot wait for a
+/// packet with a timeout.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// How late packets come: each by something between the two.
+/// The range from which each packet's delay is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
-    /// At least.
+    /// The minimum delay.
     pub least: Duration,
-    /// At most.
+    /// The maximum delay.
     pub most: Duration,
 }
 
-/// Delays every packet that comes in by a host's cable.
+/// Delays every packet that a host receives on its link.
 pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> Result<Fault> {
     let namespace = cluster.layout.node_name(name);
     let (end, ended) = mpsc::channel();
@@ -68,7 +68,7 @@ pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> R
     };
     let (add, remove) = (rule("-A"), rule("-D"));
     let mut fault = Fault::new(move || {
-        // First no more packets, then those that wait.
+        // Stop queueing new packets before releasing the queued ones.
         let _ = std::process::Command::new(&remove[0])
             .args(&remove[1..])
             .output();
@@ -84,7 +84,7 @@ pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> R
     Ok(fault)
 }
 
-/// Starts the thread and waits until its queue is there.
+/// Starts the thread and waits until its queue is bound.
 fn start(namespace: &str, delay: Delay, ended: Receiver<()>) -> Result<JoinHandle<()>> {
     let path = format!("/run/netns/{namespace}");
     let place = File::open(&path).map_err(Error::file("open", &path))?;
@@ -97,13 +97,13 @@ fn start(namespace: &str, delay: Delay, ended: Receiver<()>) -> Result<JoinHandl
         Err(error) => drop(tell.send(Err(error))),
     });
     told.recv_timeout(COMMAND_TIMEOUT)
-        .map_err(|_| Error::Wrong("the thread that delays packets does not start".to_owned()))?
-        .map_err(Error::file("queue the packets of", path))?;
+        .map_err(|_| Error::Wrong("the packet delay thread did not start".to_owned()))?
+        .map_err(Error::file("open NFQUEUE in", path))?;
     Ok(thread)
 }
 
 fn open(place: &File) -> std::io::Result<Queue> {
-    // Of this thread only, which ends with the fault.
+    // Moves only this thread, which exits when the fault is reverted.
     move_into_link_name_space(place.as_fd(), Some(LinkNameSpaceType::Network))?;
     let mut queue = Queue::open()?;
     queue.bind(QUEUE)?;
@@ -114,7 +114,7 @@ fn open(place: &File) -> std::io::Result<Queue> {
     Ok(queue)
 }
 
-/// Serves until the other end of `ended` is dropped.
+/// Delays packets until the sender of `ended` is dropped.
 fn serve(mut queue: Queue, delay: Delay, ended: &Receiver<()>) {
     let mut waiting: VecDeque<(Instant, Message)> = VecDeque::new();
     let mut last = Instant::now();
@@ -128,7 +128,7 @@ fn serve(mut queue: Queue, delay: Delay, ended: &Receiver<()>) {
         let now = Instant::now();
         while let Some((_, mut message)) = waiting.pop_front_if(|(due, _)| ending || *due <= now) {
             message.set_verdict(Verdict::Accept);
-            // Refused when the host is gone, and the packet with it.
+            // Fails if the host is down, in which case the packet is gone too.
             let _ = queue.verdict(message);
         }
         if ending {

@@ -1,4 +1,4 @@
-//! Disks that hang, are slow, are full, are lost, or are as they were a while ago.
+//! Disk faults: frozen, failing, slow, full, lost, corrupted and rolled-back volumes.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::cluster::layout::{HOSTS, Layout};
 use crate::command::{line, run};
 use crate::error::{Error, Result};
 
-/// Freezes the filesystem of a claim: writes and syncs hang and their processes cannot be killed.
+/// Freezes a PVC's file system. Writes and syncs block, and the blocked processes cannot be killed.
 pub async fn freeze(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<Fault> {
     let host = host_of(cluster, pod)?;
     let path = volume_path(host, claim)?.to_string_lossy().into_owned();
@@ -27,18 +27,18 @@ pub async fn freeze(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim)
     ))
 }
 
-/// Lets every write and sync on a claim's volume fail, until its host has been switched off and on.
+/// Makes every write and sync on a PVC's volume fail until its host is power-cycled.
 pub async fn fail_disk(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<()> {
     let host = host_of(cluster, pod)?;
     let (init, path) = (powered(host)?, volume_path(host, claim)?);
-    // What ext4 does by itself when its device reports errors (ext4(5), `abort`).
+    // ext4 does the same by itself on device errors (`abort` in ext4(5)).
     let abort = format!("mount -o remount,abort {}", path.display());
     line(&format!("nsenter -t {init} -m -p {abort}"))
         .await
         .map(drop)
 }
 
-/// Slows the direct and synchronous writes of a container to its volume.
+/// Throttles a container's direct and synchronous writes to its volume.
 pub fn throttle(
     cluster: &Cluster,
     (pod, container): (&Pod, &str),
@@ -49,7 +49,7 @@ pub fn throttle(
     let id = container_id(pod, container)?;
     let seen = seen_from_here(host, claim)?;
     let device = std::fs::metadata(&seen)
-        .map_err(Error::file("look at", &seen))?
+        .map_err(Error::file("stat", &seen))?
         .dev();
     let device = format!(
         "{}:{}",
@@ -57,7 +57,7 @@ pub fn throttle(
         rustix::fs::minor(device)
     );
     let folder = cgroup::of_container(&host.node(), "blkio", &id)
-        .ok_or_else(|| Error::Wrong(format!("{} has no cgroup for its disk", pod.name_any())))?;
+        .ok_or_else(|| Error::Wrong(format!("{} has no blkio cgroup", pod.name_any())))?;
     let (file, on, off) = if cgroup::is_unified() {
         (
             "io.max",
@@ -80,17 +80,17 @@ pub fn throttle(
     }))
 }
 
-/// The file that takes the room away; below the mount point, so it vanishes with the volume.
+/// The file that consumes the free space. It is on the volume, so it is removed with it.
 const FILLER: &str = "filler";
 
-/// A piece of room that nobody can use any more, in bytes: a block.
+/// The smallest allocation to attempt: one block.
 const LEAST_PIECE_BYTES: u64 = 4096;
 
-/// Takes all the room of a claim's volume, while its node goes on writing and takes of it too.
+/// Allocates all free space on a PVC's volume, while its node keeps writing.
 pub fn fill(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<Fault> {
     let folder = seen_from_here(host_of(cluster, pod)?, claim)?;
     let room = rustix::fs::statvfs(&folder)
-        .map_err(|error| Error::file("look at", &folder)(error.into()))?;
+        .map_err(|error| Error::file("stat", &folder)(error.into()))?;
     let path = folder.join(FILLER);
     let filler = std::fs::File::create(&path).map_err(Error::file("make", &path))?;
     let (mut taken, mut piece) = (0, room.f_bavail * room.f_frsize);
@@ -103,19 +103,19 @@ pub fn fill(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Resu
         }
     }
     Ok(Fault::new(move || {
-        // The host may have lost its power, or the volume may be gone.
+        // The host may be powered off, or the volume may be gone.
         let _ = std::fs::remove_file(path);
     }))
 }
 
-/// A volume as it was at one moment.
+/// A point-in-time copy of a volume.
 pub struct Copied {
     host: Host,
     image: PathBuf,
     copy: PathBuf,
 }
 
-/// Copies the volume of a claim aside, as a snapshot of the storage would.
+/// Copies a PVC's volume, like a storage snapshot.
 pub async fn copy_volume(
     cluster: &Cluster,
     pod: &Pod,
@@ -137,14 +137,14 @@ fn copy_words(from: &Path, to: &Path) -> [String; 3] {
 }
 
 impl Copied {
-    /// Puts the copy in the volume's place. The host is without power meanwhile.
+    /// Rolls the volume back to the copy. Power-cycles the host.
     pub async fn put_back(self) -> Result<()> {
         self.host.power_off().await?;
-        std::fs::rename(&self.copy, &self.image).map_err(Error::file("put back", &self.image))?;
+        std::fs::rename(&self.copy, &self.image).map_err(Error::file("roll back", &self.image))?;
         self.host.power_on().await
     }
 
-    /// Gives another node the copy for its volume. That node's host is without power meanwhile.
+    /// Replaces another node's volume with the copy. Power-cycles that node's host.
     pub async fn put_into(
         self,
         cluster: &Cluster,
@@ -159,7 +159,7 @@ impl Copied {
     }
 }
 
-/// Makes the volume of a claim as empty as a new one. The host is without power meanwhile.
+/// Reformats a PVC's volume. Power-cycles the host.
 pub async fn lose_volume(
     cluster: &Cluster,
     pod: &Pod,
@@ -173,8 +173,8 @@ pub async fn lose_volume(
     host.power_on().await
 }
 
-/// Does what a storage driver does for a claim that asks for more, one that can enlarge only what is not mounted. The
-/// host is without power meanwhile.
+/// Expands a PVC's volume like a storage driver that supports only offline expansion. Power-cycles
+/// the host.
 pub async fn grow_volume(
     cluster: &Cluster,
     pod: &Pod,
@@ -206,7 +206,7 @@ pub async fn grow_volume(
     cluster.api.kubectl(&words).await.map(drop)
 }
 
-/// Removes everything on the volume of a claim, under the process that uses it.
+/// Deletes all files on a PVC's volume while its node is running.
 pub async fn remove_files(
     cluster: &Cluster,
     pod: &Pod,
@@ -218,8 +218,8 @@ pub async fn remove_files(
         .map(drop)
 }
 
-/// Removes a volume behind Kubernetes' back, as when its host is set up anew under its old name. The host is without
-/// power meanwhile.
+/// Deletes a volume without Kubernetes' knowledge, as when a host is reinstalled under the same
+/// name. Power-cycles the host.
 pub async fn forget_volume(
     cluster: &Cluster,
     pod: &Pod,
@@ -234,12 +234,12 @@ pub async fn forget_volume(
     host.power_on().await
 }
 
-/// A part of what a node keeps on its volume (docs/disk-format.md).
+/// A file on a node's volume that can be corrupted.
 #[derive(Clone, Copy, Debug)]
 pub enum Part {
     /// The oldest segment of the commit log.
     Log,
-    /// A file of the engine that says which of its other files count.
+    /// The storage engine's file that points to its current set of data files.
     State,
 }
 
@@ -252,7 +252,7 @@ impl Part {
     }
 }
 
-/// Turns bits around in a part of what a node holds. The host is without power meanwhile.
+/// Flips bits in a file on a node's volume. Power-cycles the host.
 pub async fn flip_bits(
     cluster: &Cluster,
     pod: &Pod,
@@ -273,7 +273,7 @@ pub async fn flip_bits(
     host.power_on().await
 }
 
-/// Every file on the volume of a claim, in the order of their paths.
+/// All files on a PVC's volume, sorted by path.
 pub fn files_on(
     cluster: &Cluster,
     pod: &Pod,
@@ -303,10 +303,10 @@ fn flip_in(volume: &Path, part: Part) -> Result<()> {
     let files = files_below(volume)?;
     let file = files.iter().find(|file| part.has(file));
     let file =
-        file.ok_or_else(|| Error::Wrong(format!("no {part:?} below {}", volume.display())))?;
+        file.ok_or_else(|| Error::Wrong(format!("no {part:?} file under {}", volume.display())))?;
     let mut bytes = std::fs::read(file).map_err(Error::file("read", file))?;
     let from = match part {
-        // In the middle of what is used: a segment is filled with zeros ahead.
+        // The middle of the used part: segments are preallocated with zeros.
         Part::Log => bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2,
         Part::State => 0,
     };
@@ -316,18 +316,17 @@ fn flip_in(volume: &Path, part: Part) -> Result<()> {
     std::fs::write(file, bytes).map_err(Error::file("write", file))
 }
 
-/// How many bytes in a row are damaged.
+/// The number of consecutive bytes to corrupt.
 const FLIPPED_BYTES: usize = 16;
 
-/// The folder of a claim's volume, by the way the machine sees it.
+/// The path of a PVC's volume from the test machine's mount namespace.
 fn seen_from_here(host: Host, claim: &PersistentVolumeClaim) -> Result<PathBuf> {
     let inside = volume_path(host, claim)?;
     let inside = inside.strip_prefix("/").unwrap_or(&inside);
     Ok(PathBuf::from(format!("/proc/{}/root", powered(host)?)).join(inside))
 }
 
-/// Thaws every volume of every host that has power. A frozen one would keep its processes, and so
-/// the host, from ending.
+/// Thaws the volumes of all running hosts. Processes blocked on a frozen volume cannot be killed.
 pub async fn thaw_all(layout: Layout) -> Result<()> {
     for name in HOSTS {
         thaw(Host { layout, name }).await?;
@@ -335,7 +334,7 @@ pub async fn thaw_all(layout: Layout) -> Result<()> {
     Ok(())
 }
 
-/// Thaws every volume of one host.
+/// Thaws all of the host's volumes.
 pub async fn thaw(host: Host) -> Result<()> {
     let Some(init) = host.init() else {
         return Ok(());
@@ -349,7 +348,7 @@ pub async fn thaw(host: Host) -> Result<()> {
         if path.is_dir() {
             let init = init.to_string();
             let path = path.to_string_lossy();
-            // Refused for what is not frozen, which is what is wanted.
+            // Fails harmlessly if the volume is not frozen.
             let _ = run(
                 "nsenter",
                 &["-t", &init, "-m", "fsfreeze", "--unfreeze", &path],

@@ -1,7 +1,7 @@
-//! Faults on purpose: processes killed, stopped or starved, power and cables cut, packets dropped or
-//! delayed, disks frozen, slowed, filled or rolled back, clocks that jump, a store put back. Each is undone by its guard, also when a test fails; [`heal`] undoes them all.
+//! Fault injection for processes, hosts, the network, disks, clocks and the API server. Faults are
+//! injected from outside, without cooperation from the programs under test.
 //!
-//! Faults act from the machine's side. The programs under test are never asked to cooperate.
+//! Dropping a fault's guard reverts it, even when a test fails. [`heal`] reverts whatever remains.
 
 mod clock;
 mod delay;
@@ -36,8 +36,8 @@ pub use self::packets::{
 pub use self::store::{StoreBackup, back_up_store};
 pub use self::webhook::delay_api_writes;
 
-/// A fault that lasts until it is undone; dropping it undoes it as well.
-#[must_use = "dropping a fault undoes it at once"]
+/// The guard of an injected fault. Dropping it reverts the fault.
+#[must_use = "dropping the guard reverts the fault immediately"]
 pub struct Fault {
     undo: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -49,17 +49,17 @@ impl Fault {
         }
     }
 
-    /// Undone by a command.
+    /// A guard that runs a command to revert the fault.
     fn by_command(words: Vec<String>) -> Self {
         Self::new(move || {
-            // What it would undo may be gone with the host: then there is nothing left to do.
+            // The command fails if the host is gone, and then there is nothing to revert.
             let _ = std::process::Command::new(&words[0])
                 .args(&words[1..])
                 .output();
         })
     }
 
-    /// Ends the fault.
+    /// Reverts the fault.
     pub fn undo(self) {
         drop(self);
     }
@@ -73,7 +73,7 @@ impl Drop for Fault {
     }
 }
 
-/// The running processes of a container, as the machine numbers them.
+/// The PIDs of a container, in the test machine's PID namespace.
 pub fn container_processes(cluster: &Cluster, pod: &Pod, container: &str) -> Result<Vec<i32>> {
     let host = host_of(cluster, pod)?;
     let id = container_id(pod, container)?;
@@ -87,7 +87,7 @@ pub fn container_processes(cluster: &Cluster, pod: &Pod, container: &str) -> Res
     Ok(processes)
 }
 
-/// Kills a container's processes by SIGKILL, as the kernel does when memory runs out.
+/// Kills a container's processes with SIGKILL, like the OOM killer.
 pub fn kill_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<()> {
     let processes = container_processes(cluster, pod, container)?;
     for process in processes {
@@ -96,17 +96,17 @@ pub fn kill_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<(
     Ok(())
 }
 
-/// Stops a container's processes by SIGSTOP until the fault is undone.
+/// Stops a container's processes with SIGSTOP.
 pub fn stop_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<Fault> {
     container_processes(cluster, pod, container).map(stop)
 }
 
-/// Stops every process of a host until the fault is undone. Its clocks, which are the machine's, go on.
+/// Stops every process of a host with SIGSTOP. Its clocks keep running.
 pub fn stop_host(host: Host) -> Fault {
     stop(cgroup::processes(&host.node()))
 }
 
-/// Stops the kubelet of a host until the fault is undone. Its containers go on, and nobody hears of their end.
+/// Stops a host's kubelet with SIGSTOP. Containers keep running, but their exits are not reported.
 pub fn stop_kubelet(host: Host) -> Result<Fault> {
     let mut processes = cgroup::processes(&host.node());
     processes.retain(|process| {
@@ -130,12 +130,12 @@ fn stop(processes: Vec<i32>) -> Fault {
     })
 }
 
-/// Gives a container's pod that many thousandths of one processor until the fault is undone.
+/// Limits a container's CPU to `thousandths`.
 pub fn starve(cluster: &Cluster, pod: &Pod, container: &str, thousandths: u64) -> Result<Fault> {
     let host = host_of(cluster, pod)?;
     let id = container_id(pod, container)?;
     let folder = cgroup::of_container(&host.node(), "cpu", &id)
-        .ok_or_else(|| Error::Wrong(format!("{} has no cgroup for processors", pod.name_any())))?;
+        .ok_or_else(|| Error::Wrong(format!("{} has no cpu cgroup", pod.name_any())))?;
     let quota_us = thousandths * STARVE_PERIOD_US / 1000;
     let (file, on, off) = if cgroup::is_unified() {
         let on = format!("{quota_us} {STARVE_PERIOD_US}");
@@ -158,11 +158,11 @@ pub fn starve(cluster: &Cluster, pod: &Pod, container: &str, thousandths: u64) -
     }))
 }
 
-/// The kernel's own period of a quota, in microseconds.
+/// The kernel's default CFS period, in microseconds.
 const STARVE_PERIOD_US: u64 = 100_000;
 
-/// Undoes every fault that may be left: power, cables, packet filters, frozen disks, stopped
-/// processes, the programs of the control plane, and cordons.
+/// Reverts every remaining fault: powered-off hosts, downed links, packet filters, frozen volumes,
+/// stopped processes, dead control plane programs, and cordons.
 pub async fn heal(cluster: &Cluster) -> Result<()> {
     let layout = cluster.layout;
     thaw_all(layout).await?;
@@ -183,22 +183,22 @@ pub async fn heal(cluster: &Cluster) -> Result<()> {
     cluster.start_program(Program::ApiServer).await?;
     let nodes = HOSTS.map(|name| layout.node_name(name));
     let words = ["uncordon", &nodes[0], &nodes[1], &nodes[2]];
-    // One whose object was deleted registers anew.
-    until("every host to be known", NODE_READY_TIMEOUT, async || {
+    // Retry, because a host whose Node was deleted has to register again.
+    until("every host to register", NODE_READY_TIMEOUT, async || {
         let uncordoned = cluster.api.kubectl(&words).await;
         uncordoned.map(drop).map_err(|error| error.to_string())
     })
     .await
 }
 
-/// The host a pod runs on.
+/// The host that a pod runs on.
 pub fn host_of(cluster: &Cluster, pod: &Pod) -> Result<Host> {
     let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
     let node = node.ok_or_else(|| Error::Wrong(format!("{} has no host", pod.name_any())))?;
     cluster.host_of_node(node)
 }
 
-/// The address of a pod.
+/// The IP of a pod.
 pub fn pod_address(pod: &Pod) -> Result<&str> {
     let address = pod
         .status
@@ -227,5 +227,5 @@ fn container_id(pod: &Pod, container: &str) -> Result<String> {
 
 fn powered(host: Host) -> Result<i32> {
     host.init()
-        .ok_or_else(|| Error::Wrong(format!("{} has no power", host.node())))
+        .ok_or_else(|| Error::Wrong(format!("{} is powered off", host.node())))
 }

@@ -1,4 +1,4 @@
-//! Cables pulled and packets dropped: between hosts, between pods, in one direction or both.
+//! Network faults: partitions between hosts or pods, in one or both directions, and packet loss.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,9 +13,9 @@ use crate::command::{line, run};
 use crate::error::{Error, Result};
 use crate::product::CLIENT_PORT;
 
-/// The name before the number of every packet filter table that a fault makes.
+/// The name prefix of the nftables tables that faults create.
 const TABLE: &str = "fault";
-/// Before connection tracking and address translation, so that nothing gets past.
+/// Runs before connection tracking and NAT, so that no packet bypasses the filter.
 const HOOK_PRIORITY: &str = "-400";
 
 static NEXT_TABLE: AtomicU32 = AtomicU32::new(1);
@@ -30,16 +30,16 @@ pub async fn unplug(cluster: &Cluster, name: HostName) -> Result<Fault> {
     ))
 }
 
-/// Which packets a host drops.
+/// A direction of traffic on a host's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// What comes in by the cable.
+    /// Packets to the host.
     Incoming,
-    /// What would go out by the cable.
+    /// Packets from the host.
     Outgoing,
 }
 
-/// Makes a host deaf or mute: one direction of its cable is dead.
+/// Drops all packets on a host's link in one direction.
 pub async fn one_way(cluster: &Cluster, name: HostName, direction: Direction) -> Result<Fault> {
     let (hook, rule) = match direction {
         Direction::Incoming => ("prerouting", "iifname eth0 drop"),
@@ -60,7 +60,7 @@ pub async fn part_hosts(cluster: &Cluster, name: HostName, from: HostName) -> Re
     drop_packets(cluster, name, "prerouting", &rules).await
 }
 
-/// Drops what one pod sends to another, at the receiver's host; the other way stays open.
+/// Drops packets from one pod to another, at the receiver's host. The reverse direction stays open.
 pub async fn part_pods(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<Fault> {
     let host = host_of(cluster, to)?;
     let rule = format!(
@@ -71,7 +71,7 @@ pub async fn part_pods(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<Fault>
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 
-/// Drops everything between two pods, in both directions. Others reach both.
+/// Partitions two pods from each other in both directions. Both stay reachable for other pods.
 pub async fn part_pods_both(cluster: &Cluster, one: &Pod, other: &Pod) -> Result<[Fault; 2]> {
     Ok([
         part_pods(cluster, one, other).await?,
@@ -79,7 +79,7 @@ pub async fn part_pods_both(cluster: &Cluster, one: &Pod, other: &Pod) -> Result
     ])
 }
 
-/// Drops everything between one pod and each of some others.
+/// Partitions one pod from each of `others`.
 pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec<Fault>> {
     let mut cuts = Vec::new();
     for other in others {
@@ -88,14 +88,14 @@ pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec
     Ok(cuts)
 }
 
-/// Drops what comes by its host's cable for a node's client port.
+/// Drops packets from other hosts to a node's client port.
 pub async fn part_clients(cluster: &Cluster, node: &Pod) -> Result<Fault> {
     let (host, address) = (host_of(cluster, node)?, pod_address(node)?);
     let rule = format!("iifname eth0 ip daddr {address} tcp dport {CLIENT_PORT} drop");
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 
-/// Loses one packet in `each` of all that come in by a host's cable.
+/// Drops one in `each` of the packets that a host receives on its link.
 pub async fn lose_packets(cluster: &Cluster, name: HostName, each: u32) -> Result<Fault> {
     let rule = format!("iifname eth0 numgen random mod {each} 0 drop");
     drop_packets(cluster, name, "prerouting", &[rule]).await
@@ -119,12 +119,12 @@ async fn drop_packets(
     ))
 }
 
-/// Has a host give this address to its next new pod. It must be free by then.
+/// Makes a host assign `address` to its next pod. The address must be free by then.
 pub fn next_address(host: Host, address: &str) -> Result<()> {
-    let wrong = || Error::Wrong(format!("{address} is no address of a pod"));
+    let wrong = || Error::Wrong(format!("{address} is not a pod IP"));
     let wanted: Ipv4Addr = address.parse().map_err(|_| wrong())?;
     let before = Ipv4Addr::from(u32::from(wanted).checked_sub(1).ok_or_else(wrong)?);
-    // Where the network plugin of the host remembers which address it gave last.
+    // The host-local IPAM plugin records the last assigned address here.
     let file = format!(
         "/proc/{}/root/run/cni-ipam/pods/last_reserved_ip.0",
         powered(host)?
@@ -132,7 +132,7 @@ pub fn next_address(host: Host, address: &str) -> Result<()> {
     std::fs::write(&file, before.to_string()).map_err(Error::file("write", file))
 }
 
-/// Removes every table that a fault made.
+/// Deletes every nftables table that a fault created.
 pub(super) async fn remove_tables(namespace: &str) -> Result<()> {
     let listed = line(&format!("ip netns exec {namespace} nft list tables inet")).await?;
     for table in listed

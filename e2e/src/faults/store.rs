@@ -1,4 +1,4 @@
-//! The store of the Kubernetes API, put back to what it was a while ago, as after a disaster.
+//! Backs up and restores the etcd of the Kubernetes API, as in disaster recovery.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,12 @@ use crate::cluster::control_plane::Program;
 use crate::command::run;
 use crate::error::Result;
 
-/// The API's store as it was at one moment.
+/// A backup of the API server's etcd.
 pub struct StoreBackup {
     copy: PathBuf,
 }
 
-/// Copies the store aside. The API server has no store for a moment, and waits.
+/// Backs up the API server's etcd. It is stopped briefly, during which API requests wait.
 pub async fn back_up_store(cluster: &Cluster) -> Result<StoreBackup> {
     let layout = cluster.layout;
     let data = layout.control().join("etcd");
@@ -29,7 +29,7 @@ pub async fn back_up_store(cluster: &Cluster) -> Result<StoreBackup> {
 }
 
 impl StoreBackup {
-    /// Puts the store back, with a new start of everything that keeps what it read in memory.
+    /// Restores the backup, and restarts the control plane so that no cached state survives.
     pub async fn restore(self, cluster: &Cluster) -> Result<()> {
         let layout = cluster.layout;
         for program in [

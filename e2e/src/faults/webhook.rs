@@ -1,4 +1,5 @@
-//! An API server whose writes are slow, for the usual reason: a webhook that does not answer. Never refuses a write.
+//! Slows down API writes the way it usually happens in practice: with an unresponsive admission
+//! webhook. No write is rejected.
 
 use std::net::TcpListener;
 
@@ -10,14 +11,14 @@ use crate::error::{Error, Result};
 
 const NAME: &str = "silent.standby.dev";
 
-/// Keeps every write in these namespaces waiting for so many seconds, until the fault is undone.
+/// Delays every write in `namespaces` by `seconds`.
 pub async fn delay_api_writes(
     cluster: &Cluster,
     namespaces: &[&str],
     seconds: u8,
 ) -> Result<Fault> {
     let no_port = |error| Error::Wrong(format!("no port for a webhook: {error}"));
-    // Nobody ever accepts.
+    // Connections to this listener are never accepted.
     let listener = TcpListener::bind("127.0.0.1:0").map_err(no_port)?;
     let address = listener.local_addr().map_err(no_port)?;
     let webhook = json!({

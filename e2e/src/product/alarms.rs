@@ -1,4 +1,4 @@
-//! What the operator tells beside the status: Events and metrics. Changes nothing.
+//! Waits for the operator's Events and metrics.
 
 use kube::ResourceExt;
 
@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::limits::FAILOVER_TIMEOUT;
 
 impl Product<'_> {
-    /// Waits for an Event with that reason.
+    /// Waits for an Event with the given reason.
     pub async fn tells(&self, reason: &str) -> Result<()> {
         let which = format!(
             "--field-selector=reason={reason},involvedObject.name={}",
@@ -26,7 +26,7 @@ impl Product<'_> {
         .await
     }
 
-    /// Waits until a series of the leading operator, named with its labels, is above zero.
+    /// Waits until a metric of the operator leader, given with its labels, is non-zero.
     pub async fn counts(&self, series: &str) -> Result<()> {
         until(series, FAILOVER_TIMEOUT, async || {
             let text = self.metrics().await.map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! The operators on the local Kubernetes: installed by the chart, scaled, moved, and which of them leads.
+//! Installs and scales the operator, and finds its pods and its leader.
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -17,7 +17,7 @@ use crate::limits::NODE_READY_TIMEOUT;
 use crate::parts::repository;
 use crate::progress::Progress;
 
-/// Builds and loads the images and installs the chart with that many operators.
+/// Builds and loads the images, and installs the chart with `operators` replicas.
 pub async fn install(
     cluster: &Cluster,
     operators: u8,
@@ -45,7 +45,7 @@ pub async fn install(
         arguments.extend(["--set", value]);
     }
     cluster.api.helm(&arguments).await?;
-    // The same tag may mean a new build: pods made before it must not go on.
+    // The tag may now refer to a new build, so restart existing pods.
     let name = operator_deployment(cluster).await?;
     let target = format!("deployment/{name}");
     let restart = ["-n", OPERATOR_NAMESPACE, "rollout", "restart", &target];
@@ -55,7 +55,7 @@ pub async fn install(
     Ok(())
 }
 
-/// Waits until no pod of an earlier template runs.
+/// Waits until a Deployment's rollout is complete.
 async fn rolled_out(cluster: &Cluster, target: &str) -> Result<()> {
     let limit = format!("--timeout={}s", NODE_READY_TIMEOUT.as_secs());
     let status = [
@@ -69,7 +69,7 @@ async fn rolled_out(cluster: &Cluster, target: &str) -> Result<()> {
     cluster.api.kubectl(&status).await.map(drop)
 }
 
-/// The Deployment of the operator.
+/// The name of the operator's Deployment.
 pub async fn operator_deployment(cluster: &Cluster) -> Result<String> {
     let found = ["-n", OPERATOR_NAMESPACE, "get", "deployments", "-o", "name"];
     let names = cluster.api.kubectl(&found).await?;
@@ -78,10 +78,10 @@ pub async fn operator_deployment(cluster: &Cluster) -> Result<String> {
         .next()
         .and_then(|line| line.rsplit('/').next());
     name.map(String::from)
-        .ok_or_else(|| Error::Wrong("the chart made no Deployment".to_owned()))
+        .ok_or_else(|| Error::Wrong("the chart created no Deployment".to_owned()))
 }
 
-/// Sets how many operators run, and waits until it is so.
+/// Scales the operator and waits until exactly `count` pods are ready.
 pub async fn scale_operator(cluster: &Cluster, count: u8) -> Result<()> {
     run_operators(cluster, count, &Value::Null).await
 }
@@ -117,15 +117,15 @@ async fn run_operators(cluster: &Cluster, count: u8, node_selector: &Value) -> R
     .await
 }
 
-/// Has one operator run, on that host, until the operators are scaled again: for faults that would
-/// take every other one along. By a selector, because a cordon would make it move primaries.
+/// Runs a single operator on `host` until the next [`scale_operator`], for faults that take down
+/// the other hosts. Uses a node selector, because a cordon would trigger switchovers.
 pub async fn one_operator_on(cluster: &Cluster, host: HostName) -> Result<()> {
     scale_operator(cluster, 0).await?;
     let host = cluster.layout.node_name(host);
     run_operators(cluster, 1, &json!({ "kubernetes.io/hostname": host })).await
 }
 
-/// The host on which the leading operator runs, by the Lease that it holds.
+/// The pod of the operator that holds the leader election Lease.
 pub async fn leading_operator(cluster: &Cluster) -> Result<Pod> {
     let leases: Api<k8s_openapi::api::coordination::v1::Lease> =
         cluster.api.objects(OPERATOR_NAMESPACE);

@@ -1,4 +1,4 @@
-//! Reads back what was written and judges the history by it. The judgement is pure.
+//! Reads back the written data and checks the history against it.
 
 use std::collections::BTreeMap;
 
@@ -12,48 +12,48 @@ use crate::command::until;
 use crate::error::Result;
 use crate::limits::{CHECK_TIMEOUT, READ_PAGE_KEYS};
 
-/// What the store holds for a key.
+/// The stored state of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
     /// The value.
     pub value: Vec<u8>,
-    /// The revision of its last change.
+    /// The mod revision.
     pub revision: i64,
-    /// How often it was changed since it was made.
+    /// The number of writes since the key was created.
     pub version: i64,
 }
 
-/// What came out.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {
     /// Writes that were acknowledged.
     pub acknowledged_writes: usize,
-    /// Writes whose outcome the writer never learnt.
+    /// Writes whose outcome the writer never learned.
     pub writes_in_doubt: usize,
-    /// Of those, the ones that are in the store.
+    /// In-doubt writes that are in the store.
     pub doubtful_writes_stored: usize,
-    /// Acknowledged writes that are gone or changed.
+    /// Acknowledged writes that are missing or changed.
     pub lost_writes: usize,
-    /// Writes in the store that the watch never showed.
+    /// Stored writes that the watch never delivered.
     pub watch_events_missed: usize,
-    /// Events that the watch showed more than once.
+    /// Events that the watch delivered more than once.
     pub watch_events_doubled: usize,
-    /// Events for what is not in the store: something was shown before it was safe.
+    /// Events for writes that are not in the store, and so were delivered before being committed.
     pub watch_events_untrue: usize,
-    /// Events that came after one with a higher revision.
+    /// Events delivered after one with a higher revision.
     pub watch_events_late: usize,
-    /// How often the watch was opened anew.
+    /// How many times the watch was reopened.
     pub watch_reopened: u64,
-    /// The first few of what is wrong, for a person.
+    /// Descriptions of the first few violations.
     pub examples: Vec<String>,
 }
 
-/// How many examples a verdict holds.
+/// The maximum number of violations described in a verdict.
 const EXAMPLES: usize = 10;
 
 impl Verdict {
-    /// Whether nothing at all is wrong.
+    /// Whether there are no violations.
     pub fn is_clean(&self) -> bool {
         self.lost_writes == 0
             && self.watch_events_missed == 0
@@ -69,9 +69,9 @@ impl Verdict {
     }
 }
 
-/// Reads every key below a prefix, linearizable, page by page, at one revision.
+/// Reads every key under a prefix with paginated linearizable reads at a single revision.
 pub async fn read_back(target: &Target, prefix: &str) -> Result<BTreeMap<String, Stored>> {
-    until("everything to be read back", CHECK_TIMEOUT, async || {
+    until("all keys to be read back", CHECK_TIMEOUT, async || {
         let mut client = target
             .quick_client()
             .await
@@ -83,7 +83,7 @@ pub async fn read_back(target: &Target, prefix: &str) -> Result<BTreeMap<String,
     .await
 }
 
-/// Reads every key below a prefix as one node has it, be it behind or not.
+/// Reads every key under a prefix with serializable reads, which may be stale.
 pub async fn read_back_locally(target: &Target, prefix: &str) -> Result<BTreeMap<String, Stored>> {
     let mut client = target.quick_client().await?;
     let options = GetOptions::new().with_serializable();
@@ -126,7 +126,7 @@ async fn pages(
     }
 }
 
-/// Judges a history by what the store holds in the end.
+/// Checks a history against the final contents of the store.
 pub fn compare(history: &History, stored: &BTreeMap<String, Stored>) -> Verdict {
     let mut verdict = Verdict {
         watch_reopened: history.watch_reopened,
@@ -168,7 +168,7 @@ fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: 
         if seen.revision < last {
             verdict.watch_events_late += 1;
             verdict.example(format!(
-                "{} at {} came after {last}",
+                "{} at {} was delivered after {last}",
                 seen.key, seen.revision
             ));
         }
@@ -179,7 +179,7 @@ fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: 
         {
             verdict.watch_events_untrue += 1;
             verdict.example(format!(
-                "{} was shown at {}, not stored",
+                "{} was delivered at {} but is not stored",
                 seen.key, seen.revision
             ));
         }
@@ -187,13 +187,13 @@ fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: 
     for (key, times) in &shown {
         if *times > 1 {
             verdict.watch_events_doubled += times - 1;
-            verdict.example(format!("{key} was shown {times} times"));
+            verdict.example(format!("{key} was delivered {times} times"));
         }
     }
     for (key, found) in stored {
         if !shown.contains_key(key.as_str()) {
             verdict.watch_events_missed += 1;
-            verdict.example(format!("{key} at {} was never shown", found.revision));
+            verdict.example(format!("{key} at {} was never delivered", found.revision));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The judge is judged: each kind of wrong is found, and nothing else.
+//! The checker must find each kind of violation, without false positives.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How writers, watch and checker connect. Every connection is a fresh one.
+//! Creates etcd clients. Each has its own connection.
 
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 use serde::{Deserialize, Serialize};
@@ -10,30 +10,30 @@ use crate::limits::{
     WATCH_KEEP_ALIVE_TIMEOUT,
 };
 
-/// Where a cluster is and how to prove who one is.
+/// The endpoints and credentials of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
-    /// URLs.
+    /// The client URLs.
     pub endpoints: Vec<String>,
-    /// Certificates, unless the connection is plain.
+    /// The TLS settings, or `None` for plain text.
     pub tls: Option<Tls>,
 }
 
-/// Certificates as PEM text.
+/// TLS credentials in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tls {
-    /// Of the authority that signed the server's certificate.
+    /// The CA certificate that verifies the server.
     pub authority: String,
-    /// Our own, when the server asks for one.
+    /// The client certificate; empty for none.
     pub certificate: String,
-    /// Its key.
+    /// The client's private key.
     pub key: String,
     /// The name in the server's certificate.
     pub server_name: String,
 }
 
 impl Target {
-    /// A plain connection to one URL.
+    /// A plain-text target with one URL.
     pub fn plain(url: &str) -> Self {
         Self {
             endpoints: vec![url.to_owned()],
@@ -41,13 +41,13 @@ impl Target {
         }
     }
 
-    /// A client of our own, not connected yet.
+    /// Creates a client, which connects lazily.
     pub async fn client(&self, options: ConnectOptions) -> Result<Client> {
         self.client_with(options.with_connect_timeout(CONNECT_TIMEOUT))
             .await
     }
 
-    /// A client that waits for seconds, for its connection too.
+    /// Creates a client with a connect timeout of several seconds and no request timeout.
     pub async fn patient_client(&self) -> Result<Client> {
         self.client_with(ConnectOptions::new().with_connect_timeout(PATIENT_PUT_TIMEOUT))
             .await
@@ -68,7 +68,7 @@ impl Target {
             .map_err(Error::from)
     }
 
-    /// A client for a watch: it notices within a second that nobody is there any more.
+    /// Creates a client for watches, which detects a dead server within a second.
     pub async fn watch_client(&self) -> Result<Client> {
         let options = ConnectOptions::new()
             .with_keep_alive(WATCH_KEEP_ALIVE, WATCH_KEEP_ALIVE_TIMEOUT)
@@ -76,16 +76,16 @@ impl Target {
         self.client(options).await
     }
 
-    /// A client whose every call has the time limit of a put.
+    /// Creates a client whose requests time out after [`PUT_TIMEOUT`].
     pub async fn quick_client(&self) -> Result<Client> {
         self.client(ConnectOptions::new().with_timeout(PUT_TIMEOUT))
             .await
     }
 }
 
-/// The store's revision now, as soon as somebody answers.
+/// Reads the store's current revision, retrying until the cluster responds.
 pub async fn revision(target: &Target) -> Result<i64> {
-    until("a linearizable answer", FAILOVER_TIMEOUT, async || {
+    until("a linearizable read", FAILOVER_TIMEOUT, async || {
         let mut client = target
             .quick_client()
             .await

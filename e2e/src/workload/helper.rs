@@ -1,4 +1,4 @@
-//! The same load from another place: a process of its own in the network of a host.
+//! Runs the workload as a `standby-workload` process in a host's network namespace.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -23,22 +23,22 @@ pub enum Place {
     Machine,
 }
 
-/// What a helper says, one JSON document a line.
+/// A message from the load generator process, as one line of JSON.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Said {
-    /// So many writes have been acknowledged.
+    /// The number of writes acknowledged so far.
     Acknowledged(usize),
-    /// The end.
+    /// The final result.
     Finished {
-        /// Everything that happened.
+        /// The recorded history.
         history: History,
-        /// What came out.
+        /// The result of checking it.
         verdict: Verdict,
     },
 }
 
-/// Load that is made by another process. It ends when its standard input does.
+/// A workload in a child process. Closing its standard input stops it.
 pub struct Helper {
     child: Child,
     input: ChildStdin,
@@ -46,10 +46,10 @@ pub struct Helper {
 }
 
 impl Helper {
-    /// Starts it.
+    /// Starts the process in the given network namespace.
     ///
     /// # Panics
-    /// Never: its input and output are piped.
+    /// Never: its standard input and output are piped.
     pub async fn start(plan: &Plan, place: &Place) -> Result<Self> {
         let binary = binary()?;
         let mut command = match place {
@@ -85,7 +85,7 @@ impl Helper {
         })
     }
 
-    /// Waits until that many writes in all have been acknowledged.
+    /// Waits until `count` writes in total have been acknowledged.
     pub async fn acknowledged(&mut self, count: usize) -> Result<()> {
         let wait = async {
             loop {
@@ -99,13 +99,13 @@ impl Helper {
         timeout(FAILOVER_TIMEOUT, wait)
             .await
             .map_err(|_| Error::Timeout {
-                what: format!("{count} acknowledged writes from another place"),
+                what: format!("{count} acknowledged writes from the load generator"),
                 waited: FAILOVER_TIMEOUT,
                 last: String::new(),
             })?
     }
 
-    /// Ends the load and takes over what it has found.
+    /// Stops the load and returns its history and verdict.
     pub async fn finish(self) -> Result<(History, Verdict)> {
         let Self {
             mut child,
@@ -123,11 +123,11 @@ impl Helper {
         let done = timeout(CHECK_TIMEOUT * 2, wait)
             .await
             .map_err(|_| Error::Timeout {
-                what: "the load from another place to end".to_owned(),
+                what: "the load generator to finish".to_owned(),
                 waited: CHECK_TIMEOUT * 2,
                 last: String::new(),
             })?;
-        // It has said everything; how it exits adds nothing.
+        // The result has been read, so the exit status does not matter.
         let _ = child.wait().await;
         done
     }
@@ -138,11 +138,11 @@ async fn read(output: &mut Lines<BufReader<ChildStdout>>) -> Result<Said> {
         .next_line()
         .await
         .map_err(Error::file("read from", BINARY))?;
-    let line = line.ok_or_else(|| Error::Wrong("the load from another place ended".to_owned()))?;
+    let line = line.ok_or_else(|| Error::Wrong("the load generator exited".to_owned()))?;
     serde_json::from_str(&line).map_err(Error::from)
 }
 
-/// The helper lies beside the binary that runs, or, for a test, one folder above it.
+/// Finds the load generator next to the current executable or, for a test binary, one directory up.
 fn binary() -> Result<PathBuf> {
     let own = std::env::current_exe().map_err(Error::file("find", "/proc/self/exe"))?;
     own.ancestors()
@@ -150,5 +150,5 @@ fn binary() -> Result<PathBuf> {
         .take(2)
         .map(|folder| folder.join(BINARY))
         .find(|path| path.exists())
-        .ok_or_else(|| Error::Wrong(format!("{BINARY} is not built beside {}", own.display())))
+        .ok_or_else(|| Error::Wrong(format!("{BINARY} is not built next to {}", own.display())))
 }

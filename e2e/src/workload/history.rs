@@ -1,59 +1,59 @@
-//! What happened, in memory, in the order in which it was known. Times are wall-clock microseconds
-//! since 1970, so that they can be laid beside those in a status.
+//! The in-memory history of a workload. Times are microseconds since the Unix epoch, so they can be
+//! compared with the timestamps in a status.
 
 use std::sync::Mutex;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// One put and its outcome.
+/// A put and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Put {
     /// The key, written only once.
     pub key: String,
-    /// When it was sent.
+    /// The send time.
     pub begun_us: i64,
-    /// When the answer, or the end of the wait for it, came.
+    /// The time of the response or timeout.
     pub ended_us: i64,
     /// The revision, if it was acknowledged.
     pub revision: Option<i64>,
-    /// Why there is no acknowledgement: the put may have happened all the same.
+    /// The error, if the put was not acknowledged. It may still have taken effect.
     pub doubt: Option<String>,
 }
 
-/// One event of the watch.
+/// An event delivered by the watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
     /// The key that was put.
     pub key: String,
     /// The revision of the event.
     pub revision: i64,
-    /// When it came.
+    /// The time of delivery.
     pub at_us: i64,
 }
 
-/// Everything that happened.
+/// Everything that the writers and the watch observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// All puts.
     pub puts: Vec<Put>,
-    /// All events of the watch.
+    /// All watch events.
     pub seen: Vec<Seen>,
-    /// How often the watch was opened anew.
+    /// How many times the watch was reopened.
     pub watch_reopened: u64,
 }
 
-/// A time without any acknowledgement.
+/// An interval without an acknowledged write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    /// When the last acknowledgement before it came.
+    /// The time of the last acknowledgment before the gap.
     pub from_us: i64,
-    /// When the first one after it came.
+    /// The time of the first acknowledgment after the gap.
     pub to_us: i64,
 }
 
 impl Gap {
-    /// The longest time between two acknowledgements that ended after `since_us`.
+    /// The longest gap between consecutive times that ends after `since_us`.
     pub fn longest(times_us: &[i64], since_us: i64) -> Option<Self> {
         let mut times = times_us.to_vec();
         times.sort_unstable();
@@ -67,7 +67,7 @@ impl Gap {
             .max_by_key(|gap| gap.to_us - gap.from_us)
     }
 
-    /// Its length in milliseconds.
+    /// The length in milliseconds.
     pub fn millis(&self) -> f64 {
         let micros = u32::try_from(self.to_us - self.from_us).unwrap_or(u32::MAX);
         f64::from(micros) / 1000.0
@@ -75,7 +75,7 @@ impl Gap {
 }
 
 impl History {
-    /// The longest time without an acknowledgement that ended after `since_us`.
+    /// The longest write gap that ends after `since_us`.
     pub fn longest_gap(&self, since_us: i64) -> Option<Gap> {
         let times: Vec<i64> = self
             .puts
@@ -86,7 +86,7 @@ impl History {
         Gap::longest(&times, since_us)
     }
 
-    /// How many puts were acknowledged.
+    /// The number of acknowledged puts.
     pub fn acknowledged(&self) -> usize {
         self.puts
             .iter()
@@ -95,7 +95,7 @@ impl History {
     }
 }
 
-/// The history while it grows.
+/// A history that several tasks append to.
 #[derive(Default)]
 pub(super) struct Shared(Mutex<History>);
 
@@ -105,7 +105,7 @@ impl Shared {
             &mut self
                 .0
                 .lock()
-                .expect("nobody panics while holding the history"),
+                .expect("the history lock is not poisoned"),
         )
     }
 
@@ -141,7 +141,7 @@ impl Shared {
     }
 }
 
-/// Now, in microseconds since 1970.
+/// The current time in microseconds since the Unix epoch.
 pub fn now_us() -> i64 {
     Timestamp::now().as_microsecond()
 }

@@ -1,7 +1,5 @@
-//! Load with a memory: writers that put fresh keys as fast as they are told to, a watch that is kept
-//! open, and a history of everything that was answered. The client is `etcd-client`, not ours.
-//!
-//! It never repeats a put whose outcome it does not know: the next key is a fresh one.
+//! A fast write load with a history: writers put unique keys through `etcd-client` while a watch
+//! observes them. A put with an unknown outcome is never retried.
 
 mod check;
 mod client;
@@ -27,25 +25,26 @@ use crate::command::until;
 use crate::error::{Error, Result};
 use crate::limits::{CHECK_TIMEOUT, FAILOVER_TIMEOUT, WATCH_SETTLE};
 
-/// What load to make.
+/// The parameters of a workload.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
-    /// Where to.
+    /// The cluster to write to.
     pub target: Target,
-    /// How many writers, each with a connection of its own.
+    /// The number of writers, each with its own connection.
     pub writers: usize,
-    /// The pause of each writer after an answer, in milliseconds; 0 is as fast as it goes.
+    /// Each writer's delay between puts, in milliseconds; 0 for none.
     pub pause_ms: u64,
-    /// Whether writers wait long for a connection and an answer: over a slow line they get none in half a second.
+    /// Whether writers use long connect and request timeouts. On a slow network no put completes
+    /// within the default.
     pub patient: bool,
     /// The length of each value in bytes.
     pub value_bytes: usize,
-    /// What every key begins with. Nothing else may write below it.
+    /// The prefix of every key. No other client may write under it.
     pub prefix: String,
 }
 
 impl Plan {
-    /// The load of the demo and of most tests.
+    /// The default parameters, used by the demo and most tests.
     pub fn new(target: Target, prefix: &str) -> Self {
         Self {
             target,
@@ -58,26 +57,27 @@ impl Plan {
     }
 }
 
-/// Load that is being made, and what can be asked of it meanwhile.
+/// The progress of a running load.
 pub trait Load {
-    /// How many writes have been acknowledged so far.
+    /// The number of writes acknowledged so far.
     fn acknowledged(&self) -> usize;
 
-    /// When the last acknowledgement came, in microseconds since 1970; 0 before the first.
+    /// The time of the last acknowledgment in microseconds since the Unix epoch, or 0 before the
+    /// first.
     fn last_acknowledged_us(&self) -> i64;
 
-    /// The longest time without an acknowledgement that ended after `since_us`.
+    /// The longest write gap that ends after `since_us`.
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
 
-    /// Prints that gap, and returns it in milliseconds.
+    /// Prints the longest write gap that ends after `since_us`, and returns it in milliseconds.
     fn tell_gap(&self, title: &str, since_us: i64) -> Result<f64> {
         let gap = self.longest_gap(since_us);
         let gap = gap.ok_or_else(|| Error::Wrong("nothing was written".to_owned()))?;
-        eprintln!("       {title}: writers waited {:.0} ms", gap.millis());
+        eprintln!("       {title}: writes paused for {:.0} ms", gap.millis());
         Ok(gap.millis())
     }
 
-    /// Waits for that many more acknowledged writes.
+    /// Waits for `count` more acknowledged writes.
     fn more(&self, count: usize) -> impl Future<Output = Result<()>> {
         let wanted = self.acknowledged() + count;
         async move {
@@ -108,7 +108,7 @@ impl Load for Workload {
     }
 }
 
-/// Load that is being made.
+/// A running workload.
 pub struct Workload {
     plan: Plan,
     history: Arc<history::Shared>,
@@ -121,7 +121,7 @@ pub struct Workload {
 impl Workload {
     /// Opens the watch, then starts the writers.
     pub async fn start(plan: Plan) -> Result<Self> {
-        // Two TLS providers may be linked in; the process must say which one it means.
+        // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let history = Arc::new(history::Shared::default());
         let (stop_writers, writers_stop) = signal::channel(false);
@@ -153,7 +153,8 @@ impl Workload {
         })
     }
 
-    /// Stops the writers, reads everything back, lets the watch arrive at the end, and judges.
+    /// Stops the writers, reads all keys back, waits for the watch to catch up, and checks the
+    /// history.
     pub async fn finish(mut self) -> Result<(History, Verdict)> {
         self.stop_writers.send_replace(true);
         while self.writers.join_next().await.is_some() {}
@@ -168,9 +169,9 @@ impl Workload {
             last: String::new(),
         })??;
         let last = stored.values().map(|one| one.revision).max().unwrap_or(0);
-        // Whatever is still missing then is counted as missed.
+        // Events that are still missing after the timeout count as missed.
         let _ = until(
-            "the watch to arrive at the end",
+            "the watch to catch up",
             WATCH_SETTLE,
             async || match self.history.last_seen() {
                 seen if seen >= last => Ok(()),

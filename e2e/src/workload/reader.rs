@@ -1,5 +1,5 @@
-//! A client of replicas. It connects anew for every read, so that it meets what a Service leads to at that moment.
-//! Never judges what it reads.
+//! A client for read replicas. It reconnects for every read, so that it follows changes to a
+//! Service's endpoints.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use super::Target;
 use crate::error::{Result, ensure};
 use crate::limits::POLL_INTERVAL;
 
-/// The revision of one serializable read.
+/// The revision that one serializable read returns.
 pub async fn revision(target: &Target) -> Result<i64> {
     let options = GetOptions::new().with_serializable();
     let answer = target
@@ -20,7 +20,7 @@ pub async fn revision(target: &Target) -> Result<i64> {
     Ok(answer.header().map_or(0, ResponseHeader::revision))
 }
 
-/// Reads while `act` is played; an error if no read was answered for longer than `gap_max`.
+/// Reads repeatedly while `act` runs. Fails if no read succeeds for longer than `gap_max`.
 pub async fn beside(
     target: &Target,
     gap_max: Duration,
@@ -41,8 +41,8 @@ pub async fn beside(
         () = Box::pin(read) => {}
     }
     let longest = longest.max(answered.elapsed());
-    eprintln!("       readers waited {} ms", longest.as_millis());
+    eprintln!("       reads paused for {} ms", longest.as_millis());
     ensure(longest <= gap_max, || {
-        format!("readers waited {longest:?}, more than {gap_max:?}")
+        format!("reads paused for {longest:?}, more than {gap_max:?}")
     })
 }

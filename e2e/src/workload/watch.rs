@@ -1,4 +1,4 @@
-//! The watch that is kept open: when its stream ends it goes on after the last revision it has seen.
+//! The workload's watch. After a disconnect it resumes from the last seen revision.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::history::{Seen, Shared, now_us};
 use crate::error::{Error, Result};
 use crate::limits::RECONNECT_PAUSE;
 
-/// Watches until it is told to stop.
+/// Watches until stopped.
 pub(super) async fn run(
     plan: Plan,
     mut next: i64,
@@ -25,7 +25,7 @@ pub(super) async fn run(
         }
         opened = true;
         tokio::select! {
-            // A stream that ended is opened again; why it ended does not matter to the outcome.
+            // Reopen the stream however it ended.
             _ = follow(&plan, &mut next, &history) => {}
             _ = stop.changed() => return,
         }
@@ -40,7 +40,7 @@ async fn follow(plan: &Plan, next: &mut i64, history: &Shared) -> Result<()> {
     while let Some(answer) = stream.message().await? {
         if answer.canceled() {
             return Err(Error::Wrong(format!(
-                "watch cancelled: {}",
+                "watch canceled: {}",
                 answer.cancel_reason()
             )));
         }
@@ -60,7 +60,7 @@ fn events(answer: &WatchResponse) -> Result<Vec<Seen>> {
         .iter()
         .map(|event| {
             let pair = event.kv().filter(|_| event.event_type() == EventType::Put);
-            let pair = pair.ok_or_else(|| Error::Wrong("an event that is no put".to_owned()))?;
+            let pair = pair.ok_or_else(|| Error::Wrong("the watch delivered an event that is not a put".to_owned()))?;
             let key = String::from_utf8_lossy(pair.key()).into_owned();
             Ok(Seen {
                 key,

@@ -1,5 +1,4 @@
-//! One writer: fresh key after fresh key, a short limit for each answer, a new connection at once
-//! after every failure.
+//! A writer: puts unique keys with a short timeout, and reconnects after every failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use super::Plan;
 use super::history::{Put, Shared, now_us};
 use crate::limits::{PATIENT_PUT_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE};
 
-/// Writes until it is told to stop.
+/// Writes until stopped.
 pub(super) async fn run(
     plan: Plan,
     number: usize,
@@ -32,7 +31,7 @@ pub(super) async fn run(
         let begun_us = now_us();
         let outcome = match timeout(limit, attempt(&plan, &mut client, &key)).await {
             Ok(outcome) => outcome,
-            Err(_) => Err("no answer in time".to_owned()),
+            Err(_) => Err("timed out".to_owned()),
         };
         let failed = outcome.is_err();
         let (revision, doubt) = match outcome {
@@ -68,7 +67,7 @@ async fn attempt(
         };
         *kept = Some(made.map_err(|error| error.to_string())?);
     }
-    let client = kept.as_mut().expect("it was just made");
+    let client = kept.as_mut().expect("the client was just created");
     let answer = client
         .put(key, value(key, plan.value_bytes), None)
         .await
@@ -76,10 +75,10 @@ async fn attempt(
     let revision = answer.header().map(etcd_client::ResponseHeader::revision);
     revision
         .filter(|revision| *revision > 0)
-        .ok_or_else(|| "an answer without revision".to_owned())
+        .ok_or_else(|| "a response without a revision".to_owned())
 }
 
-/// The value of a key follows from the key, so that a wrong one is noticed.
+/// Derives a value from its key, so that a wrong value can be detected.
 pub(super) fn value(key: &str, length: usize) -> Vec<u8> {
     key.bytes().cycle().take(length.max(key.len())).collect()
 }

@@ -1,4 +1,5 @@
-//! A cluster is deleted with its volumes kept; another of the same name adopts them and has everything.
+//! A cluster is deleted with its volumes retained. A new cluster of the same name adopts them and
+//! has all the data.
 
 use standby_e2e::audit::judge;
 use standby_e2e::error::Result;
@@ -24,7 +25,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     ];
     api.kubectl(&delete).await?;
     let again = Product::apply(&stage.cluster, &stage.namespace, &text).await?;
-    // Its Services and its certificates are new, so the old clients cannot go on: others ask at the end.
+    // The Services and certificates are new, so the final reads need new clients.
     let record = scene.load.finish_at(&again).await?;
     let verdict = judge(&record, &stage.namespace).await?;
     eprintln!("       {verdict}");

@@ -1,4 +1,4 @@
-//! The API server is down for 30 seconds: writes go on, and nothing is failed over because of it.
+//! The API server is down for 30 seconds. Writes continue, and no failover happens.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::cluster::control_plane::Program;
@@ -10,7 +10,7 @@ use standby_e2e::workload::{Load, now_us};
 use crate::Stage;
 
 const AWAY_US: i64 = 30_000_000;
-/// Writers must not notice.
+/// The outage must not affect writes.
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -28,16 +28,16 @@ pub async fn run(stage: &Stage) -> Result<()> {
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     workload.more(200).await?;
 
-    let gap = workload.tell_gap("no API server", at_us)?;
+    let gap = workload.tell_gap("API server down", at_us)?;
     ensure(gap < GAP_MAX_MS, || {
-        format!("writers waited {gap} ms while no API server ran")
+        format!("writes paused for {gap} ms while the API server was down")
     })?;
     let after = product.status().await?;
     ensure(
         (after.epoch, &after.primary) == (before.epoch, &before.primary),
         || {
             format!(
-                "from {:?} in {:?} to {:?} in {:?}",
+                "the primary was {:?} in epoch {:?} and is {:?} in epoch {:?}",
                 before.primary, before.epoch, after.primary, after.epoch
             )
         },

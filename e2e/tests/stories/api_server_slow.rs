@@ -1,5 +1,5 @@
-//! Every write to the API server takes longer than the election's lease allows for. An operator takes a longer one, and
-//! fails over a primary that is killed meanwhile; afterwards the lease is as short as before.
+//! API writes are too slow for the leader election's lease. An operator acquires a longer lease and
+//! fails over a killed primary. Afterwards the lease duration returns to the default.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ListParams};
@@ -27,7 +27,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
     scene
-        .writes_go("a failover through a slow API server")
+        .writes_go("failover with a slow API server")
         .await?;
     slow.undo();
     scene.failed_over().await?;
@@ -37,7 +37,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
 
 async fn lease_lasts(cluster: &Cluster, wanted: fn(i32) -> bool) -> Result<()> {
     let leases: Api<Lease> = cluster.api.objects(OPERATOR_NAMESPACE);
-    until("the lease's duration", FAILOVER_TIMEOUT, async || {
+    until("the lease duration to change", FAILOVER_TIMEOUT, async || {
         let found = leases.list(&ListParams::default()).await;
         let mut found = found.map_err(|error| error.to_string())?.into_iter();
         match found.find_map(|lease| lease.spec?.lease_duration_seconds) {

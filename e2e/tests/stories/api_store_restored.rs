@@ -1,5 +1,6 @@
-//! Somebody restores the store of the Kubernetes API from a backup made before a failover. The nodes know
-//! better: the lost view is continued above what they have, and nobody leads who lacks anything.
+//! The Kubernetes API is restored from a backup taken before a failover. The operator continues
+//! above the highest epoch that the nodes have adopted, and promotes no node that is missing
+//! writes.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
@@ -16,7 +17,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let backup = faults::back_up_store(cluster).await?;
     scene.look_again().await?;
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("the failover after the backup").await?;
+    scene.writes_go("failover after the backup").await?;
     scene.failed_over().await?;
     scene.look_again().await?;
 
@@ -25,7 +26,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene
         .product
         .until(
-            "a view above the lost one",
+            "an epoch above the lost one",
             CLUSTER_READY_TIMEOUT,
             |now| match now.epoch {
                 Some(epoch) if epoch > scene.epoch() => Ok(()),
@@ -33,7 +34,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
             },
         )
         .await?;
-    let gap = scene.writes_go("the API's store was put back").await?;
-    ensure(gap < 60_000.0, || format!("writers waited {gap:.0} ms"))?;
+    let gap = scene.writes_go("API store restored from backup").await?;
+    ensure(gap < 60_000.0, || format!("writes paused for {gap:.0} ms"))?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! Ten mistakes that people make: each is refused by the API server with a text that says what was
-//! given and what would be right. `UPDATE_GOLDEN=1` writes the texts anew.
+//! The API server rejects ten common mistakes in a manifest, each with a message that states the
+//! given and the expected value. `INSTA_UPDATE=always` updates the snapshot.
 
 use serde_json::{Value, json};
 use standby_e2e::error::{Error, Result, ensure};
@@ -29,12 +29,12 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
     vec![
         ("no storage", "db", json!({})),
         (
-            "a size that is no quantity",
+            "size is not a quantity",
             "db",
             json!({"storage": {"size": "ten gigabytes"}}),
         ),
         (
-            "a size too small to work with",
+            "size is too small",
             "db",
             json!({"storage": {"size": "1Mi"}}),
         ),
@@ -44,22 +44,22 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
             json!({"storage": storage, "instances": 10}),
         ),
         (
-            "one copy that must be strict",
+            "single instance with Strict durability",
             "db",
             json!({"storage": storage, "instances": 1}),
         ),
         (
-            "an unknown durability",
+            "unknown durability",
             "db",
             json!({"storage": storage, "durability": "strict"}),
         ),
         (
-            "a quota as large as the disk",
+            "quota as large as the volume",
             "db",
             json!({"storage": storage, "etcd": {"quotaBackendBytes": 1_073_741_824}}),
         ),
         (
-            "silence shorter than two heartbeats",
+            "silence threshold below two heartbeats",
             "db",
             json!({
                 "storage": storage,
@@ -67,12 +67,12 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
             }),
         ),
         (
-            "a name that no Service can have",
+            "name is not a valid Service name",
             "3-db",
             json!({"storage": storage}),
         ),
         (
-            "a name too long for what is made from it",
+            "name is too long for derived names",
             "a-name-that-is-much-longer-than-forty-letters",
             json!({"storage": storage}),
         ),
@@ -87,7 +87,7 @@ async fn refusal(stage: &Stage, name: &str, spec: &Value) -> Result<String> {
         "spec": spec,
     });
     match stage.cluster.api.apply_text(&document.to_string()).await {
-        Ok(_) => Err(Error::Wrong(format!("the API server took {document}"))),
+        Ok(_) => Err(Error::Wrong(format!("the API server accepted {document}"))),
         Err(Error::Failed { stderr, .. }) => Ok(stderr.trim().to_owned()),
         Err(other) => Err(other),
     }

@@ -1,5 +1,5 @@
-//! Bits flip in the log of the standby, and its host starts again: the damage is found, the node does not
-//! lead, and it is filled anew. Then the primary dies, and nothing is lost.
+//! The standby's log is corrupted and its host restarts. The node detects the corruption, does not
+//! become primary, and is resynced. A subsequent failover loses nothing.
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
@@ -17,12 +17,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.standby).await?;
     scene.strike();
     faults::flip_bits(cluster, &scene.standby, &claim, faults::Part::Log).await?;
-    scene.writes_go("bits flipped in the standby's log").await?;
+    scene.writes_go("standby's log corrupted").await?;
     scene.product.healthy(&name).await?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
     scene.look_again().await?;
 
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("then the primary is killed").await?;
+    scene.writes_go("primary killed").await?;
     scene.close().await.map(drop)
 }

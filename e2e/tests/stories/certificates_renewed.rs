@@ -1,5 +1,5 @@
-//! Every node gets a new certificate, and takes it up without a restart. The connections that a failover then needs are made
-//! with the new ones.
+//! Every node gets a new certificate and loads it without a restart. A subsequent failover connects
+//! with the new certificates.
 
 use k8s_openapi::api::core::v1::Secret;
 use standby_e2e::command::{self, until};
@@ -25,7 +25,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         let secret = format!("secret/{node}-tls");
         api.kubectl(&["-n", namespace, "delete", &secret]).await?;
     }
-    // A new leader looks at the Secrets at once; this one would within a quarter of an hour.
+    // A new leader reconciles Secrets immediately; the current one could take 15 minutes.
     scale_operator(cluster, 0).await?;
     scale_operator(cluster, 2).await?;
     for node in &nodes {
@@ -34,17 +34,17 @@ pub async fn run(stage: &Stage) -> Result<()> {
                 .await
                 .map_err(|error| error.to_string())
         };
-        until("a new certificate in use", POD_REPLACED_TIMEOUT, look).await?;
+        until("the node to serve its new certificate", POD_REPLACED_TIMEOUT, look).await?;
     }
-    scene.writes_go("new certificates").await?;
+    scene.writes_go("certificates renewed").await?;
     scene.same_primary().await?;
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("then the primary is killed").await?;
+    scene.writes_go("primary killed").await?;
     scene.close().await.map(drop)
 }
 
-/// The node shows clients the certificate that is in its Secret now.
+/// Checks that the node serves the certificate that is currently in its Secret.
 async fn shows_its_secret(scene: &Scene<'_>, node: &str) -> Result<()> {
     let product = &scene.product;
     let secrets = product.cluster.api.objects::<Secret>(&product.namespace);
@@ -56,10 +56,11 @@ async fn shows_its_secret(scene: &Scene<'_>, node: &str) -> Result<()> {
     let wanted = String::from_utf8_lossy(&data["tls.crt"].0);
     let pod = product.pod(node).await?;
     let address = faults::pod_address(&pod)?;
-    // It is refused for want of a certificate of its own, after it has seen the node's.
+    // The handshake fails for lack of a client certificate, but only after the node has sent its
+    // own.
     let ask = format!("openssl s_client -showcerts -connect {address}:2379 </dev/null || true");
     let shown = command::run("bash", &["-c", &ask]).await?;
     ensure(shown.contains(wanted.trim()), || {
-        format!("{node} shows another")
+        format!("{node} serves a different certificate")
     })
 }

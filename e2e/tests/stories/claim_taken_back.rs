@@ -1,5 +1,5 @@
-//! The claim of the only copy is deleted, and then its pod ends for good. The status points to the guide, and the very
-//! commands that stand there bring the node back with everything.
+//! The only node's PVC is deleted, and then its pod terminates. The status refers to the
+//! troubleshooting guide, whose commands, run verbatim, recover the node with all its data.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::Result;
@@ -29,16 +29,16 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let struck_us = now_us();
     api.shell(namespace, HARM).await?;
     product
-        .until("the way out to be told", CLUSTER_READY_TIMEOUT, |now| {
+        .until("the status to refer to the guide", CLUSTER_READY_TIMEOUT, |now| {
             let told = now.options.iter().find(|one| one.cost.contains(SECTION));
             told.map(drop).ok_or_else(|| format!("{:?}", now.options))
         })
         .await?;
-    let commands = commands_of_the_guide().expect("the section has a block of commands");
+    let commands = commands_of_the_guide().expect("the section has a shell code block");
     api.shell(namespace, &format!("{} && {SET_BACK}", commands.trim()))
         .await?;
     load.more(WRITES).await?;
-    load.tell_gap("a claim is taken back", struck_us)?;
+    load.tell_gap("PVC recovered", struck_us)?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     load.finish_clean(namespace).await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! Somebody deletes the claims of all nodes at once: one after the other gets a new volume and is filled, and nothing is lost.
+//! The PVCs of all nodes are deleted at once. The nodes get new volumes and are resynced one at a
+//! time, without data loss.
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
@@ -24,11 +25,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
         scene.product.replaced(pod).await?;
         let claim = scene.product.claim(pod).await?;
         ensure(claim.metadata.deletion_timestamp.is_none(), || {
-            format!("{} has its old claim", pod.name_any())
+            format!("{} still has its old PVC", pod.name_any())
         })?;
     }
     scene
-        .writes_go_on("all claims deleted", 0, GAP_MAX_MS)
+        .writes_go_on("all PVCs deleted", 0, GAP_MAX_MS)
         .await?;
     scene.close().await.map(drop)
 }

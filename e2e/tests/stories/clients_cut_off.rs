@@ -1,4 +1,5 @@
-//! Clients do not reach the primary, and everybody else does: nothing is failed over, and they go on when the way is mended.
+//! Only clients are partitioned from the primary. No failover happens, and writes resume when the
+//! partition heals.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -13,7 +14,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let cut = faults::part_clients(cluster, &scene.primary).await?;
     scene.writes_wait(SILENCE_US).await?;
     cut.undo();
-    scene.writes_go("clients cut off for five seconds").await?;
+    scene.writes_go("clients partitioned for five seconds").await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The wall clocks of the primary, of the standby and of the leading operator jump by hours, in both
-//! directions: nobody notices. With the clocks as they then are, a failover works as ever.
+//! The wall clocks of the primary, the standby and the operator leader jump by hours in both
+//! directions. Writes are unaffected, and a failover still works.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -24,19 +24,19 @@ pub async fn run(stage: &Stage) -> Result<()> {
         faults::jump_clock(cluster, &leader, OPERATOR_CONTAINER, 3 * HOURS)?,
     ];
     scene.strike();
-    let title = "clocks that jumped";
+    let title = "clock jumps";
     scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
     scene.same_primary().await?;
 
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("a failover with wrong clocks").await?;
+    scene.writes_go("failover with skewed clocks").await?;
     logs_in_the_past(&scene).await?;
     drop(jumps);
     scene.close().await.map(drop)
 }
 
-/// The jump is real: the standby, which has just been promoted, says so with a time of hours ago.
+/// Checks that the fault took effect: the newly promoted standby logs timestamps from hours ago.
 async fn logs_in_the_past(scene: &Scene<'_>) -> Result<()> {
     let (product, pod) = (&scene.product, scene.standby.name_any());
     let last = ["logs", &pod, "--tail=1", "-n", &product.namespace];

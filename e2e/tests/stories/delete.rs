@@ -1,4 +1,5 @@
-//! `kubectl delete` leaves nothing behind, and keeps the volumes when it was told to.
+//! `kubectl delete` removes all of a cluster's objects, and keeps the PVCs with `deletionPolicy:
+//! Retain`.
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
@@ -18,8 +19,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     Product::create(&stage.cluster, &stage.namespace, "goes").await?;
     remove(stage, "goes").await?;
     let claims = names::<PersistentVolumeClaim>(stage).await.map_err(wrong)?;
-    ensure(claims.is_empty(), || format!("claims left: {claims:?}"))?;
-    until("the volumes to go", NAMESPACE_GONE_TIMEOUT, async || {
+    ensure(claims.is_empty(), || format!("PVCs left: {claims:?}"))?;
+    until("the volumes to be deleted", NAMESPACE_GONE_TIMEOUT, async || {
         let left = stage.cluster.api.volumes_of(&stage.namespace).await;
         let left = left.map_err(|error| error.to_string())?;
         if left.is_empty() {
@@ -36,11 +37,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     remove(stage, "stays").await?;
     let after = names::<PersistentVolumeClaim>(stage).await.map_err(wrong)?;
     ensure(after == before && after.len() == 3, || {
-        format!("claims before {before:?}, after {after:?}")
+        format!("PVCs before: {before:?}, after: {after:?}")
     })
 }
 
-/// Deletes a `StandbyCluster` and waits until everything but its claims is gone.
+/// Deletes a `StandbyCluster` and waits until its objects, except retained PVCs, are gone.
 async fn remove(stage: &Stage, name: &str) -> Result<()> {
     let api = &stage.cluster.api;
     let limit = format!("--timeout={}s", NAMESPACE_GONE_TIMEOUT.as_secs());
@@ -54,7 +55,7 @@ async fn remove(stage: &Stage, name: &str) -> Result<()> {
     ])
     .await?;
     until(
-        &format!("everything of {name} to go"),
+        &format!("the objects of {name} to be deleted"),
         NAMESPACE_GONE_TIMEOUT,
         async || {
             let mut left = names::<Pod>(stage).await?;

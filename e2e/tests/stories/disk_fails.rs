@@ -1,5 +1,5 @@
-//! Every write and sync on the primary's volume fails: it acknowledges nothing more, and the standby takes over. With a
-//! disk that works again it comes back as a replica.
+//! Every write and sync on the primary's volume fails. It stops acknowledging and the standby takes
+//! over. Once its disk works again, it rejoins as a replica.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
@@ -14,8 +14,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::fail_disk(cluster, &scene.primary, &claim).await?;
     scene.failed_over().await?;
-    scene.writes_go("the primary's disk fails").await?;
-    // Mounted anew when the host is back.
+    scene.writes_go("primary's disk failed").await?;
+    // The volume is remounted when the host restarts.
     host_of(cluster, &scene.primary)?.power_off().await?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The primary's volume is full: writes are refused, nothing is failed over, and once there is room
-//! again writes go on by themselves.
+//! The primary's volume is full. Writes are rejected without a failover, and resume once space is
+//! freed.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -8,7 +8,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// A silence of the writers that no busy machine explains.
+/// A write gap that machine load cannot explain.
 const SILENCE_US: i64 = 2_000_000;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -20,7 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.writes_wait(SILENCE_US).await?;
     scene.same_primary().await?;
     full.undo();
-    scene.writes_go("a full disk").await?;
+    scene.writes_go("primary's disk full").await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

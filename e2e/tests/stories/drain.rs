@@ -1,5 +1,5 @@
-//! The primary's host is drained: the primary's role is handed over first, the budget lets one pod go,
-//! and after `uncordon` the node comes back.
+//! The primary's host is drained. A switchover comes first, then the disruption budget allows the
+//! eviction. The node rejoins after `uncordon`.
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
@@ -18,12 +18,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let node = host_of(&stage.cluster, &scene.primary)?.node();
     scene.strike();
     let drained = scene.product.drain(&node, CLUSTER_READY_TIMEOUT).await;
-    let gap_ms = scene.writes_go("a host drained").await;
+    let gap_ms = scene.writes_go("primary's host drained").await;
     api.kubectl(&["uncordon", &node]).await?;
     drained?;
     let gap_ms = gap_ms?;
     ensure(gap_ms < GAP_MAX_MS, || {
-        format!("writers waited {gap_ms:.0} ms")
+        format!("writes paused for {gap_ms:.0} ms")
     })?;
     scene.switched_over().await?;
     scene.product.healthy(&name).await?;

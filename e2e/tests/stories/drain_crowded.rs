@@ -1,5 +1,5 @@
-//! A host is drained that has two of three nodes, or all, with volumes that cannot leave it: the drain takes one and then
-//! waits, and writes go on with the other two.
+//! A host that runs two or all three nodes on local volumes is drained. The drain evicts one node
+//! and then blocks, and writes continue on the other two.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// Three attempts of kubectl, which makes one every five seconds.
+/// Long enough for three eviction attempts; kubectl retries every five seconds.
 const DRAIN_FOR: Duration = Duration::from_secs(12);
 const GAP_MAX_MS: f64 = 5_000.0;
 
@@ -31,21 +31,21 @@ async fn drain_one_of(stage: &Stage, hosts: usize) -> Result<()> {
     let mut used: Vec<&str> = rows.filter_map(|row| row.host.as_deref()).collect();
     used.sort_unstable();
     let [_, crowded, _] = used[..] else {
-        return Err(Error::Wrong(format!("three nodes run on {used:?}")));
+        return Err(Error::Wrong(format!("expected three nodes, found them on {used:?}")));
     };
     let drained = scene.product.drain(crowded, DRAIN_FOR).await;
     let waits = drained
         .as_ref()
         .is_err_and(|error| error.to_string().contains("disruption budget"));
-    ensure(waits, || format!("the drain ended with {drained:?}"))?;
+    ensure(waits, || format!("the drain was not blocked: {drained:?}"))?;
     let rows = scene.product.status().await?.nodes;
     let left = rows.iter().filter(|row| row.healthy).count();
-    ensure(left == 2, || format!("the drain left {rows:?}"))?;
+    ensure(left == 2, || format!("expected two healthy nodes after the drain: {rows:?}"))?;
     let gap_ms = scene
         .writes_go(&format!("one of {hosts} hosts drained"))
         .await?;
     ensure(gap_ms < GAP_MAX_MS, || {
-        format!("writers waited {gap_ms:.0} ms")
+        format!("writes paused for {gap_ms:.0} ms")
     })?;
     scene.close().await.map(drop)
 }

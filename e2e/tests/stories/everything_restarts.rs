@@ -1,5 +1,5 @@
-//! The power of the whole room fails, control plane and all, and comes back: the cluster goes on by
-//! itself, with everything that was acknowledged.
+//! All hosts and the control plane lose power and restart. The cluster recovers by itself with
+//! every acknowledged write.
 
 use standby_e2e::cluster::control_plane::ALL;
 use standby_e2e::cluster::layout::HOSTS;
@@ -19,6 +19,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
         program.kill(stage.cluster.layout).await?;
     }
     faults::heal(&stage.cluster).await?;
-    scene.writes_go("the power of the room").await?;
+    scene.writes_go("full power loss").await?;
     scene.close().await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! While one node is away no other can be evicted; once it is back, one can.
+//! While one node is down, evicting another is refused. Once it is back, eviction succeeds.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -15,7 +15,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let cluster = &stage.cluster;
     let mut scene = Scene::open(cluster, &stage.namespace).await?;
     let replica = scene.product.replica().await?;
-    // Its volume keeps it from going anywhere else.
+    // The local volume keeps the pod from being scheduled elsewhere.
     let host = host_of(cluster, &replica)?.node();
     cluster.api.kubectl(&["cordon", &host]).await?;
     until("the first eviction", FAILOVER_TIMEOUT, async || {
@@ -40,11 +40,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })
     .await?;
     scene.product.replaced(&scene.primary).await?;
-    scene.writes_go("the primary is evicted").await?;
+    scene.writes_go("primary evicted").await?;
     scene.close().await.map(drop)
 }
 
-/// Asks once. By kubectl: the library would try a refusal again, for minutes.
+/// Requests an eviction once. Uses kubectl, because the client library retries a refusal for
+/// minutes.
 async fn evict(stage: &Stage, pod: &Pod) -> std::result::Result<String, String> {
     let name = pod.name_any();
     let eviction =

@@ -1,5 +1,5 @@
-//! A primary is fenced by annotation, then a standby: each gives its role up and gets no other. With all fenced writes
-//! stop, until the fence is lifted.
+//! The primary and then the standby are fenced by annotation. Each loses its role and gets no
+//! other. With all nodes fenced, writes stop until the fence is lifted.
 
 use kube::ResourceExt;
 use standby_api::names::ANNOTATION_FENCE;
@@ -10,9 +10,9 @@ use crate::Stage;
 
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    fence_one(&scene, scene.primary_name(), "the primary is fenced").await?;
+    fence_one(&scene, scene.primary_name(), "primary fenced").await?;
     scene.look_again().await?;
-    fence_one(&scene, scene.standby.name_any(), "the standby is fenced").await?;
+    fence_one(&scene, scene.standby.name_any(), "standby fenced").await?;
     scene.look_again().await?;
     scene
         .product
@@ -21,7 +21,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.says("Stalled", "GaveUp").await?;
     scene.writes_wait(SILENCE_US).await?;
     scene.product.order(ANNOTATION_FENCE, "").await?;
-    scene.writes_go("all are fenced for five seconds").await?;
+    scene.writes_go("all nodes fenced for five seconds").await?;
     scene.close().await.map(drop)
 }
 

@@ -1,5 +1,5 @@
-//! Somebody removes the files of a running primary. What it has open would go on taking writes: it ends instead, the
-//! standby takes over, and it comes back empty and is filled.
+//! A running primary's files are deleted. It exits instead of writing to unlinked files, the
+//! standby takes over, and the node restarts empty and is resynced.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -14,6 +14,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::remove_files(cluster, &scene.primary, &claim).await?;
     scene.failed_over().await?;
-    scene.writes_go("the primary's files are removed").await?;
+    scene.writes_go("primary's files deleted").await?;
     scene.close().await.map(drop)
 }

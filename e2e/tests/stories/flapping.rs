@@ -1,5 +1,6 @@
-//! Primaries fall silent again and again. A silence below the cluster's own threshold is borne, a longer one is failed
-//! over, and the one after that is held back for a while, and then failed over without a person.
+//! Primaries repeatedly become unresponsive. A pause below the configured threshold is tolerated,
+//! and a longer one causes a failover. The next failover is throttled for a while and then proceeds
+//! automatically.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -9,7 +10,7 @@ use standby_e2e::scene::Scene;
 use crate::Stage;
 
 const SETTINGS: &str = "  failover: {detection: {silenceMinMs: 4000}, limit: {count: 1}}\n";
-/// Twice what is borne by default.
+/// Twice the default silence threshold.
 const BORNE_US: i64 = 2_000_000;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -18,9 +19,9 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
     scene.writes_wait(BORNE_US).await?;
     stopped.undo();
-    scene.writes_go("a silence below the threshold").await?;
+    scene.writes_go("pause below the threshold").await?;
     scene.same_primary().await?;
-    for (title, held_back) in [("a longer silence", false), ("one more", true)] {
+    for (title, held_back) in [("pause above the threshold", false), ("throttled failover", true)] {
         scene.look_again().await?;
         let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
         if held_back {

@@ -1,5 +1,5 @@
-//! A replica's disk hangs while its process answers: writers do not notice, the status says so, and readers are led away
-//! from what stands still.
+//! A replica's disk hangs while its process stays responsive. Writes are unaffected, the status
+//! reports it, and reads are routed away from the stale replica.
 
 use standby_e2e::command::until;
 use standby_e2e::error::Result;
@@ -20,7 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     product.says("Ready", "NodesNotHealthy").await?;
     let newest = reader::revision(&product.target().await?).await?;
     until(
-        "readers to see what is new",
+        "reads to return the latest revision",
         FAILOVER_TIMEOUT,
         async || match reader::revision(&readers).await {
             Ok(revision) if revision >= newest => Ok(()),
@@ -29,7 +29,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     )
     .await?;
     scene
-        .writes_go_on("frozen volume of a replica", 0, GAP_MAX_MS)
+        .writes_go_on("replica's volume frozen", 0, GAP_MAX_MS)
         .await?;
     frozen.undo();
     scene.close().await.map(drop)

@@ -1,4 +1,5 @@
-//! The standby's disk hangs: writes wait until a replica has taken its place; the primary stays.
+//! The standby's disk hangs. Writes pause until a replica replaces it, and the primary does not
+//! change.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -11,7 +12,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.standby).await?;
     scene.strike();
     let frozen = faults::freeze(&stage.cluster, &scene.standby, &claim).await?;
-    scene.writes_go("frozen volume of the standby").await?;
+    scene.writes_go("standby's volume frozen").await?;
     scene.same_primary().await?;
     frozen.undo();
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! The primary's disk hangs: its process lives and answers heartbeats, but no write gets to its disk. It
-//! is failed over, and once its disk works again it follows.
+//! The primary's disk hangs while its process still answers heartbeats. It is failed over, and
+//! rejoins as a follower once its disk works again.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -12,7 +12,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.primary).await?;
     scene.strike();
     let frozen = faults::freeze(&stage.cluster, &scene.primary, &claim).await?;
-    scene.writes_go("frozen volume of the primary").await?;
+    scene.writes_go("primary's volume frozen").await?;
     scene.failed_over().await?;
     frozen.undo();
     scene.close().await.map(drop)

@@ -1,4 +1,5 @@
-//! A cluster is hibernated: no pod is left, every volume is. Woken up, it has everything.
+//! Hibernation removes all pods and keeps the volumes. After resuming, the cluster has all its
+//! data.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
@@ -16,7 +17,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.change(&json!({"hibernated": true})).await?;
     let pods: Api<Pod> = stage.cluster.api.objects(&stage.namespace);
     let of = ListParams::default().labels("standby.dev/cluster=db");
-    until("no pod to be left", CLUSTER_READY_TIMEOUT, async || {
+    until("all pods to be deleted", CLUSTER_READY_TIMEOUT, async || {
         let left = pods.list(&of).await.map_err(|error| error.to_string())?;
         match left.items.len() {
             0 => Ok(()),
@@ -25,6 +26,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })
     .await?;
     scene.product.change(&json!({"hibernated": false})).await?;
-    scene.writes_go("hibernated and woken up").await?;
+    scene.writes_go("hibernated and resumed").await?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The primary's whole host stands still, and goes on when another node leads. With `reads: Confirmed` no read rests on a
-//! clock: what waited in its sockets gets nothing stale.
+//! The primary's whole host is paused, and resumes after a failover. With `reads: Confirmed` no
+//! read depends on a clock, so requests queued in its sockets get no stale response.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
@@ -9,7 +9,7 @@ use standby_e2e::workload::Load;
 
 use crate::Stage;
 
-/// Writes while the old primary answers what has waited.
+/// Writes to wait for while the old primary answers its queued requests.
 const WRITES_AFTER: usize = 300;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -19,7 +19,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     let paused = faults::stop_host(host_of(cluster, &scene.primary)?);
     scene.failed_over().await?;
-    scene.writes_go("the primary's host is paused").await?;
+    scene.writes_go("primary's host paused").await?;
     paused.undo();
     scene.load.more(WRITES_AFTER).await?;
     scene.close().await.map(drop)

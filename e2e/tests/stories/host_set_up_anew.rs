@@ -1,5 +1,5 @@
-//! The standby's host comes back under its old name and without what was on its disk. Kubernetes goes on waiting for the
-//! volume that it believes to be there. Once somebody has deleted its claim, the node is filled anew.
+//! The standby's host returns under the same name with an empty disk, and Kubernetes keeps waiting
+//! for the missing volume. Once the administrator deletes the PVC, the node is resynced.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
@@ -18,10 +18,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::forget_volume(&stage.cluster, &scene.standby, &claim).await?;
     scene
-        .writes_go("the standby's host was set up anew")
+        .writes_go("standby's host reinstalled")
         .await?;
     let (api, place) = (&stage.cluster.api, (&*stage.namespace, &*name));
-    api.wait_for("its host to say so", place, NODE_READY_TIMEOUT, unprepared)
+    api.wait_for("the kubelet to report the stuck pod", place, NODE_READY_TIMEOUT, unprepared)
         .await?;
     let claims: Api<PersistentVolumeClaim> = stage.cluster.api.objects(&stage.namespace);
     claims.delete(&name, &DeleteParams::default()).await?;
@@ -29,7 +29,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.close().await.map(drop)
 }
 
-/// What the Event `PodDoesNotStart` rests on.
+/// Checks for the pod condition that the Event `PodDoesNotStart` is based on.
 fn unprepared(pod: &Pod) -> std::result::Result<(), String> {
     let status = pod.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.iter().flatten();

@@ -1,4 +1,4 @@
-//! An autoscaler marks the primary's host for removal: the roles leave it before anything is evicted.
+//! An autoscaler taints the primary's host for removal. The roles move off it before any eviction.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
@@ -18,6 +18,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
     api.kubectl(&["taint", "node", &host, &format!("{TAINT}-")])
         .await?;
     left?;
-    scene.writes_go_on("a tainted host", 0, GAP_MAX_MS).await?;
+    scene.writes_go_on("primary's host tainted", 0, GAP_MAX_MS).await?;
     scene.close().await.map(drop)
 }

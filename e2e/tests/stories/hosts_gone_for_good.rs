@@ -1,5 +1,5 @@
-//! The hosts of all but the primary are gone, with their volumes. Writes wait until somebody has deleted their Node objects
-//! and a new node is filled, here on the only host that is left.
+//! All hosts but the primary's are permanently lost, with their volumes. Writes pause until the
+//! administrator deletes their Nodes and a new node is resynced on the remaining host.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
@@ -25,7 +25,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     for pod in &gone {
         scene.product.replaced(pod).await?;
     }
-    scene.writes_go("all other hosts are gone for good").await?;
+    scene.writes_go("all other hosts lost").await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

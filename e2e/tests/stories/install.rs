@@ -1,5 +1,5 @@
-//! A newcomer applies ten lines and gets a Ready cluster: three nodes on three hosts in three zones,
-//! in a namespace that admits restricted pods only.
+//! A minimal manifest yields a Ready cluster of three nodes on three hosts in three zones, in a
+//! namespace that enforces the `restricted` Pod Security Standard.
 
 use std::collections::BTreeSet;
 

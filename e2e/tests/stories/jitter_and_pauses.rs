@@ -1,5 +1,5 @@
-//! What lives is not failed over: up to 300 ms of jitter at the primary's host, pauses of half a second
-//! of its process, and a processor of which it gets a fifth.
+//! A slow primary is not failed over: up to 300 ms of network jitter, 500 ms process pauses, and a
+//! limit of 20% of a CPU.
 
 use std::time::Duration;
 
@@ -15,9 +15,10 @@ const FOR_US: i64 = 10_000_000;
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSES: usize = 5;
 const FIFTH: u64 = 200;
-/// One pause, or a few moments without the processor.
+/// Allows for one pause or a few throttled CPU periods.
 const GAP_MAX_MS: f64 = 3_000.0;
-/// A put takes four delays, 600 ms in the mean, and the writers give up after 500 ms: most fail.
+/// A put is delayed four times, by 600 ms on average, and times out after 500 ms, so most puts
+/// fail.
 const JITTER_GAP_MAX_MS: f64 = 15_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -42,13 +43,13 @@ pub async fn run(stage: &Stage) -> Result<()> {
         stopped.undo();
         scene.load.more(50).await?;
     }
-    scene.writes_go("pauses of half a second").await?;
+    scene.writes_go("pauses of 500 ms").await?;
     scene.same_primary().await?;
 
     scene.look_again().await?;
     let starved = faults::starve(cluster, &scene.primary, NODE_CONTAINER, FIFTH)?;
     scene
-        .writes_go_on("a fifth of a processor", FOR_US, GAP_MAX_MS)
+        .writes_go_on("20% of a CPU", FOR_US, GAP_MAX_MS)
         .await?;
     scene.same_primary().await?;
     starved.undo();

@@ -1,5 +1,5 @@
-//! The judge of histories is right about something known: a real etcd that is killed by SIGKILL under
-//! load loses nothing; and when its history is spoiled, the judge says so.
+//! Tests the history checker. It must accept the history of a real etcd that is killed under load,
+//! and reject corrupted copies of that history.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +19,16 @@ const WRITES: usize = 200;
 
 type Spoil = fn(&mut Record) -> Option<()>;
 
-/// What is done to a good history, and a word of what must be said about it.
+/// Each corruption, with a word that the checker's report must contain.
 const SPOILT: &[(&str, Spoil, &str)] = &[
     ("a lost write", lose_a_write, "lost"),
     ("a stale read", age_a_read, "linearization"),
-    ("a doubled event", double_an_event, "Unique"),
+    ("a duplicated event", double_an_event, "Unique"),
     ("a dropped event", drop_an_event, "Reliable"),
 ];
 
 pub async fn run(stage: &Stage) -> Result<()> {
-    // Its own tests first: many small histories.
+    // First run the checker's own unit tests.
     let mut tests = Command::new("go");
     tests
         .args(["test", "./..."])
@@ -56,11 +56,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     for (title, spoil, word) in SPOILT {
         let mut spoilt = record.clone();
         spoil(&mut spoilt)
-            .ok_or_else(|| Error::Wrong(format!("{title} cannot be made of this history")))?;
+            .ok_or_else(|| Error::Wrong(format!("cannot inject {title} into this history")))?;
         let verdict = judge(&spoilt, "spoilt").await?;
         let problems = verdict.problems.unwrap_or_default().join("; ");
         ensure(!verdict.clean && problems.contains(word), || {
-            format!("{title} was not found: {problems}")
+            format!("the checker missed {title}: {problems}")
         })?;
     }
     Ok(())
@@ -73,7 +73,7 @@ fn lose_a_write(record: &mut Record) -> Option<()> {
     Some(())
 }
 
-/// A read that was answered late in the run gets the answer of an early one of the same key.
+/// Gives a late read the response of an early read of the same key.
 fn age_a_read(record: &mut Record) -> Option<()> {
     let one_key = |kind: Kind, end: &str, revision: i64| {
         kind == Kind::Read && end.is_empty() && revision == 0

@@ -1,4 +1,5 @@
-//! No kubelet and no controller of Kubernetes does anything, and the primary is killed: the failover waits for none of them.
+//! The primary is killed while all kubelets and the controller manager are stopped. The failover
+//! does not depend on them.
 
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::cluster::layout::HOSTS;
@@ -19,11 +20,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     }
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("a death that Kubernetes misses").await?;
+    scene.writes_go("primary killed, kubelets stopped").await?;
     scene.failed_over().await?;
     let dead = scene.product.pod(&scene.primary_name()).await?;
     ensure(is_ready(&dead), || {
-        "Kubernetes noticed: the story proves nothing".to_owned()
+        "Kubernetes noticed the kill, so the test proves nothing".to_owned()
     })?;
     drop(stopped);
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! One host takes the primary and the leading operator with it. The other operator takes the lead and
-//! then does the failover.
+//! The host that runs both the primary and the operator leader loses power. The other operator
+//! becomes leader and performs the failover.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::{Result, ensure};
@@ -20,7 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let now = leading_operator(&stage.cluster).await?;
     ensure(now.metadata.name != leader.metadata.name, || {
         format!(
-            "{:?} still leads on a host without power",
+            "{:?} is still the leader on a powered-off host",
             leader.metadata.name
         )
     })?;

@@ -1,6 +1,6 @@
-//! The network between pods breaks around the host of the primary and of the leading operator; everybody still reaches the
-//! API server, and clients the primary. That leader hears nobody who could take over. It lets the other operator lead, which
-//! does.
+//! The primary and the operator leader are partitioned from all other pods, but not from the API
+//! server or from clients. The leader cannot reach any candidate, so it resigns and the other
+//! operator performs the failover.
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
@@ -26,11 +26,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cuts.extend(faults::isolate(cluster, &leader, &others).await?);
     scene.failed_over().await?;
     scene
-        .writes_go("a leader that is cut off with the primary")
+        .writes_go("primary and operator leader partitioned")
         .await?;
     let now = leading_operator(cluster).await?;
     ensure(now.name_any() != leader.name_any(), || {
-        format!("{} still leads", leader.name_any())
+        format!("{} is still the leader", leader.name_any())
     })?;
     drop(cuts);
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! Somebody deletes the Lease of the operators' election, and the primary stops just then: one of them leads again and
-//! fails over.
+//! The leader election Lease is deleted just as the primary stops. An operator becomes leader again
+//! and performs the failover.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -20,10 +20,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
         "--wait=false",
     ];
     cluster.api.kubectl(&delete).await?;
-    // Silent, so that nobody has noticed before the next renewal fails.
+    // SIGSTOP instead of SIGKILL, so that the failure is not detected before the next lease renewal
+    // fails.
     let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
     scene.failed_over().await?;
-    scene.writes_go("no Lease, and no primary").await?;
+    scene.writes_go("Lease deleted, primary stopped").await?;
     stopped.undo();
     scene.close().await?;
     leading_operator(cluster).await.map(drop)

@@ -1,5 +1,5 @@
-//! The local Kubernetes is what the other stories take it for: every host runs a pod with a volume
-//! of its size, and a host that loses its power comes back with its volumes.
+//! Tests the local Kubernetes itself: every host can run a pod with a volume, and a host keeps its
+//! volumes across a power cycle.
 
 use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::cluster::layout::HOSTS;
@@ -13,7 +13,7 @@ use crate::Stage;
 pub async fn run(stage: &Stage) -> Result<()> {
     let api = &stage.cluster.api;
     let host = stage.cluster.host(HOSTS[1]);
-    // A local Kubernetes that was kept may hold more than this story's.
+    // A reused local Kubernetes may have volumes from other runs.
     let others = host.loop_devices().await?.len();
     for host in HOSTS {
         let node = stage.cluster.layout.node_name(host);
@@ -29,18 +29,18 @@ pub async fn run(stage: &Stage) -> Result<()> {
 
     let devices = host.loop_devices().await?;
     ensure(devices.len() == others + 1, || {
-        format!("one volume, loop devices {devices:?}")
+        format!("expected one new loop device: {devices:?}")
     })?;
     host.power_off().await?;
-    ensure(host.init().is_none(), || "the host still runs".to_owned())?;
+    ensure(host.init().is_none(), || "the host is still running".to_owned())?;
     let devices = host.loop_devices().await?;
     ensure(devices.is_empty(), || {
-        format!("a dead host holds {devices:?}")
+        format!("a powered-off host has loop devices: {devices:?}")
     })?;
 
     host.power_on().await?;
     until(
-        "the host's container to run again",
+        "the host's container to restart",
         NODE_READY_TIMEOUT,
         async || {
             let pod: Pod = api
@@ -67,7 +67,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     .await?;
     let devices = host.loop_devices().await?;
     ensure(devices.len() == others + 1, || {
-        format!("its volume did not come back: {devices:?}")
+        format!("the volume was not remounted: {devices:?}")
     })
 }
 

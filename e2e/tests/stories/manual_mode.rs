@@ -1,5 +1,5 @@
-//! In manual mode nobody is promoted without a person: condition, Event and metric raise the alarm, the status says what
-//! can be done, and the chosen one is done.
+//! In manual mode no node is promoted automatically. A condition, an Event and a metric raise the
+//! alarm, the status lists the recovery options, and the chosen option works.
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
@@ -24,10 +24,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .api
         .shell(&stage.namespace, &format!("{restart} --wait=false"))
         .await?;
-    // No process ends while it hangs in its disk.
+    // A process cannot exit while it is blocked on its disk.
     frozen.undo();
     scene.product.replaced(&scene.primary).await?;
-    scene.writes_go("a person restarts the primary").await?;
+    scene.writes_go("primary restarted manually").await?;
 
     scene.look_again().await?;
     host_of(cluster, &scene.primary)?.power_off().await?;
@@ -40,7 +40,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         &stage.namespace,
     ];
     Plugin::of(cluster)?.text(&promote).await?;
-    scene.writes_go("a person promotes the standby").await?;
+    scene.writes_go("standby promoted manually").await?;
     scene.close().await.map(drop)
 }
 
@@ -61,6 +61,6 @@ async fn asks_a_person(scene: &Scene<'_>) -> Result<()> {
     });
     ensure(
         priced && actions == ["promote", "restart", "acceptDataLoss"],
-        || format!("it offers {options:?}"),
+        || format!("unexpected recovery options: {options:?}"),
     )
 }

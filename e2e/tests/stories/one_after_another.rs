@@ -1,5 +1,5 @@
-//! Whoever leads is killed, again and again, as soon as the cluster is Ready: every node leads once, and
-//! nothing of any of them is lost.
+//! The primary is killed each time the cluster is Ready, until every node has been primary. No
+//! write is lost.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// How often at most; three nodes take turns much sooner.
+/// An upper bound; three nodes rotate much sooner.
 const KILLS: usize = 8;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -18,7 +18,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let mut led = BTreeSet::from([scene.primary_name()]);
     for _ in 0..KILLS {
         faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-        scene.writes_go("one after another").await?;
+        scene.writes_go("primary killed").await?;
         scene.failed_over().await?;
         for node in &scene.before.nodes {
             scene.product.healthy(&node.name).await?;
@@ -30,7 +30,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         }
     }
     ensure(led.len() == scene.before.nodes.len(), || {
-        format!("only {led:?} ever led")
+        format!("only {led:?} became primary")
     })?;
     scene.close().await.map(drop)
 }

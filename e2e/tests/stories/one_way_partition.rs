@@ -1,5 +1,5 @@
-//! One direction of a cable is dead: the primary's host hears and is not heard, then is heard and does
-//! not hear. Both are failed over, and nobody reads anything stale from the old one.
+//! The primary's host loses first its outgoing traffic, then its incoming traffic. Each causes a
+//! failover, and the old primary serves no stale read.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, Direction, host_of};
@@ -10,8 +10,8 @@ use crate::Stage;
 pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
     for (title, direction) in [
-        ("a mute primary", Direction::Outgoing),
-        ("a deaf primary", Direction::Incoming),
+        ("outgoing packets dropped", Direction::Outgoing),
+        ("incoming packets dropped", Direction::Incoming),
     ] {
         let host = host_of(&stage.cluster, &scene.primary)?;
         scene.strike();

@@ -1,4 +1,5 @@
-//! No operator runs at all: writes go on. When it comes back it finds the cluster as it left it.
+//! Writes continue while no operator is running. When the operator returns, it leaves the view
+//! unchanged.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::{Result, ensure};
@@ -10,7 +11,7 @@ use crate::Stage;
 
 /// Longer than any lease or heartbeat of the operator.
 const AWAY_US: i64 = 20_000_000;
-/// Writers must not notice that nobody is there.
+/// The outage must not affect writes.
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -28,13 +29,13 @@ pub async fn run(stage: &Stage) -> Result<()> {
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     workload.more(200).await?;
 
-    let gap = workload.tell_gap("no operator", at_us)?;
+    let gap = workload.tell_gap("operator down", at_us)?;
     ensure(gap < GAP_MAX_MS, || {
-        format!("writers waited {gap} ms while no operator ran")
+        format!("writes paused for {gap} ms while no operator was running")
     })?;
     let now = product.status().await?.epoch;
     ensure(now == epoch, || {
-        format!("the operator came back and made epoch {now:?} of {epoch:?}")
+        format!("the returning operator changed the epoch from {epoch:?} to {now:?}")
     })?;
     workload.finish_clean(&stage.namespace).await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! No operator hears any node, as behind a wrong `NetworkPolicy`: writes go on, and so do reads once the status says so.
+//! The operators are partitioned from all nodes, as by a wrong `NetworkPolicy`. Writes continue,
+//! and so do reads once the status reports the partition.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::Stage;
 
 const FOR_US: i64 = 20_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
-/// Nodes are lost one after the other, and hosts follow a Service's second change a second later.
+/// The nodes become unreachable one by one, and kube-proxy applies a second endpoint change a
+/// second later.
 const READ_GAP_MAX: Duration = Duration::from_secs(3);
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -29,7 +31,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         cuts.extend(faults::isolate(cluster, node, &operators).await?);
     }
     scene.product.says("Available", "PrimaryOutOfSight").await?;
-    let writes = scene.writes_go_on("operators cut from all", FOR_US, GAP_MAX_MS);
+    let writes = scene.writes_go_on("operators partitioned from all nodes", FOR_US, GAP_MAX_MS);
     reader::beside(&readers, READ_GAP_MAX, writes).await?;
     drop(cuts);
     scene.same_primary().await?;

@@ -1,5 +1,5 @@
-//! No operator hears the primary or its standby, and these hear each other: the status says that it cannot tell, nothing is
-//! failed over, and writes go on.
+//! The operators are partitioned from the primary and the standby, which still reach each other.
+//! The status reports the primary as unreachable, no failover happens, and writes continue.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -8,7 +8,8 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// Longer than a leader bears hearing one host only: the next one must do no harm either.
+/// Long enough for a leader that reaches only one host to resign, so that its successor is tested
+/// too.
 const FOR_US: i64 = 20_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
@@ -20,7 +21,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cuts.extend(faults::isolate(cluster, &scene.standby, &operators).await?);
     scene.strike();
     scene.product.says("Available", "PrimaryOutOfSight").await?;
-    let title = "operators cut from primary and standby";
+    let title = "operators partitioned from primary and standby";
     scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
     drop(cuts);
     scene.product.says("Available", "AcceptsWrites").await?;

@@ -1,5 +1,5 @@
-//! No operator hears the primary, but the standby does: nothing is failed over and writers notice
-//! nothing.
+//! The operators are partitioned from the primary, but the standby still reaches it. No failover
+//! happens, and writes are unaffected.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -8,7 +8,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// Much longer than any silence that counts.
+/// Much longer than the failure detection threshold.
 const FOR_US: i64 = 15_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
@@ -17,7 +17,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let operators = operator_pods(&stage.cluster).await?;
     let cuts = faults::isolate(&stage.cluster, &scene.primary, &operators).await?;
     scene.strike();
-    let title = "operators cut from the primary";
+    let title = "operators partitioned from the primary";
     scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
     let product = &scene.product;
     product.says("Available", "OnlyOperatorLostPrimary").await?;

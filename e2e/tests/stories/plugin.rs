@@ -1,5 +1,5 @@
-//! Everything a person does with `kubectl standby`, under load: look, switch over, fence, restart, pack a
-//! report; and what it refuses, with the exit codes that its page promises.
+//! Exercises `kubectl standby` under load: status, switchover, fence, restart and report, and the
+//! documented exit codes of rejected commands.
 
 use serde_json::Value;
 use standby_e2e::error::{Error, Result, ensure};
@@ -16,17 +16,17 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let in_namespace = |words: &[&'static str]| [words, &here].concat();
     let primary = scene.primary_name();
 
-    // The only cluster of the namespace needs no name.
+    // The name may be omitted if the namespace has only one cluster.
     let status: Value = plugin.json(&in_namespace(&["status"])).await?;
     ensure(status["status"]["primary"] == primary, || {
-        format!("status says {}", status["status"]["primary"])
+        format!("status names the primary {}", status["status"]["primary"])
     })?;
     ensure(status["operators"][0]["leads"] == true, || {
-        format!("no operator leads: {}", status["operators"])
+        format!("status names no operator leader: {}", status["operators"])
     })?;
     let why: Value = plugin.json(&in_namespace(&["why"])).await?;
     ensure(why["failover"]["verdict"] == "NotNeeded", || {
-        format!("why says {}", why["failover"])
+        format!("unexpected output of why: {}", why["failover"])
     })?;
     plugin.text(&in_namespace(&["plan"])).await?;
 
@@ -35,26 +35,26 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let working = [&["promote", "db", primary.as_str()][..], &here].concat();
     let ended = plugin.run(&working).await?;
     ensure(ended.code == 0 && ended.printed.contains("already"), || {
-        format!("the primary is promoted: {ended:?}")
+        format!("promoting the current primary is not a no-op: {ended:?}")
     })?;
 
     scene.strike();
     let order = ["switchover", "--wait"];
     let change: Value = plugin.json(&in_namespace(&order)).await?;
     ensure(change["outcome"]["outcome"] == "Done", || {
-        format!("the switchover: {change}")
+        format!("the switchover did not complete: {change}")
     })?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
     let now = scene.product.status().await?.primary;
     ensure(now.as_ref() != Some(&primary), || {
         format!("{primary} is still primary")
     })?;
-    scene.writes_go("a switchover by the plugin").await?;
+    scene.writes_go("switchover by the plugin").await?;
 
     let standby = scene.product.status().await?.synchronous;
     let standby = standby
         .first()
-        .ok_or_else(|| Error::Wrong("nobody is synchronous".to_owned()))?;
+        .ok_or_else(|| Error::Wrong("there is no synchronous standby".to_owned()))?;
     for words in [
         &["fence", standby.as_str(), "--wait"][..],
         &["unfence", "--all"],
@@ -75,7 +75,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let files = report["files"].to_string();
     for part in ["cluster.yaml", "view.yaml", "logs/nodes/", "logs/operator/"] {
         ensure(files.contains(part), || {
-            format!("the report lacks {part}: {files}; {}", report["leftOut"])
+            format!("the report is missing {part}: {files}; {}", report["leftOut"])
         })?;
     }
     scene.close().await.map(drop)
@@ -83,6 +83,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
 
 fn refused(ended: &Ended, code: i32, about: &str) -> Result<()> {
     ensure(ended.code == code && ended.said.contains(about), || {
-        format!("exit code {code} about {about} was expected: {ended:?}")
+        format!("expected exit code {code} and a message about {about}: {ended:?}")
     })
 }

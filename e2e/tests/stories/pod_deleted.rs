@@ -1,4 +1,5 @@
-//! `kubectl delete pod` of the primary is a planned switchover; then all pods are deleted at once.
+//! Deleting the primary's pod causes a switchover. The cluster also survives the deletion of all
+//! pods at once.
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
@@ -20,7 +21,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         "--wait=false",
     ];
     api.kubectl(&delete).await?;
-    scene.writes_go("the primary's pod deleted").await?;
+    scene.writes_go("primary's pod deleted").await?;
     scene.switched_over().await?;
     scene.product.healthy(&name).await?;
     scene.look_again().await?;

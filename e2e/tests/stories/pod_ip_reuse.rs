@@ -1,5 +1,5 @@
-//! The address of a dead primary is given to a node of another cluster. Who still knows the old address
-//! meets a stranger there: by the names in the certificates nobody takes it for what was there.
+//! A deleted primary's IP is reassigned to a node of another cluster. Certificate name verification
+//! keeps peers with the stale address from mistaking it for the old node.
 
 use kube::ResourceExt;
 use standby_e2e::command::until;
@@ -21,22 +21,22 @@ pub async fn run(stage: &Stage) -> Result<()> {
 
     scene.strike();
     delete(stage, &scene.primary.name_any()).await?;
-    scene.writes_go("the primary's pod is gone").await?;
+    scene.writes_go("primary's pod force-deleted").await?;
     scene.product.healthy(&scene.primary_name()).await?;
     scene.look_again().await?;
 
-    // The next address that this host gives is the old one.
+    // Make the host reassign the old IP.
     faults::next_address(host, &address)?;
     scene.strike();
     let before = other.pod(&neighbour).await?.uid();
     delete(stage, &neighbour).await?;
-    // The status may still tell of the one before.
-    let what = format!("another pod {neighbour} with an address");
+    // The old pod may still be visible for a moment.
+    let what = format!("a new pod {neighbour} with an IP");
     let reborn = until(&what, CLUSTER_READY_TIMEOUT, async || {
         let pod = other.pod(&neighbour).await.map_err(|e| e.to_string())?;
         match pod_address(&pod) {
             Ok(_) if pod.uid() != before => Ok(pod),
-            Ok(_) => Err("it is the one before".to_owned()),
+            Ok(_) => Err("the old pod still exists".to_owned()),
             Err(error) => Err(error.to_string()),
         }
     })
@@ -47,7 +47,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
             pod_address(&reborn)
         )
     })?;
-    scene.writes_go("a stranger at the old address").await?;
+    scene.writes_go("primary's old IP reused").await?;
     scene.same_primary().await?;
     other.ready(CLUSTER_READY_TIMEOUT).await?;
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! A replica is named as the place for the primary. The move waits while the maintenance window is closed, and is made when
-//! there is none any more.
+//! A replica is made the preferred primary. The switchover waits while the maintenance window is
+//! closed, and happens once the window is removed.
 
 use kube::ResourceExt;
 use serde_json::json;
@@ -9,7 +9,8 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// Longer than the minute for which a cluster must have been healthy: only the window holds the move back then.
+/// Longer than the minute for which the cluster must be healthy first, so that only the window
+/// blocks the switchover.
 const SETTLED_US: i64 = 65_000_000;
 const GAP_MAX_MS: f64 = 2_000.0;
 
@@ -25,24 +26,24 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.change(&wish).await?;
     scene
         .product
-        .until("the move to wait", CLUSTER_READY_TIMEOUT, |now| {
+        .until("the switchover to wait for the window", CLUSTER_READY_TIMEOUT, |now| {
             let waits = now.next.iter().any(|step| step.why.contains("window"));
             waits.then_some(()).ok_or_else(|| format!("{:?}", now.next))
         })
         .await?;
     scene
-        .writes_go_on("a closed window", SETTLED_US, GAP_MAX_MS)
+        .writes_go_on("maintenance window closed", SETTLED_US, GAP_MAX_MS)
         .await?;
     scene.same_primary().await?;
     scene.strike();
     scene.product.change(&json!({"maintenance": null})).await?;
     scene
         .product
-        .until("the move", CLUSTER_READY_TIMEOUT, |now| {
+        .until("the switchover", CLUSTER_READY_TIMEOUT, |now| {
             let moved = now.primary.as_ref() == Some(&name);
             moved.then_some(()).ok_or_else(|| format!("{:?}", now.next))
         })
         .await?;
-    scene.writes_go("a move to the preferred place").await?;
+    scene.writes_go("switchover to the preferred node").await?;
     scene.close().await.map(drop)
 }

@@ -1,6 +1,6 @@
-//! The hosts of primary and standby vanish at once: the third node lacks nothing that it knows of, but
-//! nobody can know, so writes wait, and the status says what a person could do. One of the two comes
-//! back, and the cluster goes on by itself.
+//! The hosts of the primary and the standby fail at once. The replica is not known to be in sync,
+//! so writes pause and the status lists recovery options. When one of the two hosts returns, the
+//! cluster recovers by itself.
 
 use kube::ResourceExt as _;
 use standby_e2e::error::{Result, ensure};
@@ -23,7 +23,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     standby.power_off().await?;
     scene
         .product
-        .until("what a person can do", FAILOVER_TIMEOUT, |now| {
+        .until("recovery options in the status", FAILOVER_TIMEOUT, |now| {
             match now.options.as_slice() {
                 [] => Err(format!("{:?}: {:?}", now.phase, now.why)),
                 _ => Ok(()),
@@ -32,17 +32,18 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .await?;
     let before = scene.load.acknowledged();
     standby.power_on().await?;
-    // The other may have more, if this one's disk lost what it had called synced: it is given a minute to come.
+    // The old primary may have more entries if the standby's disk lost synced writes, so the
+    // operator first waits a minute for it.
     let heir = scene.standby.name_any();
     scene
         .product
-        .until("the standby leads", CLUSTER_READY_TIMEOUT, |now| {
+        .until("the standby to be promoted", CLUSTER_READY_TIMEOUT, |now| {
             (now.primary.as_ref() == Some(&heir))
                 .then_some(())
                 .ok_or_else(|| format!("{:?}: {:?}", now.phase, now.why))
         })
         .await?;
-    scene.writes_go("primary and standby gone").await?;
+    scene.writes_go("primary's and standby's hosts down").await?;
     ensure(scene.load.acknowledged() > before, || {
         "nothing was written".to_owned()
     })?;

@@ -1,4 +1,5 @@
-//! No other node hears the primary any more, and the operator does: the standby takes over, with the replica beside it.
+//! The primary is partitioned from the other nodes but not from the operator. The standby takes
+//! over, with the replica as its standby.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -16,7 +17,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.load.more(1).await?;
     scene.failed_over().await?;
     scene
-        .writes_go("a primary that only the operator hears")
+        .writes_go("primary partitioned from the other nodes")
         .await?;
     drop(cuts);
     scene.close().await.map(drop)

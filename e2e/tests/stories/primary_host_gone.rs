@@ -1,5 +1,5 @@
-//! The whole host of the primary vanishes: no last words, no closed connection. The standby takes
-//! over, and when the host is back its node follows.
+//! The primary's host loses power without closing any connection. The standby takes over, and the
+//! old primary rejoins as a follower when its host returns.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::{Result, ensure};
@@ -9,9 +9,9 @@ use standby_e2e::workload::Load;
 
 use crate::Stage;
 
-/// Some seconds of writes.
+/// A few seconds' worth of writes.
 const WRITES_MEANWHILE: usize = 600;
-/// A few real changes may still come.
+/// Allows for a few real status changes.
 const STATUS_WRITES_MAX: u64 = 12;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -22,15 +22,16 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (figures, _) = failover::measure(&product, &workload, Fault::PrimaryHostGone).await?;
     eprintln!("{}", failover::timeline(&figures));
     ensure(figures.from != figures.to, || {
-        format!("{} stayed primary", figures.from)
+        format!("{} is still primary", figures.from)
     })?;
 
-    // What is told of the host that is away moves with every look; the status is not written for it.
+    // The details about the unreachable host change on every reconcile. That must not cause status
+    // writes.
     let before = stage.cluster.api.status_writes().await?;
     workload.more(WRITES_MEANWHILE).await?;
     let written = stage.cluster.api.status_writes().await? - before;
     ensure(before > 0 && written <= STATUS_WRITES_MAX, || {
-        format!("the status was written {written} times while {WRITES_MEANWHILE} writes went")
+        format!("the status was written {written} times during {WRITES_MEANWHILE} client writes")
     })?;
 
     failover::heal(&product, &figures).await?;

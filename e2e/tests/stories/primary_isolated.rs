@@ -1,6 +1,6 @@
-//! The primary is cut off from the other nodes and from every operator, and clients still reach it. The
-//! standby takes over; the old primary answers no linearizable read and acknowledges nothing from then
-//! on, though clients keep asking it.
+//! The primary is partitioned from the other nodes and the operators, but not from clients. The
+//! standby takes over. The old primary then serves no linearizable read and acknowledges no write,
+//! so there is no split brain.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -10,7 +10,7 @@ use standby_e2e::workload::Load;
 
 use crate::Stage;
 
-/// Writes in the new epoch while the old primary still believes what it likes.
+/// Writes in the new epoch while the old primary is still unaware of it.
 const WRITES_MEANWHILE: usize = 1_000;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -23,7 +23,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let cuts = faults::isolate(cluster, &scene.primary, &others).await?;
     scene.load.more(1).await?;
     scene.failed_over().await?;
-    scene.writes_go("an isolated primary").await?;
+    scene.writes_go("primary isolated").await?;
     scene.load.more(WRITES_MEANWHILE).await?;
     drop(cuts);
     scene.close().await.map(drop)

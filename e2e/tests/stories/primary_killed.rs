@@ -1,5 +1,5 @@
-//! The primary's process is killed under load. The standby takes over, nothing acknowledged is lost,
-//! and the old primary returns as a follower.
+//! The primary's process is killed under load. The standby takes over, no acknowledged write is
+//! lost, and the old primary rejoins as a follower.
 
 use standby_api::NodeRole;
 use standby_e2e::audit::Audit;
@@ -16,7 +16,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (figures, _) = failover::measure(&product, &workload, Fault::PrimaryKilled).await?;
     eprintln!("{}", failover::timeline(&figures));
     ensure(figures.from != figures.to, || {
-        format!("{} stayed primary", figures.from)
+        format!("{} is still primary", figures.from)
     })?;
     product.tells("Failover").await?;
     for step in [

@@ -1,6 +1,6 @@
-//! Both volumes that had everything are gone, and the third node lags. Nothing happens until somebody
-//! consents, naming how much may be lost; then writes go on with the next second copy, and the loss
-//! stands in the status for ever.
+//! Both in-sync volumes are lost, and the replica lags. Nothing happens until the administrator
+//! approves a bounded data loss. Writes then resume once there is a standby, and the status keeps a
+//! permanent record of the loss.
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ use standby_e2e::workload::{
 use crate::Stage;
 
 const WRITES: usize = 300;
-/// So many entries the replica lacks at least, by the status.
+/// The minimum number of lost entries that the status must report.
 const LAG_MIN: i64 = 250;
-/// Kubernetes takes up to a minute to remove the pods of a host that was deleted, and a pod that was made anew counts as
-/// on its way for as long.
+/// Kubernetes takes up to a minute to remove the pods of a deleted Node, and the operator waits as
+/// long again for a recreated pod.
 const LAST_RESORT_TIMEOUT: Duration = Duration::from_mins(4);
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -48,7 +48,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let gone_us = now_us();
     drop(cut);
 
-    // Who offers the last resort has never heard those that had everything.
+    // Restart the operator, so that the one that offers the forced promotion has never reached the
+    // in-sync nodes.
     faults::kill_container(
         cluster,
         &leading_operator(cluster).await?,
@@ -65,15 +66,15 @@ pub async fn run(stage: &Stage) -> Result<()> {
         })
         .await?;
 
-    // Strict as it is, it waits for a second copy.
+    // With Strict durability, writes wait for a standby.
     faults::heal(cluster).await?;
     load.more(WRITES).await?;
-    load.tell_gap("both volumes gone", struck_us)?;
+    load.tell_gap("both in-sync volumes lost", struck_us)?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     let losses = product.status().await?.data_loss;
     let told = |loss: &DataLoss| loss.node == name && loss.loses_up_to >= Some(loss.from + LAG_MIN);
     ensure(losses.iter().any(told), || {
-        format!("the status does not tell of the loss: {losses:?}")
+        format!("the status does not record the loss: {losses:?}")
     })?;
     product.tells("DataLossAccepted").await?;
     clients_can_tell(&product, &seen).await?;
@@ -81,8 +82,8 @@ pub async fn run(stage: &Stage) -> Result<()> {
     only_the_lag_is_lost(&product, load, stays).await
 }
 
-/// A history with a loss is not linearizable, so porcupine has nothing to say of it. Instead: something is lost, and
-/// nothing of what `stays`.
+/// A history with data loss is not linearizable, so the history checker does not apply. Instead,
+/// checks that some writes were lost, but none that `stays` selects.
 async fn only_the_lag_is_lost(
     product: &Product<'_>,
     load: Workload,
@@ -93,22 +94,22 @@ async fn only_the_lag_is_lost(
     let kept = compare(&history, &read_back(&product.target().await?, "w/").await?);
     ensure(
         kept.lost_writes == 0 && kept.acknowledged_writes > WRITES,
-        || format!("more is lost than the replica lacked: {kept:?}"),
+        || format!("writes were lost beyond the replica's lag: {kept:?}"),
     )?;
     eprintln!(
-        "       {} acknowledged writes were given up",
+        "       {} acknowledged writes were lost, as approved",
         verdict.lost_writes
     );
     ensure(verdict.lost_writes > 0, || {
-        "nothing was lost: the story proves nothing".to_owned()
+        "no write was lost, so the test proves nothing".to_owned()
     })
 }
 
 async fn lag_is_recorded(product: &Product<'_>) -> Result<()> {
     product
-        .until("the lag to be told", FAILOVER_TIMEOUT, |now| {
+        .until("the status to report the lag", FAILOVER_TIMEOUT, |now| {
             match now.nodes.iter().filter_map(|row| row.lag).max() {
-                // Reports are not of one moment, so some lag is seen without a fault.
+                // Nodes report at different times, so a small lag appears even without a fault.
                 Some(lag) if lag >= 10 * LAG_MIN => Ok(()),
                 lag => Err(format!("{lag:?}")),
             }
@@ -119,10 +120,11 @@ async fn lag_is_recorded(product: &Product<'_>) -> Result<()> {
 async fn header(product: &Product<'_>) -> Result<ResponseHeader> {
     let mut client = product.target().await?.patient_client().await?;
     let header = client.get("any", None).await?.take_header();
-    header.ok_or_else(|| Error::Wrong("an answer without header".to_owned()))
+    header.ok_or_else(|| Error::Wrong("a response without a header".to_owned()))
 }
 
-/// Whoever has `seen` what is lost meets another cluster, and cannot resume a watch.
+/// Checks that a client with the pre-loss header `seen` observes a different cluster and cannot
+/// resume a watch.
 async fn clients_can_tell(product: &Product<'_>, seen: &ResponseHeader) -> Result<()> {
     let now = header(product).await?;
     let another = now.cluster_id() != seen.cluster_id()
@@ -140,15 +142,15 @@ async fn clients_can_tell(product: &Product<'_>, seen: &ResponseHeader) -> Resul
         .as_ref()
         .is_some_and(|it| it.canceled() && it.compact_revision() > 0);
     ensure(compacted, || {
-        format!("a watch from what is lost got {answer:?}")
+        format!("a watch from a lost revision was not canceled: {answer:?}")
     })
 }
 
-/// Consents to too little, which is refused, and then to what is offered.
+/// Approves too small a loss, which is rejected, and then the loss that the status offers.
 async fn take_the_last_resort(product: &Product<'_>, name: &str) -> Result<()> {
     let offered = product
         .until(
-            "the last resort to be offered",
+            "the acceptDataLoss option",
             LAST_RESORT_TIMEOUT,
             |now| {
                 let option = now.options.iter().find(|one| {
@@ -165,7 +167,7 @@ async fn take_the_last_resort(product: &Product<'_>, name: &str) -> Result<()> {
         .order(ANNOTATION_ACCEPT_DATA_LOSS, &too_little)
         .await?;
     product
-        .until("too little to be refused", FAILOVER_TIMEOUT, |now| {
+        .until("the insufficient approval to be rejected", FAILOVER_TIMEOUT, |now| {
             let refused = now
                 .orders
                 .iter()
@@ -180,8 +182,8 @@ async fn take_the_last_resort(product: &Product<'_>, name: &str) -> Result<()> {
     product.order(ANNOTATION_ACCEPT_DATA_LOSS, &enough).await
 }
 
-/// Nobody can say whether a primary lives that nobody hears, until somebody vouches that its host is off: by the very
-/// command that is offered once Kubernetes says that the host does not answer.
+/// Confirms that the unreachable primary is dead by deleting its Node. The status offers exactly
+/// this command once Kubernetes reports the host as unreachable.
 async fn end_for_certain(product: &Product<'_>, primary: &Pod) -> Result<()> {
     let last = Some(primary.name_any());
     let host = primary
@@ -191,7 +193,7 @@ async fn end_for_certain(product: &Product<'_>, primary: &Pod) -> Result<()> {
     let host = host.unwrap_or_default();
     let offered = format!("kubectl delete node {host}");
     product
-        .until("its end to be offered", CLUSTER_READY_TIMEOUT, |now| {
+        .until("the option to delete the primary's Node", CLUSTER_READY_TIMEOUT, |now| {
             let mut options = now.options.iter();
             options
                 .any(|one| one.node == last && one.command.as_ref() == Some(&offered))
@@ -207,7 +209,7 @@ fn consent(product: &Product<'_>, node: &str, epoch: Option<i64>, up_to: Option<
     let cluster = format!("{}/{}", product.namespace, product.name);
     json!({
         "cluster": cluster, "epoch": epoch, "node": node, "losesUpTo": up_to,
-        "by": "a test", "why": "both hosts that had everything are gone",
+        "by": "a test", "why": "both in-sync hosts are lost",
     })
     .to_string()
 }

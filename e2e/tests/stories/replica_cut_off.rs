@@ -1,5 +1,5 @@
-//! A replica is cut from the other nodes: it goes on answering with what it has, the status says how far behind it is,
-//! and it catches up by itself.
+//! A replica is partitioned from the other nodes. It keeps serving stale reads, the status reports
+//! its lag, and it catches up when the partition heals.
 
 use std::time::Duration;
 
@@ -22,23 +22,23 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (replica, readers) = (product.replica().await?, product.target_of("ro").await?);
     let others = [scene.primary.clone(), scene.standby.clone()];
     let cut = faults::isolate(&stage.cluster, &replica, &others).await?;
-    let writes = scene.writes_go_on("a replica cut off", FOR_US, GAP_MAX_MS);
+    let writes = scene.writes_go_on("replica partitioned", FOR_US, GAP_MAX_MS);
     reader::beside(&readers, READ_GAP_MAX, writes).await?;
 
     let newest = reader::revision(&product.target().await?).await?;
     let behind = newest - reader::revision(&readers).await?;
-    ensure(behind > 0, || "readers do not reach the replica".to_owned())?;
+    ensure(behind > 0, || "reads do not reach the replica".to_owned())?;
     product
-        .until("its lag to be told", FAILOVER_TIMEOUT, |now| {
+        .until("the status to report the lag", FAILOVER_TIMEOUT, |now| {
             let row = now.nodes.iter().find(|row| row.name == replica.name_any());
             match row.and_then(|row| row.lag) {
                 Some(lag) if lag >= behind => Ok(()),
-                lag => Err(format!("{lag:?}, and it lacks {behind} revisions")),
+                lag => Err(format!("the reported lag is {lag:?}, but the replica is {behind} revisions behind")),
             }
         })
         .await?;
     drop(cut);
     scene.same_primary().await?;
-    // The judge asks the replica too for every revision.
+    // The history check also verifies that the replica has every revision.
     scene.close().await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! The only replica's process is killed, then its host vanishes: writers notice neither, and readers are led elsewhere.
+//! The only replica is killed, and then its host loses power. Writes are unaffected, and reads are
+//! routed to other nodes.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use standby_e2e::workload::reader;
 use crate::Stage;
 
 const FOR_US: i64 = 12_000_000;
-/// The host may be that of the leading operator.
+/// Allows for a leader election, since the host may also run the operator leader.
 const READ_GAP_MAX: Duration = Duration::from_secs(9);
 const GAP_MAX_MS: f64 = 1_000.0;
 
@@ -21,7 +22,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let replica = scene.product.replica().await?;
     scene.strike();
     faults::kill_container(&stage.cluster, &replica, NODE_CONTAINER)?;
-    let title = "a replica killed";
+    let title = "replica killed";
     let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
     reader::beside(&readers, READ_GAP_MAX, writes).await?;
     let volumes = |scene: &Scene<'_>| -> Vec<_> {
@@ -35,12 +36,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let before = volumes(&scene);
     scene.look_again().await?;
     ensure(volumes(&scene) == before, || {
-        "it began anew instead of resuming".to_owned()
+        "the replica got a new volume ID instead of resuming".to_owned()
     })?;
     let replica = scene.product.replica().await?;
     scene.strike();
     host_of(&stage.cluster, &replica)?.power_off().await?;
-    let title = "a replica's host gone";
+    let title = "replica's host down";
     let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
     reader::beside(&readers, READ_GAP_MAX, writes).await?;
     scene.same_primary().await?;

@@ -1,4 +1,5 @@
-//! The configuration changes: replicas are restarted first, the primary last and after a switchover.
+//! A spec change causes a rolling update: replicas restart first, and the primary last, after a
+//! switchover.
 
 use serde_json::json;
 use standby_e2e::error::{Result, ensure};
@@ -7,7 +8,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// One switchover, and one standby replaced.
+/// Allows for one switchover and one standby replacement.
 const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -18,9 +19,9 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.change(&memory).await?;
     scene.rolled(&replica).await?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    let gap_ms = scene.writes_go("a rolling restart").await?;
+    let gap_ms = scene.writes_go("rolling update").await?;
     ensure(gap_ms < GAP_MAX_MS, || {
-        format!("writers waited {gap_ms:.0} ms")
+        format!("writes paused for {gap_ms:.0} ms")
     })?;
     scene.switched_over().await?;
     scene.close().await.map(drop)

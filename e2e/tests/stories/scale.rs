@@ -1,5 +1,5 @@
-//! Nodes are added and taken away under load: from three to four, to two, and back to three. Writes go on. Then the
-//! primary dies in the middle of such changes, and they are finished all the same.
+//! The cluster scales from three nodes to four, two and three while writes continue. Further
+//! scaling completes even though the primary is killed halfway.
 
 use serde_json::json;
 use standby_e2e::error::{Result, ensure};
@@ -31,7 +31,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         }
         scene
             .product
-            .until("the nodes asked for", CLUSTER_READY_TIMEOUT, |now| {
+            .until("the requested number of healthy nodes", CLUSTER_READY_TIMEOUT, |now| {
                 let healthy = now.nodes.iter().filter(|node| node.healthy).count();
                 if now.nodes.len() == instances && healthy == instances {
                     Ok(())
@@ -40,11 +40,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
                 }
             })
             .await?;
-        let and = if dies { ", and the primary dies" } else { "" };
+        let and = if dies { ", primary killed" } else { "" };
         let title = format!("{instances} instances{and}");
         let gap_ms = scene.writes_go(&title).await?;
         ensure(gap_ms < GAP_MAX_MS, || {
-            format!("writers waited {gap_ms:.0} ms")
+            format!("writes paused for {gap_ms:.0} ms")
         })?;
     }
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! The only node of a cluster is killed: Kubernetes starts it again, and it goes on with everything, in a later epoch (V3).
-//! Then its host is drained, which no budget holds up.
+//! The only node of a cluster is killed. Kubernetes restarts it, and it resumes in a later epoch
+//! with all its data (V3). No disruption budget blocks a drain of its host.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::error::Result;
@@ -22,7 +22,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (before, struck_us) = (product.status().await?.epoch, now_us());
     faults::kill_container(cluster, &product.primary().await?, NODE_CONTAINER)?;
     load.more(WRITES).await?;
-    load.tell_gap("the only node is killed", struck_us)?;
+    load.tell_gap("only node killed", struck_us)?;
     product
         .until("a later epoch", CLUSTER_READY_TIMEOUT, |now| {
             let later = now.epoch > before;
@@ -38,7 +38,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     product.drain(&host, FAILOVER_TIMEOUT).await?;
     cluster.api.kubectl(&["uncordon", &host]).await?;
     load.more(WRITES).await?;
-    load.tell_gap("its host is drained", struck_us)?;
+    load.tell_gap("only node's host drained", struck_us)?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
     load.finish_clean(&stage.namespace).await.map(drop)
 }

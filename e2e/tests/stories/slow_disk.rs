@@ -1,5 +1,5 @@
-//! The disk of the standby, then of the primary, becomes so slow that every write takes long. A slow
-//! node lives: nobody is failed over, and writes go on.
+//! The standby's disk and then the primary's are throttled. Writes slow down but continue, and no
+//! failover happens.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
@@ -12,7 +12,7 @@ use crate::Stage;
 /// A disk that was already slow twenty years ago.
 const BYTES_PER_SECOND: u64 = 300_000;
 const FOR_US: i64 = 10_000_000;
-/// Less than a write path that counts as stuck.
+/// Below the threshold at which writes count as stuck.
 const GAP_MAX_MS: f64 = 3_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -31,7 +31,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
             &claim,
             BYTES_PER_SECOND,
         )?;
-        let title = format!("slow disk of the {who}");
+        let title = format!("{who}'s disk throttled");
         scene.writes_go_on(&title, FOR_US, GAP_MAX_MS).await?;
         let slowed = writes_a_second(&scene).await?;
         ensure(slowed < before, || {

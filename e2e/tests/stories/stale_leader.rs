@@ -1,5 +1,6 @@
-//! The leading operator is stopped by SIGSTOP; the other one takes the lead and fails over. Then the
-//! first goes on with all that it believed: it must do no harm, and the next failover works too.
+//! The operator leader is stopped with SIGSTOP, and the other operator takes over and performs a
+//! failover. The old leader then resumes with stale state. It must not interfere, and the next
+//! failover must work.
 
 use kube::ResourceExt;
 use standby_e2e::command::until;
@@ -17,7 +18,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let leader = leading_operator(cluster).await?;
     let stopped = faults::stop_container(cluster, &leader, OPERATOR_CONTAINER)?;
     until(
-        "another operator to lead",
+        "a new operator leader",
         FAILOVER_TIMEOUT,
         async || match leading_operator(cluster).await {
             Ok(now) if now.name_any() != leader.name_any() => Ok(()),
@@ -28,13 +29,13 @@ pub async fn run(stage: &Stage) -> Result<()> {
     .await?;
     scene.strike();
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("the leading operator is stopped").await?;
+    scene.writes_go("failover with the old leader stopped").await?;
     scene.failed_over().await?;
     stopped.undo();
     scene.look_again().await?;
 
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("a stale leader is back").await?;
+    scene.writes_go("failover after the old leader resumed").await?;
     scene.failed_over().await?;
     scene.close().await.map(drop)
 }

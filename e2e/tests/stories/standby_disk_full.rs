@@ -1,4 +1,5 @@
-//! The standby's volume is full: a replica takes its place, so that the next failover ends on a node that takes writes.
+//! The standby's volume is full. A replica replaces it, so that the next failover promotes a node
+//! that can accept writes.
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
@@ -12,7 +13,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.standby).await?;
     let full = faults::fill(&stage.cluster, &scene.standby, &claim)?;
     scene.product.relieved(&[scene.standby.name_any()]).await?;
-    scene.writes_go("the standby's disk is full").await?;
+    scene.writes_go("standby's disk full").await?;
     scene.same_primary().await?;
     full.undo();
     scene.close().await.map(drop)

@@ -1,4 +1,4 @@
-//! The standby's host vanishes: writes wait until a replica has taken its place, and no longer.
+//! The standby's host loses power. Writes pause only until a replica has replaced the standby.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
@@ -10,7 +10,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
     scene.strike();
     host_of(&stage.cluster, &scene.standby)?.power_off().await?;
-    scene.writes_go("the standby's host gone").await?;
+    scene.writes_go("standby's host down").await?;
     scene.same_primary().await?;
     scene.close().await.map(drop)
 }

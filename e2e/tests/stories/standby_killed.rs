@@ -1,5 +1,4 @@
-//! The synchronous standby's process is killed under load. Writers wait until a replica has taken its
-//! place, and no longer.
+//! The synchronous standby is killed under load. Writes pause only until a replica has replaced it.
 
 use kube::ResourceExt;
 use standby_e2e::audit::Audit;

@@ -1,5 +1,5 @@
-//! Bits flip in the state of the standby, and its host starts again: the state is put aside and rebuilt, and tells every
-//! revision as the others do.
+//! The standby's storage engine is corrupted and its host restarts. The node quarantines the
+//! engine's files, rebuilds its state, and serves the same revisions as the others.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, Part};
@@ -15,12 +15,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     faults::flip_bits(cluster, &damaged, &claim, Part::State).await?;
     scene
-        .writes_go("bits flipped in the standby's state")
+        .writes_go("standby's state corrupted")
         .await?;
     scene.close().await?;
     let files = faults::files_on(cluster, &damaged, &claim)?;
     let mut names = files.iter().flat_map(|file| file.iter());
     ensure(names.any(|name| name == "engine.damaged"), || {
-        format!("no state was put aside: {files:?}")
+        format!("the corrupted state was not quarantined: {files:?}")
     })
 }

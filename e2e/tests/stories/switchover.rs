@@ -1,5 +1,5 @@
-//! Somebody orders a switchover, to the best node and then to a named one: writers hardly notice, and an
-//! order that names a past epoch does nothing.
+//! A switchover is requested to the best node and then to a named one. Writes pause only briefly,
+//! and a request for a past epoch is ignored.
 
 use kube::ResourceExt;
 use standby_api::names::SWITCHOVER_ANY;
@@ -9,7 +9,7 @@ use standby_e2e::workload::Load;
 
 use crate::Stage;
 
-/// Generous: a measurement tells how long it really is.
+/// A generous bound; `bench failover` measures the real gap.
 const GAP_MAX_MS: f64 = 2_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -23,7 +23,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.led_by(None).await?;
     let gap_ms = scene.writes_go("switchover to the best node").await?;
     ensure(gap_ms < GAP_MAX_MS, || {
-        format!("writers waited {gap_ms:.0} ms")
+        format!("writes paused for {gap_ms:.0} ms")
     })?;
 
     scene.look_again().await?;

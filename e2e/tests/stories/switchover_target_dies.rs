@@ -1,5 +1,5 @@
-//! The primary has stepped down for a switchover, and its successor falls silent. The old primary goes on, and the order
-//! does not come to life when its target does.
+//! The switchover target stops after the primary has stepped down. The old primary resumes, and the
+//! request is not revived when the target comes back.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
@@ -16,11 +16,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let slow = scene.begin_switchover().await?;
     let stopped = faults::stop_container(cluster, &scene.standby, NODE_CONTAINER)?;
     slow.undo();
-    scene.writes_go("a switchover to a node that dies").await?;
+    scene.writes_go("switchover target stopped").await?;
     stopped.undo();
     scene.look_again().await?;
     ensure(scene.primary_name() == old, || {
-        format!("{old} leads no more: {:?}", scene.before.orders)
+        format!("{old} is no longer primary: {:?}", scene.before.orders)
     })?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! The API server dies in the middle of a switchover, after the primary has stepped down. Writes wait for as long as it is
-//! away, nothing is lost, and the switchover is finished by itself.
+//! The API server is killed during a switchover, after the primary has stepped down. Writes pause
+//! until it returns, none is lost, and the switchover completes by itself.
 
 use kube::ResourceExt;
 use standby_e2e::cluster::control_plane::Program;
@@ -18,7 +18,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cluster.start_program(Program::ApiServer).await?;
     slow.undo();
     scene
-        .writes_go("the API server away in a switchover")
+        .writes_go("API server down during a switchover")
         .await?;
     scene.led_by(Some(&scene.standby.name_any())).await?;
     scene.close().await.map(drop)

@@ -1,5 +1,5 @@
-//! The primary fails, and the one that takes over fails between the two views of the failover (V4). The first comes back,
-//! still has everything, and leads again.
+//! The primary fails, and its successor fails between the two views of the failover (V4). The old
+//! primary returns, is still in sync, and becomes primary again.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
@@ -12,14 +12,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let cluster = &stage.cluster;
     let mut scene = Scene::open(cluster, &stage.namespace).await?;
     let replica = scene.product.replica().await?;
-    // With nobody to become synchronous the failover stays in its middle.
+    // Without a candidate for synchronous standby, the failover stops halfway.
     let held = faults::stop_container(cluster, &replica, NODE_CONTAINER)?;
     scene.strike();
     let first = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
     scene.product.says("Available", "NoSynchronousNode").await?;
     let middle = scene.product.status().await?;
     ensure(middle.primary != scene.before.primary, || {
-        format!("nobody was promoted: {:?}", middle.why)
+        format!("no node was promoted: {:?}", middle.why)
     })?;
     let second = faults::stop_container(cluster, &scene.standby, NODE_CONTAINER)?;
     drop((first, held));

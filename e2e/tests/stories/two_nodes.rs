@@ -1,5 +1,6 @@
-//! With two nodes the standby's host vanishes. `Strict`: writes wait until it is back. `Available`: the
-//! primary goes on alone, says so, and is safe again by itself when the host is back.
+//! In a two-node cluster, the standby's host loses power. With `Strict` durability, writes pause
+//! until it returns. With `Available`, the primary continues alone and reports `Degraded` until
+//! then.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
@@ -19,7 +20,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .says("Available", "SynchronousNodeFailed")
         .await?;
     faults::heal(cluster).await?;
-    scene.writes_go("two nodes, Strict, standby gone").await?;
+    scene.writes_go("two nodes, Strict, standby down").await?;
     scene.close().await?;
 
     let text = two("available", "Available");
@@ -27,7 +28,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     host_of(cluster, &scene.standby)?.power_off().await?;
     scene
-        .writes_go("two nodes, Available, standby gone")
+        .writes_go("two nodes, Available, standby down")
         .await?;
     scene.product.says("Safe", "Degraded").await?;
     scene.same_primary().await?;

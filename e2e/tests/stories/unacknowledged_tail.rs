@@ -1,5 +1,5 @@
-//! The primary has entries that nobody acknowledged: its link to the standby was cut first. Its host
-//! dies, the standby takes over, and when the old primary returns its tail is gone from it.
+//! The primary is partitioned from the standby, so its log has an unacknowledged tail when its host
+//! fails. The standby takes over, and the old primary truncates the tail when it rejoins.
 
 use standby_e2e::audit::Audit;
 use standby_e2e::command::until;
@@ -11,7 +11,7 @@ use standby_e2e::workload::{Load, now_us};
 
 use crate::Stage;
 
-/// A silence of the writers that no busy machine explains, in microseconds.
+/// A write gap that machine load cannot explain, in microseconds.
 const SILENCE_US: i64 = 1_000_000;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -19,17 +19,17 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let workload = Audit::start(&product).await?;
     workload.more(200).await?;
 
-    // Without an operator nobody puts another node in the standby's place.
+    // Stop the operators, so that the standby is not replaced.
     scale_operator(&stage.cluster, 0).await?;
     let (old, standby) = (product.primary().await?, product.standby().await?);
     let struck_us = now_us();
     let cut = faults::part_pods(&stage.cluster, &old, &standby).await?;
     until(
-        "writes to wait for the standby",
+        "writes to stall",
         FAILOVER_TIMEOUT,
         async || match now_us() - workload.last_acknowledged_us() {
             silence if silence > SILENCE_US => Ok(()),
-            silence => Err(format!("the last acknowledgement was {silence} us ago")),
+            silence => Err(format!("the last acknowledgment was {silence} us ago")),
         },
     )
     .await?;
@@ -37,21 +37,22 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cut.undo();
     scale_up_elsewhere(stage).await?;
     workload.more(200).await?;
-    workload.tell_gap("a cut link, a dead host, no operator", struck_us)?;
+    workload.tell_gap("partition, host down, no operator", struck_us)?;
 
     faults::heal(&stage.cluster).await?;
     scale_operator(&stage.cluster, 2).await?;
     let name = old.metadata.name.clone().unwrap_or_default();
     product.healthy(&name).await?;
     product.ready(CLUSTER_READY_TIMEOUT).await?;
-    // The judge asks every node for all it has, the old primary too.
+    // The history check compares every node's events, including the old primary's.
     let verdict = workload.finish_clean(&stage.namespace).await?;
     ensure(verdict.in_doubt > 0, || {
-        "no write was left without an answer".to_owned()
+        "no write was left in doubt".to_owned()
     })
 }
 
-/// One operator is enough, and one pod may be bound to the host that is gone.
+/// Scales the operator up without waiting: one replica suffices, and the other may be scheduled to
+/// the powered-off host.
 async fn scale_up_elsewhere(stage: &Stage) -> Result<()> {
     let name = standby_e2e::product::operator_deployment(&stage.cluster).await?;
     let target = format!("deployment/{name}");

@@ -1,5 +1,5 @@
-//! Somebody edits the view by hand so that a node without everything would be promoted: the API
-//! server itself refuses, and says why.
+//! The API server rejects manual edits of the view that could promote a node that is not in sync,
+//! and explains why.
 
 use kube::api::Api;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
 
     let after = views.get("db").await?.spec;
     ensure(after == view, || format!("the view changed to {after:?}"))?;
-    scene.writes_go("edits of the view").await?;
+    scene.writes_go("rejected view edits").await?;
     scene.close().await.map(drop)
 }
 
@@ -63,11 +63,11 @@ async fn refused(stage: &Stage, change: &Value, why: &str) -> Result<()> {
         &patch,
     ];
     match stage.cluster.api.kubectl(&edit).await {
-        Ok(_) => Err(Error::Wrong(format!("the API server took {change}"))),
+        Ok(_) => Err(Error::Wrong(format!("the API server accepted {change}"))),
         Err(error) => {
             let text = error.to_string();
             ensure(text.contains(why), || {
-                format!("refused {change}, but not because {why}: {text}")
+                format!("{change} was rejected, but the message does not contain {why:?}: {text}")
             })
         }
     }

@@ -1,5 +1,5 @@
-//! `helm upgrade` brings new operators, and these another node image: every pod is replaced, the primary's last, while writes
-//! go on. The image differs by its name only.
+//! `helm upgrade` changes the node image. All pods are replaced, the primary's last, while writes
+//! continue. Only the image's name differs.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::parts::repository;
@@ -9,7 +9,7 @@ use standby_e2e::scene::Scene;
 use crate::Stage;
 
 const IMAGE: &str = "library/standby-node";
-/// One switchover, and one standby replaced.
+/// Allows for one switchover and one standby replacement.
 const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -18,7 +18,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let replica = scene.product.replica().await?;
     let chart = repository().join("charts/standby").display().to_string();
     let image = format!("--set=nodeImage.repository={IMAGE}");
-    // Other stories have scaled the operators past Helm.
+    // Other tests have scaled the operator outside Helm, hence `--force-conflicts`.
     let upgrade = [
         "upgrade",
         RELEASE,
@@ -32,7 +32,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     cluster.api.helm(&upgrade).await?;
     scene.rolled(&replica).await?;
-    scene.writes_go_on("an upgrade", 0, GAP_MAX_MS).await?;
+    scene.writes_go_on("upgrade", 0, GAP_MAX_MS).await?;
     let primary = scene.product.primary().await?.spec.unwrap_or_default();
     let runs = primary.containers[0].image.clone().unwrap_or_default();
     ensure(runs.starts_with(IMAGE), || {

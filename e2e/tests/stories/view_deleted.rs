@@ -1,4 +1,4 @@
-//! Somebody deletes the `StandbyView`: it stays as long as its cluster lives, and a failover still works.
+//! A deleted `StandbyView` is retained while its cluster exists, and a failover still works.
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -15,7 +15,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .await?;
     scene.strike();
     faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("a view that somebody deleted").await?;
+    scene.writes_go("failover with a deleted view").await?;
     scene.failed_over().await?;
     api.kubectl(&[&["get"], &view[..]].concat()).await?;
     scene.close().await.map(drop)

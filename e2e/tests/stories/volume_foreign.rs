@@ -1,6 +1,5 @@
-//! The replica comes back with a copy of the standby's volume: two nodes with one identity. Neither the
-//! copy nor what it says about itself is trusted with anything it does not have; it ends as a node of its
-//! own with everything.
+//! The replica restarts with a clone of the standby's volume, so two nodes have the same volume ID.
+//! The clone is not trusted to be in sync, and ends up as a separate, caught-up node.
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
@@ -26,13 +25,13 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.strike();
     copy.put_into(cluster, &replica, &to).await?;
     scene
-        .writes_go("the replica has the standby's volume")
+        .writes_go("replica has a clone of the standby's volume")
         .await?;
     scene.product.healthy(&name).await?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
     scene.look_again().await?;
 
     faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("then the primary is killed").await?;
+    scene.writes_go("primary killed").await?;
     scene.close().await.map(drop)
 }

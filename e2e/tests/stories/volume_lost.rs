@@ -1,5 +1,4 @@
-//! A standby comes back with an empty volume under its old name: it is not taken for what it was, and
-//! is filled anew.
+//! The standby restarts with an empty volume. It is treated as a new node and resynced.
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
@@ -14,7 +13,7 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let claim = scene.product.claim(&scene.standby).await?;
     scene.strike();
     faults::lose_volume(&stage.cluster, &scene.standby, &claim).await?;
-    scene.writes_go("the standby's volume is empty").await?;
+    scene.writes_go("standby's volume wiped").await?;
     scene.product.healthy(&name).await?;
     let now = scene.product.status().await?;
     let volume = |status: &standby_api::StandbyClusterStatus| {

@@ -1,6 +1,5 @@
-//! The standby's volume is put back to a copy of a while ago, and its host starts again. It lacks what it
-//! had acknowledged: its peers notice, and it is filled anew (V11). Then the primary dies, and nothing is
-//! lost.
+//! The standby's volume is rolled back and its host restarts. Its peers notice that it is missing
+//! acknowledged entries, and it is resynced (V11). A subsequent failover loses nothing.
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
@@ -22,12 +21,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.load.more(WRITES_BETWEEN).await?;
     scene.strike();
     copy.put_back().await?;
-    scene.writes_go("the standby's volume is put back").await?;
+    scene.writes_go("standby's volume rolled back").await?;
     scene.product.healthy(&name).await?;
     scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
     scene.look_again().await?;
 
     faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("then the primary is killed").await?;
+    scene.writes_go("primary killed").await?;
     scene.close().await.map(drop)
 }

@@ -1,5 +1,5 @@
-//! Every volume is full, as they are when the data has outgrown them. A larger `storage.size` makes every claim ask for
-//! more, and once the storage has given it writes go again.
+//! All volumes are full. Increasing `storage.size` resizes every PVC, and writes resume once the
+//! volumes are expanded.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
@@ -31,14 +31,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
     for pod in pods {
         let place = (&*stage.namespace, &*pod.name_any());
         let asks = cluster.api.wait_for(
-            "a claim to ask for more",
+            "the PVC to request the new size",
             place,
             FAILOVER_TIMEOUT,
             asks_for_more,
         );
         faults::grow_volume(cluster, pod, &asks.await?, SIZE).await?;
     }
-    scene.writes_go("all volumes full, and grown").await?;
+    scene.writes_go("all volumes full, then expanded").await?;
     scene.close().await.map(drop)
 }
 

@@ -1,5 +1,5 @@
-//! The writers and the checker are right about something known: a real etcd that is killed by
-//! SIGKILL under load and comes back loses nothing, and the writers saw it was away.
+//! Tests the workload and its checker against a real etcd that is killed under load. They must
+//! observe the outage and report no data loss.
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::etcd;
@@ -27,19 +27,19 @@ pub async fn run(stage: &Stage) -> Result<()> {
     let (history, verdict) = workload.finish().await?;
 
     ensure(verdict.is_clean(), || {
-        format!("etcd lost something: {:?}", verdict.examples)
+        format!("the checker reports violations for etcd: {:?}", verdict.examples)
     })?;
     ensure(gap.is_some_and(|gap| gap.millis() > 10.0), || {
-        "nobody saw etcd away".to_owned()
+        "the writers did not observe the outage".to_owned()
     })?;
     ensure(verdict.acknowledged_writes >= 1000, || {
-        "writes are missing".to_owned()
+        "too few acknowledged writes".to_owned()
     })?;
     ensure(verdict.watch_reopened > 0, || {
         "the watch survived a SIGKILL".to_owned()
     })?;
     ensure(history.seen.len() >= verdict.acknowledged_writes, || {
-        "too few events".to_owned()
+        "too few watch events".to_owned()
     })?;
     eprintln!(
         "       {} acknowledged, {} in doubt, gap {:.0} ms",

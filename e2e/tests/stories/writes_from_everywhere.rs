@@ -1,4 +1,5 @@
-//! Writes go through the Service from a host and from a pod; the pod finds it by its name.
+//! Clients can write through the Service from every host, and from a pod that resolves it by DNS
+//! name.
 
 use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::cluster::layout::HOSTS;
@@ -63,7 +64,7 @@ async fn from_a_pod(stage: &Stage, product: &Product<'_>) -> Result<Verdict> {
     }
     let place = (namespace.as_str(), "load");
     api.wait_for::<Pod, ()>(
-        "the load to end",
+        "the load pod to finish",
         place,
         CLUSTER_READY_TIMEOUT,
         |pod| match pod
@@ -78,5 +79,5 @@ async fn from_a_pod(stage: &Stage, product: &Product<'_>) -> Result<Verdict> {
     .await?;
     let log = api.kubectl(&["logs", "load", "-n", namespace]).await?;
     let last = log.lines().last().unwrap_or_default();
-    serde_json::from_str(last).map_err(|error| Error::Wrong(format!("{error}; it said: {log}")))
+    serde_json::from_str(last).map_err(|error| Error::Wrong(format!("{error}; pod log: {log}")))
 }

@@ -1,5 +1,5 @@
-//! Somebody misspells a field that the API server cannot check, and then every operator restarts: none knows the last
-//! valid specification. A pod that goes comes back all the same.
+//! The spec gets an invalid value that the API server cannot check, and all operators restart, so
+//! none remembers the last valid spec. A deleted pod is still recreated.
 
 use kube::ResourceExt;
 use serde_json::json;
@@ -9,7 +9,7 @@ use standby_e2e::scene::Scene;
 
 use crate::Stage;
 
-/// While a hundred writes go: a few rows change when a node has just come back.
+/// Allows for a few status changes from the node that has just rejoined.
 const STATUS_WRITES_MAX: u64 = 10;
 
 pub async fn run(stage: &Stage) -> Result<()> {
@@ -29,10 +29,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scene.product.says("Stalled", "Invalid").await?;
     scene.product.healthy(&replica.name_any()).await?;
     let before = cluster.api.status_writes().await?;
-    scene.writes_go("a wrong specification").await?;
+    scene.writes_go("invalid spec").await?;
     let written = cluster.api.status_writes().await? - before;
     ensure(written <= STATUS_WRITES_MAX, || {
-        format!("the complaint was written {written} times")
+        format!("the status was written {written} times")
     })?;
     let right = json!({ "maintenance": null });
     scene.product.change(&right).await?;

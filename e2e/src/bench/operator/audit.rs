@@ -1,4 +1,4 @@
-//! What the operator asked the API server for, counted from the API server's audit log.
+//! Counts the operator's API requests from the API server's audit log.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
@@ -8,10 +8,10 @@ use serde::Deserialize;
 
 use crate::error::{Error, Result};
 
-/// How often each thing was asked for: `patch endpointslices` and so on.
+/// Request counts by verb and resource, such as `patch endpointslices`.
 pub type Requests = BTreeMap<String, u32>;
 
-/// Reads an audit log piece by piece.
+/// Reads an audit log incrementally.
 pub struct Audit {
     file: PathBuf,
     user: String,
@@ -39,7 +39,8 @@ struct Object {
 }
 
 impl Event {
-    /// A watch goes on for long: it counts when it begins. Everything else when it is answered.
+    /// The verb and resource, or `None` if this stage is not counted. Watches count when they
+    /// start, other requests when they complete.
     fn name(&self) -> Option<String> {
         let counts = match self.verb.as_str() {
             "watch" => "ResponseStarted",
@@ -58,7 +59,7 @@ impl Event {
 }
 
 impl Audit {
-    /// Of the requests of that user, from now on.
+    /// Counts the requests of `user` in the audit log `file`.
     pub fn new(file: PathBuf, user: String) -> Self {
         Self {
             file,
@@ -67,7 +68,7 @@ impl Audit {
         }
     }
 
-    /// What was asked for since the last call.
+    /// Returns the requests logged since the last call.
     pub fn take(&mut self) -> Result<Requests> {
         let mut log = std::fs::File::open(&self.file).map_err(Error::file("open", &self.file))?;
         log.seek(SeekFrom::Start(self.read))
@@ -80,7 +81,7 @@ impl Audit {
             let length = log
                 .read_line(&mut line)
                 .map_err(Error::file("read", &self.file))?;
-            // A line that is just being written is read the next time.
+            // Leave a partially written line for the next call.
             if !line.ends_with('\n') {
                 return Ok(requests);
             }
@@ -116,12 +117,12 @@ mod tests {
             line("op", "ResponseComplete", "watch", "pods"),
             line("else", "ResponseComplete", "get", "secrets"),
         ];
-        std::fs::write(&file, text.concat() + "{\"stage\":").expect("a file");
+        std::fs::write(&file, text.concat() + "{\"stage\":").expect("the log can be written");
         let mut audit = Audit::new(file.clone(), "op".to_owned());
         let first = audit.take().expect("readable");
         assert_eq!(first.len(), 2);
         assert_eq!((first["get secrets"], first["watch pods"]), (1, 1));
         assert_eq!(audit.take().expect("readable"), Requests::new());
-        std::fs::remove_file(&file).expect("it is there");
+        std::fs::remove_file(&file).expect("the log exists");
     }
 }

@@ -1,4 +1,4 @@
-//! The process of the simulated nodes, as the measurement sees it.
+//! Controls the `standby-fleet` process, which simulates the storage nodes.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -24,7 +24,7 @@ struct Talk {
 }
 
 impl Fleet {
-    /// Starts it without any node.
+    /// Starts the fleet, without any nodes.
     ///
     /// # Panics
     /// Never: its standard input and output are piped.
@@ -50,13 +50,13 @@ impl Fleet {
         })
     }
 
-    /// Its process.
+    /// The process ID.
     pub fn process(&self) -> Result<i32> {
         let process = self.child.id().and_then(|id| i32::try_from(id).ok());
-        process.ok_or_else(|| Error::Wrong("the simulated nodes have ended".to_owned()))
+        process.ok_or_else(|| Error::Wrong("the fleet process has exited".to_owned()))
     }
 
-    /// Tells it something and waits until it is done.
+    /// Sends a command and waits for it to complete.
     pub async fn tell(&self, command: &Command) -> Result<()> {
         match self.ask(command).await? {
             Answer::Failed(why) => Err(Error::Wrong(format!("simulated nodes: {why}"))),
@@ -64,7 +64,7 @@ impl Fleet {
         }
     }
 
-    /// Its counters.
+    /// Fetches the fleet's traffic counters.
     pub async fn count(&self) -> Result<Counters> {
         match self.ask(&Command::Count).await? {
             Answer::Counted(counters) => Ok(counters),
@@ -82,12 +82,12 @@ impl Fleet {
         let answer = timeout(COMMAND_TIMEOUT, exchange)
             .await
             .map_err(|_| Error::Timeout {
-                what: "the simulated nodes to answer".to_owned(),
+                what: "the fleet process to respond".to_owned(),
                 waited: COMMAND_TIMEOUT,
                 last: String::new(),
             })?
-            .map_err(Error::file("talk to", "standby-fleet"))?;
-        let ended = || Error::Wrong("the simulated nodes have ended".to_owned());
+            .map_err(Error::file("communicate with", "standby-fleet"))?;
+        let ended = || Error::Wrong("the fleet process has exited".to_owned());
         Ok(serde_json::from_str(&answer.ok_or_else(ended)?)?)
     }
 }

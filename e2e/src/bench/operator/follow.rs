@@ -1,4 +1,4 @@
-//! Follows many failovers at once from outside: when each cluster's view, address and standby changed.
+//! Times many concurrent failovers by watching each cluster's view and EndpointSlice.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Error, Result};
 
-/// How long all of them together may take.
+/// Timeout for all failovers together.
 const FAILOVERS_TIMEOUT: Duration = Duration::from_mins(3);
 const LABEL_SERVICE: &str = "kubernetes.io/service-name";
 
-/// A cluster: its namespace and its name.
+/// The namespace and name of a cluster.
 pub type ClusterKey = (String, String);
 
-/// One failover as it was seen.
+/// The observed steps of one failover.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// The primary that was killed.
     old: String,
-    /// The view with another primary.
+    /// When a view with a new primary was recorded.
     recorded: Option<Duration>,
-    /// The read-write address leads to another pod.
+    /// When the read-write endpoint pointed to another pod.
     announced: Option<Duration>,
-    /// The view with another primary and a synchronous node.
+    /// When a view with a new primary and a synchronous standby was recorded.
     synchronous: Option<Duration>,
 }
 
-/// All failovers.
+/// A set of concurrent failovers.
 pub struct Failovers {
     begun: Instant,
     seen: BTreeMap<ClusterKey, Seen>,
@@ -42,16 +42,16 @@ pub struct Failovers {
 /// Times in milliseconds after the faults.
 #[derive(Clone, Debug, Default)]
 pub struct Times {
-    /// Of the view that promotes.
+    /// Until the promotion was recorded.
     pub recorded: Vec<f64>,
-    /// Of the address.
+    /// Until the endpoint was published.
     pub announced: Vec<f64>,
-    /// Of the view with a synchronous node.
+    /// Until a synchronous standby was recorded.
     pub synchronous: Vec<f64>,
 }
 
 impl Failovers {
-    /// Of those clusters, each with the primary that will be killed.
+    /// Tracks the given clusters, each with the primary that will be killed.
     pub fn of(primaries: impl IntoIterator<Item = (ClusterKey, String)>) -> Self {
         let seen = |old| Seen {
             old,
@@ -66,7 +66,7 @@ impl Failovers {
         }
     }
 
-    /// Runs `faults` once everything is being watched, and waits until every failover is over.
+    /// Runs `faults` once the watches are synced, and waits until every failover is complete.
     pub async fn follow(
         mut self,
         client: &Client,
@@ -130,7 +130,7 @@ impl Failovers {
             .map(|((namespace, name), seen)| format!("{namespace}/{name}: {seen:?}"))
             .collect();
         Error::Timeout {
-            what: format!("{} failovers to end", self.seen.len()),
+            what: format!("{} failovers to complete", self.seen.len()),
             waited: FAILOVERS_TIMEOUT,
             last: late.join("; "),
         }
@@ -159,7 +159,7 @@ impl Failovers {
             return;
         };
         let key = (slice.namespace().unwrap_or_default(), name.to_owned());
-        // It holds the primary, or nobody.
+        // The slice holds the primary or is empty.
         let target = slice
             .endpoints
             .first()
@@ -186,10 +186,10 @@ impl Failovers {
 }
 
 fn watching(error: &watcher::Error) -> Error {
-    Error::Wrong(format!("a watch of the measurement failed: {error}"))
+    Error::Wrong(format!("the benchmark's watch failed: {error}"))
 }
 
-/// Reads what is there already.
+/// Skips a watch's initial list.
 async fn settled<K>(
     events: &mut (impl futures::Stream<Item = watcher::Result<Event<K>>> + Unpin),
 ) -> Result<()> {
@@ -198,5 +198,5 @@ async fn settled<K>(
             return Ok(());
         }
     }
-    Err(Error::Wrong("a watch of the measurement ended".to_owned()))
+    Err(Error::Wrong("the benchmark's watch closed".to_owned()))
 }

@@ -1,5 +1,5 @@
-//! Scheduler, volume controller and kubelets of a measurement, as far as the operator sees them: they
-//! bind pods and claims, say that containers run or have ended, and start the simulated nodes in them.
+//! Simulates the scheduler, the volume controller and the kubelets: binds pods and PVCs, reports
+//! container states, and starts the simulated nodes.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -22,24 +22,24 @@ use crate::cluster::layout::Layout;
 use crate::error::{Error, Result};
 use crate::product::NODE_CONTAINER;
 
-/// The simulated hosts.
+/// The number of simulated hosts.
 pub const HOSTS: usize = 12;
-/// How many pods are started at once.
+/// The number of pods started concurrently.
 const AT_ONCE: usize = 8;
-/// From the death of a container to the start of the next, as with a kubelet that has no reason to wait.
+/// The restart delay of a container, like that of a kubelet without backoff.
 const RESTART: Duration = Duration::from_secs(1);
-/// Where a node serves the operator.
+/// The port on which a node serves the operator.
 const CONTROL_PORT: u16 = 2381;
 
-/// A pod: its namespace and its name.
+/// The namespace and name of a pod.
 pub type PodKey = (String, String);
 
-/// Who binds and runs pods.
+/// Binds and runs pods.
 pub struct Kubelet {
     client: Client,
     layout: Layout,
     fleet: Arc<Fleet>,
-    /// Every pod that was started, with how often its container ended.
+    /// Every started pod, with its restart count.
     pods: Mutex<HashMap<PodKey, Running>>,
 }
 
@@ -61,7 +61,7 @@ pub fn host(number: usize) -> String {
 }
 
 impl Kubelet {
-    /// Begins with nothing.
+    /// Creates a kubelet without pods.
     pub fn new(client: Client, layout: Layout, fleet: Arc<Fleet>) -> Self {
         Self {
             client,
@@ -71,13 +71,13 @@ impl Kubelet {
         }
     }
 
-    /// Starts every pod that appears. Ends only with an error.
+    /// Starts every pod that appears. Returns only on error.
     pub async fn run(&self) -> Result<()> {
         let pods: Api<Pod> = Api::all(self.client.clone());
         let config = watcher::Config::default().labels(names::LABEL_CLUSTER);
         let new = watcher(pods, config).filter_map(async |event| match event {
             Ok(Event::Apply(pod) | Event::InitApply(pod)) => self.admit(pod).transpose(),
-            // The watcher itself tries again.
+            // The watcher retries by itself.
             Ok(_) | Err(_) => None,
         });
         let mut started = std::pin::pin!(
@@ -90,10 +90,10 @@ impl Kubelet {
         while let Some(done) = started.next().await {
             done?;
         }
-        Err(Error::Wrong("the watch of pods ended".to_owned()))
+        Err(Error::Wrong("the pod watch closed".to_owned()))
     }
 
-    /// Takes a pod that nobody has yet.
+    /// Admits a pod unless it is already bound or admitted.
     fn admit(&self, pod: Pod) -> Result<Option<(Pod, Running)>> {
         if pod
             .spec
@@ -109,7 +109,7 @@ impl Kubelet {
             return Ok(None);
         }
         if self.layout.simulated_address(number).is_none() {
-            return Err(Error::Wrong("no address is left for pods".to_owned()));
+            return Err(Error::Wrong("out of pod addresses".to_owned()));
         }
         let running = Running {
             number,
@@ -174,7 +174,7 @@ impl Kubelet {
                 pod.labels().get(names::LABEL_CLUSTER),
             ),
             cluster_id: cluster_id
-                .ok_or_else(|| Error::Wrong(format!("the pod {name} names no cluster")))?,
+                .ok_or_else(|| Error::Wrong(format!("the pod {name} has no --cluster-id")))?,
             volume: format!("{:016x}", running.number + 1),
             address: SocketAddr::new(self.address(running)?.into(), CONTROL_PORT),
             certificate: text("tls.crt")?,
@@ -185,10 +185,10 @@ impl Kubelet {
 
     fn address(&self, running: &Running) -> Result<std::net::Ipv4Addr> {
         let address = self.layout.simulated_address(running.number);
-        address.ok_or_else(|| Error::Wrong("no address is left for pods".to_owned()))
+        address.ok_or_else(|| Error::Wrong("out of pod addresses".to_owned()))
     }
 
-    /// Says that the pod's container runs, and how the one before ended.
+    /// Reports the pod's container as running, and the previous one as killed.
     async fn say(&self, namespace: &str, name: &str, running: &Running) -> Result<()> {
         let address = self.address(running)?;
         let now = jiff::Timestamp::now().round(jiff::Unit::Second);
@@ -223,8 +223,8 @@ impl Kubelet {
             .map_err(Error::from)
     }
 
-    /// Kills the containers of those pods, each with its cluster, all at once; starts them again after a
-    /// second, and returns when that is done.
+    /// Kills the containers of all `pods` (each given with its cluster) at once, and restarts them
+    /// a second later.
     pub async fn crash(&self, pods: &[(PodKey, String)]) -> Result<()> {
         let names: Vec<Name> = pods
             .iter()

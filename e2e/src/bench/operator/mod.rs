@@ -1,6 +1,6 @@
-//! `bench operator`: one real operator against a real API server, with many simulated clusters: what it
-//! takes at rest, and while many of them lose their primary at once. Hosts, volumes and storage nodes are
-//! simulated; what the simulation takes is counted apart.
+//! `bench operator`: measures a real operator against a real API server with many simulated
+//! clusters, both idle and during concurrent failovers. The simulation's own usage is reported
+//! separately.
 
 mod audit;
 mod fleet;
@@ -26,23 +26,23 @@ use super::{Case, save};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
-/// The number of the control plane of this measurement: no local Kubernetes has it unless asked to.
+/// The cluster number of this benchmark's control plane. No other command uses it by default.
 const NUMBER: u8 = 98;
-/// How long the operator may calm down after the last cluster became Ready, before it is at rest.
+/// The settling time between the last cluster becoming Ready and the idle measurement.
 const CALM: Duration = Duration::from_secs(20);
-/// How long a cluster of clusters that fails over is watched, at least.
+/// How long the measurement continues after the failovers.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
-/// What is measured.
+/// Options of `bench operator`.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// How many clusters there are.
+    /// The number of clusters.
     pub clusters: usize,
-    /// How many of them lose their primary at once.
+    /// The number of clusters that lose their primary at once.
     pub failovers: usize,
-    /// How long they are watched at rest.
+    /// The duration of the idle measurement.
     pub rest: Duration,
-    /// How often operator and nodes hear from each other, in milliseconds.
+    /// The heartbeat interval between operator and nodes, in milliseconds.
     pub heartbeat_ms: u32,
 }
 
@@ -64,7 +64,7 @@ struct Creation {
     requests: Requests,
 }
 
-/// What was taken and asked for within a span of time.
+/// Resource usage and request counts during one phase.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Span {
@@ -74,7 +74,7 @@ struct Span {
     etcd: Taken,
     simulated_nodes: Taken,
     requests_per_second: f64,
-    /// Without those of the election's lease.
+    /// Excludes the leader election's Lease.
     requests_per_second_without_lease: f64,
     requests: Requests,
     heartbeats: Heartbeats,
@@ -85,7 +85,7 @@ struct Span {
 struct Heartbeats {
     orders_per_second: f64,
     reports_per_second: f64,
-    /// Both ways, with TLS, without the headers of TCP and IP.
+    /// In both directions, including TLS but not TCP/IP headers.
     bytes_per_second: f64,
     new_sessions: u64,
 }
@@ -100,15 +100,15 @@ struct FailoverFigures {
     span: Span,
 }
 
-/// Measures, and removes everything it made.
+/// Runs the benchmark and cleans up.
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let world = World::make(NUMBER, &progress).await?;
     let kubelet = world.kubelet.clone();
     let outcome = tokio::select! {
         outcome = measure(&world, options, &progress) => outcome,
-        // It ends only with an error.
-        ended = kubelet.run() => ended.and_then(|()| Err(Error::Wrong("no kubelet".to_owned()))),
+        // The kubelet returns only on error.
+        ended = kubelet.run() => ended.and_then(|()| Err(Error::Wrong("the kubelet stopped".to_owned()))),
     };
     let outcome = outcome.map_err(|error| world.explain(&error));
     world.down().await?;
@@ -120,7 +120,7 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
 async fn measure(world: &World, options: &Options, progress: &Progress) -> Result<Figures> {
     let mut meter = Meter::of(world)?;
     let begun = Instant::now();
-    let step = progress.counted(&format!("making {} simulated clusters", options.clusters));
+    let step = progress.counted(&format!("creating {} simulated clusters", options.clusters));
     world
         .create(options.clusters, options.heartbeat_ms, &step)
         .await?;
@@ -129,7 +129,7 @@ async fn measure(world: &World, options: &Options, progress: &Progress) -> Resul
         seconds: begun.elapsed().as_secs_f64(),
         requests: meter.audit.take()?,
     };
-    let step = progress.step("counting at rest");
+    let step = progress.step("measuring the idle operator");
     sleep(CALM).await;
     let span = meter.begin(world).await?;
     sleep(options.rest).await;
@@ -170,7 +170,7 @@ async fn fail_over(world: &World, count: usize, meter: &mut Meter) -> Result<Fai
     let times = failovers
         .follow(&world.client(), world.kubelet.crash(&pods))
         .await?;
-    // The old primaries return, and the status is written.
+    // Include the old primaries' rejoining and the status writes.
     sleep(AFTERMATH).await;
     let span = meter.end(world, span).await?;
     Ok(FailoverFigures {
@@ -197,7 +197,7 @@ fn last(times: &[f64]) -> f64 {
     times.iter().copied().fold(0.0, f64::max)
 }
 
-/// Counts what processes take and what the operator asks for.
+/// Measures resource usage and the operator's API requests.
 struct Meter {
     audit: audit::Audit,
 }
@@ -261,14 +261,14 @@ impl Meter {
 
 fn say(figures: &Figures, progress: &Progress) {
     progress.say(&format!(
-        "{} clusters, {} nodes; made in {:.0} s with {} requests: {:?}",
+        "{} clusters, {} nodes; created in {:.0} s with {} requests: {:?}",
         figures.clusters,
         figures.nodes,
         figures.creation.seconds,
         figures.creation.requests.values().sum::<u32>(),
         figures.creation.requests
     ));
-    say_span("at rest", &figures.rest, progress);
+    say_span("idle", &figures.rest, progress);
     let failovers = &figures.failovers;
     for case in &failovers.cases {
         progress.say(&format!(
@@ -276,7 +276,7 @@ fn say(figures: &Figures, progress: &Progress) {
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
     }
-    say_span("while failing over", &failovers.span, progress);
+    say_span("during the failovers", &failovers.span, progress);
 }
 
 fn say_span(title: &str, span: &Span, progress: &Progress) {
@@ -288,17 +288,17 @@ fn say_span(title: &str, span: &Span, progress: &Progress) {
         ("simulated nodes", &span.simulated_nodes),
     ] {
         progress.say(&format!(
-            "  {name:<16} {:>7.1} MiB (peak {:>7.1})  {:>6.1} % of a processor",
+            "  {name:<16} {:>7.1} MiB (peak {:>7.1})  {:>6.1} % CPU",
             taken.resident_mib, taken.peak_mib, taken.processor_percent
         ));
     }
     progress.say(&format!(
-        "  {:.1} requests a second, {:.2} without the lease: {:?}",
+        "  {:.1} requests/s, {:.2} without the lease: {:?}",
         span.requests_per_second, span.requests_per_second_without_lease, span.requests
     ));
     let beats = &span.heartbeats;
     progress.say(&format!(
-        "  heartbeats: {:.0} orders, {:.0} reports, {:.0} KB a second; {} new sessions",
+        "  heartbeats: {:.0} commands/s, {:.0} reports/s, {:.0} KB/s; {} new sessions",
         beats.orders_per_second,
         beats.reports_per_second,
         beats.bytes_per_second / 1_000.0,

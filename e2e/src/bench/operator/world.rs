@@ -1,5 +1,5 @@
-//! Everything around the operator under measurement: a control plane without hosts, simulated hosts and
-//! nodes, the chart's rights, and the operator's own process.
+//! The environment of `bench operator`: a control plane without hosts, simulated hosts and nodes,
+//! the chart's RBAC, and the operator process.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -26,50 +26,50 @@ use crate::parts::repository;
 use crate::product::{OPERATOR_NAMESPACE, RELEASE, sample};
 use crate::progress::{Progress, Step};
 
-/// Nodes of each cluster.
+/// Nodes per cluster.
 pub const INSTANCES: usize = 3;
-/// Clusters of one namespace.
+/// Clusters per namespace.
 const CLUSTERS_PER_NAMESPACE: usize = 50;
-/// How many clusters are made at once.
+/// The number of clusters created concurrently.
 const AT_ONCE: usize = 16;
-/// How long one cluster after another may take to become Ready, and all of them at least.
+/// The timeout for all clusters to become Ready is this much per cluster, plus a base.
 const READY_TIMEOUT_EACH: Duration = Duration::from_secs(3);
 const READY_TIMEOUT_LEAST: Duration = Duration::from_mins(2);
-/// How long the operator may take from its start to readiness.
+/// Timeout for the operator to start listening.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-/// Looking at a thousand clusters takes time itself.
+/// The poll interval for readiness. Long, because listing a thousand clusters is expensive.
 const READY_LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Where the operator serves its metrics.
+/// The operator's metrics address.
 const LISTEN: &str = "127.0.0.1:18098";
 
-/// Everything around the operator, and itself.
+/// The operator and its environment.
 pub struct World {
     /// The control plane.
     pub control: ControlPlane,
     /// The simulated nodes.
     pub fleet: Arc<Fleet>,
-    /// Who starts them.
+    /// The simulated kubelet that starts the nodes.
     pub kubelet: Arc<Kubelet>,
-    /// The operator's name at the API server.
+    /// The operator's Kubernetes user name.
     pub user: String,
     operator: Child,
     log: PathBuf,
 }
 
-/// Something about each process under measurement.
+/// One value per measured process.
 pub struct ProcessNames<T> {
     /// The operator.
     pub operator: T,
     /// The API server.
     pub api_server: T,
-    /// Its etcd.
+    /// The API server's etcd.
     pub etcd: T,
     /// The simulated nodes.
     pub simulated_nodes: T,
 }
 
 impl<T> ProcessNames<T> {
-    /// The same of each.
+    /// Applies a fallible function to each value.
     pub fn map<U>(self, of: impl Fn(T) -> Result<U>) -> Result<ProcessNames<U>> {
         Ok(ProcessNames {
             operator: of(self.operator)?,
@@ -81,12 +81,12 @@ impl<T> ProcessNames<T> {
 }
 
 impl World {
-    /// Makes all of it; there is no cluster yet.
+    /// Starts the environment, without any clusters.
     pub async fn make(number: u8, progress: &Progress) -> Result<Self> {
         let binaries = ["standby-operator", "standby-fleet"];
         cargo::compile(Profile::Release, &binaries, &binaries, progress).await?;
         let control = ControlPlane::up(number, progress).await?;
-        let step = progress.step("installing the chart's rights and starting the operator");
+        let step = progress.step("installing the chart's RBAC and starting the operator");
         install(&control).await?;
         hosts(&control).await?;
         let account = operator_account(&control).await?;
@@ -112,7 +112,7 @@ impl World {
         Ok(world)
     }
 
-    /// Removes all of it.
+    /// Tears the environment down.
     pub async fn down(mut self) -> Result<()> {
         self.operator
             .kill()
@@ -126,10 +126,10 @@ impl World {
         self.control.api.client.clone()
     }
 
-    /// The processes under measurement.
+    /// The IDs of the measured processes.
     pub fn processes(&self) -> Result<ProcessNames<i32>> {
         let layout = self.control.layout;
-        let ended = |name: &str| Error::Wrong(format!("{name} has ended"));
+        let ended = |name: &str| Error::Wrong(format!("{name} has exited"));
         let operator = self.operator.id().and_then(|id| i32::try_from(id).ok());
         Ok(ProcessNames {
             operator: operator.ok_or_else(|| ended("the operator"))?,
@@ -141,7 +141,7 @@ impl World {
         })
     }
 
-    /// An error with the end of the operator's log.
+    /// Appends the tail of the operator's log to an error.
     pub fn explain(&self, error: &Error) -> Error {
         Error::Wrong(format!("{error}\nthe operator's log:\n{}", tail(&self.log)))
     }
@@ -156,7 +156,7 @@ impl World {
         .await
     }
 
-    /// Makes so many clusters and waits until all are Ready.
+    /// Creates `count` clusters and waits until all are Ready.
     pub async fn create(&self, count: usize, heartbeat_ms: u32, step: &Step) -> Result<()> {
         step.set_length(count as u64);
         for number in 0..count.div_ceil(CLUSTERS_PER_NAMESPACE) {
@@ -190,10 +190,10 @@ impl World {
         let looking = async {
             loop {
                 look.tick().await;
-                // Once it has ended, waiting would be in vain.
+                // Fail early if the operator has exited.
                 tokio::net::TcpStream::connect(LISTEN)
                     .await
-                    .map_err(|error| Error::Wrong(format!("the operator has ended: {error}")))?;
+                    .map_err(|error| Error::Wrong(format!("the operator has exited: {error}")))?;
                 let list = clusters.list(&ListParams::default()).await?;
                 let ready = list
                     .items
@@ -213,7 +213,7 @@ impl World {
             Err(Error::Timeout {
                 what: format!("{count} clusters to be Ready"),
                 waited: limit,
-                last: format!("{shown} are"),
+                last: format!("{shown} are Ready"),
             })
         })
     }
@@ -228,7 +228,7 @@ fn is_ready(cluster: &StandbyCluster) -> bool {
         == 2
 }
 
-/// A cluster with this interval of heartbeats, and no shorter silence that counts than two of them.
+/// A manifest with the given heartbeat interval and a silence threshold of at least two heartbeats.
 fn beating(name: &str, heartbeat_ms: u32) -> String {
     let silence_ms = (2 * heartbeat_ms).max(1_000);
     sample(name)
@@ -242,7 +242,7 @@ fn namespace(number: usize) -> String {
     format!("simulated-{number}")
 }
 
-/// A namespace with the service account that pods of it get.
+/// Creates a namespace and its default ServiceAccount.
 async fn make_namespace(control: &ControlPlane, name: &str) -> Result<()> {
     let namespaces: Api<Namespace> = Api::all(control.api.client.clone());
     let object = serde_json::from_value(json!({"metadata": {"name": name}}))?;
@@ -250,7 +250,8 @@ async fn make_namespace(control: &ControlPlane, name: &str) -> Result<()> {
     control.account(name, "default").await
 }
 
-/// Definitions and rights by the chart; its Deployment stays without pods, since nothing makes any.
+/// Installs the chart for its CRDs and RBAC. Its Deployment gets no pods, because no controllers
+/// run.
 async fn install(control: &ControlPlane) -> Result<()> {
     let chart = repository().join("charts/standby");
     let chart = chart.to_string_lossy();
@@ -270,15 +271,15 @@ async fn install(control: &ControlPlane) -> Result<()> {
     control.api.kubectl(&all).await.map(drop)
 }
 
-/// The account that the chart made for the operator.
+/// The ServiceAccount that the chart created for the operator.
 async fn operator_account(control: &ControlPlane) -> Result<String> {
     let accounts: Api<ServiceAccount> = control.api.objects(OPERATOR_NAMESPACE);
     let accounts = accounts.list(&ListParams::default()).await?.items;
     let first = accounts.first().map(ResourceExt::name_any);
-    first.ok_or_else(|| Error::Wrong("the chart made no ServiceAccount".to_owned()))
+    first.ok_or_else(|| Error::Wrong("the chart created no ServiceAccount".to_owned()))
 }
 
-/// Ready hosts in three zones.
+/// Creates Ready Nodes in three zones.
 async fn hosts(control: &ControlPlane) -> Result<()> {
     let nodes: Api<Node> = Api::all(control.api.client.clone());
     for number in 0..HOSTS {
