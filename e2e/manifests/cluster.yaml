@@ -1,4 +1,4 @@
-# What every local cluster has besides its programs; words between @ are filled in.
+# The add-ons of every local cluster. The harness substitutes the upper-case placeholders.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

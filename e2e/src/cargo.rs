@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use crate::error::{Error, Result, ensure};
 use crate::limits::LOG_TAIL_LINES;
-use crate::parts::{cache_folder, repository};
+use crate::paths::{cache_directory, repository};
 use crate::progress::Progress;
 
 const TARGET: &str = "x86_64-unknown-linux-gnu";
@@ -40,7 +40,7 @@ impl Profile {
 
 /// Shared by all clones, so that dependencies are compiled once.
 fn target_directory() -> PathBuf {
-    cache_folder().join("target")
+    cache_directory().join("target")
 }
 
 /// A `cargo` command that runs in this clone.

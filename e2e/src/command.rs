@@ -19,40 +19,40 @@ pub async fn run<A: AsRef<OsStr>>(program: &str, arguments: &[A]) -> Result<Stri
 
 /// Runs a command line, split at single spaces. Arguments must not contain spaces.
 pub async fn line(line: &str) -> Result<String> {
-    let mut words = line.split(' ');
-    let program = words.next().unwrap_or_default();
-    run(program, &words.collect::<Vec<_>>()).await
+    let mut args = line.split(' ');
+    let program = args.next().unwrap_or_default();
+    run(program, &args.collect::<Vec<_>>()).await
 }
 
 /// Runs a command without stdin and returns its output, whatever the exit code. Kills it after
 /// `limit`.
-pub async fn ended(command: &mut Command, limit: Duration) -> Result<Output> {
-    let shown = shown(command);
+pub async fn run_unchecked(command: &mut Command, limit: Duration) -> Result<Output> {
+    let display = display(command);
     command.stdin(Stdio::null()).kill_on_drop(true);
     timeout(limit, command.output())
         .await
         .map_err(|_| Error::Timeout {
-            what: format!("`{shown}` to exit"),
+            what: format!("`{display}` to exit"),
             waited: limit,
             last: String::new(),
         })?
         .map_err(|source| Error::Start {
-            program: shown,
+            program: display,
             source,
         })
 }
 
 /// Runs a command within `limit` and returns its standard output. A non-zero exit code is an error.
 pub async fn output(mut command: Command, limit: Duration) -> Result<String> {
-    let done = ended(&mut command, limit).await?;
-    let stdout = String::from_utf8_lossy(&done.stdout).into_owned();
-    if done.status.success() {
+    let output = run_unchecked(&mut command, limit).await?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() {
         return Ok(stdout);
     }
-    let stderr = String::from_utf8_lossy(&done.stderr).trim().to_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     Err(Error::Failed {
-        command: shown(&command),
-        status: done.status.to_string(),
+        command: display(&command),
+        status: output.status.to_string(),
         stderr: if stderr.is_empty() {
             stdout.trim().to_owned()
         } else {
@@ -62,7 +62,7 @@ pub async fn output(mut command: Command, limit: Duration) -> Result<String> {
 }
 
 /// Formats a command for messages, without shell quoting.
-pub fn shown(command: &Command) -> String {
+pub fn display(command: &Command) -> String {
     let command = command.as_std();
     let mut text = command.get_program().to_string_lossy().into_owned();
     for argument in command.get_args() {
@@ -72,23 +72,23 @@ pub fn shown(command: &Command) -> String {
     text
 }
 
-/// Calls `look` every [`POLL_INTERVAL`] until it returns `Ok`. Its last `Err` describes the
+/// Calls `check` every [`POLL_INTERVAL`] until it returns `Ok`. Its last `Err` describes the
 /// observed state and becomes part of the timeout error.
-pub async fn until<T, F, Fut>(what: &str, limit: Duration, mut look: F) -> Result<T>
+pub async fn poll_until<T, F, Fut>(what: &str, limit: Duration, mut check: F) -> Result<T>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = std::result::Result<T, String>>,
 {
-    let end = Instant::now() + limit;
+    let deadline = Instant::now() + limit;
     let mut last = "the first poll did not return".to_owned();
     loop {
-        match timeout(end.saturating_duration_since(Instant::now()), look()).await {
+        match timeout(deadline.saturating_duration_since(Instant::now()), check()).await {
             Ok(Ok(found)) => return Ok(found),
-            Ok(Err(seen)) => last = seen,
+            Ok(Err(observed)) => last = observed,
             // Keep the previous observation, which is more informative.
             Err(_) => {}
         }
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             return Err(Error::Timeout {
                 what: what.to_owned(),
                 waited: limit,

@@ -1,7 +1,6 @@
 //! A `StandbyCluster` under test. Observes and changes it only through interfaces that users have.
 
-mod alarms;
-mod operators;
+mod monitoring;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,33 +10,24 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 
+use standby_api::reasons::ConditionReason;
 use standby_api::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::Cluster;
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::{Error, Result};
-use crate::faults;
+use crate::kubernetes::{is_ready, pod_address};
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use crate::workload::{Target, Tls};
 
-pub use operators::{
-    install, is_ready, leading_operator, one_operator_on, operator_deployment, operator_pods,
-    scale_operator,
-};
-
-/// The namespace of the operator.
-pub const OPERATOR_NAMESPACE: &str = "standby-system";
-/// The name of the Helm release.
-pub const RELEASE: &str = "standby";
 /// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";
-/// The container name in an operator's pod.
-pub const OPERATOR_CONTAINER: &str = "operator";
 /// The port on which a node serves clients.
 pub(crate) const CLIENT_PORT: u16 = 2379;
 
 /// A `StandbyCluster` on the local Kubernetes.
-pub struct Product<'a> {
+#[derive(Clone)]
+pub struct Database<'a> {
     /// The local Kubernetes.
     pub cluster: &'a Cluster,
     /// Its namespace.
@@ -46,30 +36,30 @@ pub struct Product<'a> {
     pub name: String,
 }
 
-impl<'a> Product<'a> {
+impl<'a> Database<'a> {
     /// Creates a three-node `StandbyCluster` and waits until it is Ready.
     pub async fn create(cluster: &'a Cluster, namespace: &str, name: &str) -> Result<Self> {
-        Self::apply(cluster, namespace, &sample(name)).await
+        Self::apply(cluster, namespace, &manifest(name)).await
     }
 
     /// Applies a `StandbyCluster` manifest and waits until it is Ready.
     pub async fn apply(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
         let object: serde_yaml::Value = serde_yaml::from_str(text)?;
         let name = object["metadata"]["name"].as_str();
-        let name = name.ok_or_else(|| Error::Wrong("metadata.name is missing".to_owned()))?;
-        let product = Self {
+        let name = name.ok_or_else(|| Error::Unexpected("metadata.name is missing".to_owned()))?;
+        let db = Self {
             cluster,
             namespace: namespace.to_owned(),
             name: name.to_owned(),
         };
-        let stamped = text.replacen(
+        let namespaced = text.replacen(
             "metadata:",
             &format!("metadata:\n  namespace: {namespace}"),
             1,
         );
-        cluster.api.apply_text(&stamped).await?;
-        product.ready(CLUSTER_READY_TIMEOUT).await?;
-        Ok(product)
+        cluster.api.apply_text(&namespaced).await?;
+        db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+        Ok(db)
     }
 
     fn client(&self) -> Client {
@@ -91,25 +81,25 @@ impl<'a> Product<'a> {
             .unwrap_or_default())
     }
 
-    /// Polls the status until `look` returns `Ok`. Its `Err` describes the observed state.
-    pub async fn until<T>(
+    /// Polls the status until `check` returns `Ok`. Its `Err` describes the observed state.
+    pub async fn wait_for_status<T>(
         &self,
         what: &str,
         limit: Duration,
-        look: impl Fn(&StandbyClusterStatus) -> std::result::Result<T, String>,
+        check: impl Fn(&StandbyClusterStatus) -> std::result::Result<T, String>,
     ) -> Result<T> {
-        until(
+        poll_until(
             &format!("{}/{}: {what}", self.namespace, self.name),
             limit,
-            async || look(&self.status().await.map_err(|error| error.to_string())?),
+            async || check(&self.status().await.map_err(|error| error.to_string())?),
         )
         .await
     }
 
     /// Waits until the cluster is Ready and Safe for the current generation of its spec.
-    pub async fn ready(&self, limit: Duration) -> Result<()> {
+    pub async fn wait_until_ready(&self, limit: Duration) -> Result<()> {
         let resource = self.resource();
-        until(&format!("{} to be Ready", self.name), limit, async || {
+        poll_until(&format!("{} to be Ready", self.name), limit, async || {
             let object = resource
                 .get(&self.name)
                 .await
@@ -129,8 +119,13 @@ impl<'a> Product<'a> {
     }
 
     /// Waits until the condition of type `kind` has the given reason.
-    pub async fn says(&self, kind: &str, reason: &str) -> Result<()> {
-        self.until(
+    pub async fn wait_for_condition(
+        &self,
+        kind: &str,
+        reason: impl Into<ConditionReason>,
+    ) -> Result<()> {
+        let reason = reason.into().as_str();
+        self.wait_for_status(
             &format!("{kind}: {reason}"),
             FAILOVER_TIMEOUT,
             |status| match status.conditions.iter().find(|one| one.type_ == kind) {
@@ -142,14 +137,18 @@ impl<'a> Product<'a> {
     }
 
     /// Waits until none of `nodes` is the primary or a synchronous standby.
-    pub async fn relieved(&self, nodes: &[String]) -> Result<()> {
-        self.until("other nodes to take over the roles", FAILOVER_TIMEOUT, |now| {
-            let mut pair = now.primary.iter().chain(&now.synchronous);
-            let others = !now.synchronous.is_empty() && !pair.any(|one| nodes.contains(one));
-            others
-                .then_some(())
-                .ok_or_else(|| format!("{:?} and {:?}", now.primary, now.synchronous))
-        })
+    pub async fn wait_for_demotion(&self, nodes: &[String]) -> Result<()> {
+        self.wait_for_status(
+            "other nodes to take over the roles",
+            FAILOVER_TIMEOUT,
+            |now| {
+                let mut pair = now.primary.iter().chain(&now.synchronous);
+                let others = !now.synchronous.is_empty() && !pair.any(|one| nodes.contains(one));
+                others
+                    .then_some(())
+                    .ok_or_else(|| format!("{:?} and {:?}", now.primary, now.synchronous))
+            },
+        )
         .await
     }
 
@@ -158,38 +157,38 @@ impl<'a> Product<'a> {
     pub async fn drain(&self, host: &str, limit: Duration) -> Result<()> {
         let ours = format!("--pod-selector={}={}", names::LABEL_CLUSTER, self.name);
         let limit = format!("--timeout={}s", limit.as_secs());
-        let words = ["drain", host, &ours, &limit];
-        self.cluster.api.kubectl(&words).await.map(drop)
+        let args = ["drain", host, &ours, &limit];
+        self.cluster.api.kubectl(&args).await.map(drop)
     }
 
     /// Waits until the pod has been recreated and is ready.
-    pub async fn replaced(&self, old: &Pod) -> Result<()> {
+    pub async fn wait_for_replacement(&self, old: &Pod) -> Result<()> {
         let name = old.name_any();
-        let look = |pod: &Pod| match (pod.uid() == old.uid(), is_ready(pod)) {
+        let check = |pod: &Pod| match (pod.uid() == old.uid(), is_ready(pod)) {
             (true, _) => Err("the old pod still exists".to_owned()),
             (false, false) => Err("the new pod is not ready".to_owned()),
             (false, true) => Ok(()),
         };
-        let (what, place) = (format!("a new pod {name}"), (&*self.namespace, &*name));
+        let (what, key) = (format!("a new pod {name}"), (&*self.namespace, &*name));
         let api = &self.cluster.api;
-        api.wait_for(&what, place, POD_REPLACED_TIMEOUT, look).await
+        api.wait_for(&what, key, POD_REPLACED_TIMEOUT, check).await
     }
 
     /// Requests a switchover in `epoch`, to a node or to [`names::SWITCHOVER_ANY`].
-    pub async fn order_switchover(&self, to: &str, epoch: i64) -> Result<()> {
-        self.order(names::ANNOTATION_SWITCHOVER, &format!("{to}@{epoch}"))
+    pub async fn request_switchover(&self, to: &str, epoch: i64) -> Result<()> {
+        self.annotate(names::ANNOTATION_SWITCHOVER, &format!("{to}@{epoch}"))
             .await
     }
 
     /// Sets an annotation. An empty value removes it.
-    pub async fn order(&self, annotation: &str, value: &str) -> Result<()> {
+    pub async fn annotate(&self, annotation: &str, value: &str) -> Result<()> {
         let set = if value.is_empty() {
             format!("{annotation}-")
         } else {
             format!("{annotation}={value}")
         };
         let resource = format!("standbycluster/{}", self.name);
-        let words = [
+        let args = [
             "annotate",
             "--overwrite",
             &resource,
@@ -197,14 +196,14 @@ impl<'a> Product<'a> {
             "-n",
             &self.namespace,
         ];
-        self.cluster.api.kubectl(&words).await.map(drop)
+        self.cluster.api.kubectl(&args).await.map(drop)
     }
 
     /// Applies a JSON merge patch to the spec.
-    pub async fn change(&self, spec: &serde_json::Value) -> Result<()> {
+    pub async fn patch_spec(&self, spec: &serde_json::Value) -> Result<()> {
         let patch = serde_json::json!({ "spec": spec }).to_string();
         let resource = format!("standbycluster/{}", self.name);
-        let words = [
+        let args = [
             "patch",
             &resource,
             "--type=merge",
@@ -213,7 +212,7 @@ impl<'a> Product<'a> {
             "-n",
             &self.namespace,
         ];
-        self.cluster.api.kubectl(&words).await.map(drop)
+        self.cluster.api.kubectl(&args).await.map(drop)
     }
 
     /// Fetches a pod by name.
@@ -229,26 +228,26 @@ impl<'a> Product<'a> {
     /// The pod of the primary.
     pub async fn primary(&self) -> Result<Pod> {
         let name = self.status().await?.primary;
-        self.pod(&name.ok_or_else(|| Error::Wrong("there is no primary".to_owned()))?)
+        self.pod(&name.ok_or_else(|| Error::Unexpected("there is no primary".to_owned()))?)
             .await
     }
 
     /// Waits until exactly the primary's pod has the primary label and is the read-write Service's
     /// endpoint.
-    pub async fn one_primary(&self) -> Result<()> {
+    pub async fn wait_for_single_primary(&self) -> Result<()> {
         let pods: Api<Pod> = self.cluster.api.objects(&self.namespace);
         let slices: Api<EndpointSlice> = self.cluster.api.objects(&self.namespace);
         let cluster = format!("{}={}", names::LABEL_CLUSTER, self.name);
-        let called = format!("{cluster},{}=primary", names::LABEL_ROLE);
+        let labeled = format!("{cluster},{}=primary", names::LABEL_ROLE);
         let service = format!("kubernetes.io/service-name={}-rw", self.name);
-        until("exactly one primary", FAILOVER_TIMEOUT, async || {
+        poll_until("exactly one primary", FAILOVER_TIMEOUT, async || {
             let wanted = self
                 .status()
                 .await
                 .map_err(|error| error.to_string())?
                 .primary;
-            let called = pods.list(&ListParams::default().labels(&called)).await;
-            let called = called.map_err(|error| error.to_string())?.items;
+            let labeled = pods.list(&ListParams::default().labels(&labeled)).await;
+            let labeled = labeled.map_err(|error| error.to_string())?.items;
             let slices = slices.list(&ListParams::default().labels(&service)).await;
             let slices = slices.map_err(|error| error.to_string())?.items;
             let addresses: Vec<String> = slices
@@ -257,10 +256,10 @@ impl<'a> Product<'a> {
                 .filter(|end| end.conditions.as_ref().and_then(|it| it.ready) != Some(false))
                 .flat_map(|end| end.addresses)
                 .collect();
-            match called.as_slice() {
+            match labeled.as_slice() {
                 [one]
                     if Some(one.name_any()) == wanted
-                        && addresses == [faults::pod_address(one).unwrap_or_default()] =>
+                        && addresses == [pod_address(one).unwrap_or_default()] =>
                 {
                     Ok(())
                 }
@@ -281,27 +280,27 @@ impl<'a> Product<'a> {
     pub async fn standby(&self) -> Result<Pod> {
         let names = self.status().await?.synchronous;
         let name = names.first();
-        self.pod(name.ok_or_else(|| Error::Wrong("there is no standby".to_owned()))?)
+        self.pod(name.ok_or_else(|| Error::Unexpected("there is no standby".to_owned()))?)
             .await
     }
 
     /// The pod of a node that is neither primary nor synchronous.
     pub async fn replica(&self) -> Result<Pod> {
         let status = self.status().await?;
-        let apart = |node: &&NodeStatus| {
+        let is_replica = |node: &&NodeStatus| {
             Some(&node.name) != status.primary.as_ref() && !status.synchronous.contains(&node.name)
         };
         let name = status
             .nodes
             .iter()
-            .find(apart)
+            .find(is_replica)
             .map(|node| node.name.clone());
-        self.pod(&name.ok_or_else(|| Error::Wrong("there is no replica".to_owned()))?)
+        self.pod(&name.ok_or_else(|| Error::Unexpected("there is no replica".to_owned()))?)
             .await
     }
 
     /// The PVC of a node. It has the same name as the pod.
-    pub async fn claim(&self, pod: &Pod) -> Result<PersistentVolumeClaim> {
+    pub async fn pvc(&self, pod: &Pod) -> Result<PersistentVolumeClaim> {
         let name = pod.name_any();
         self.cluster
             .api
@@ -321,7 +320,7 @@ impl<'a> Product<'a> {
         let name = format!("{}-{kind}", self.name);
         let service: Service = self.cluster.api.objects(&self.namespace).get(&name).await?;
         let address = service.spec.and_then(|spec| spec.cluster_ip);
-        let address = address.ok_or_else(|| Error::Wrong(format!("{name} has no address")))?;
+        let address = address.ok_or_else(|| Error::Unexpected(format!("{name} has no address")))?;
         let tls = self
             .certificates(&format!("{name}.{}.svc", self.namespace))
             .await?;
@@ -332,17 +331,17 @@ impl<'a> Product<'a> {
     }
 
     async fn certificates(&self, server_name: &str) -> Result<Tls> {
-        self.detached().certificates(server_name).await
+        self.node_lookup().certificates(server_name).await
     }
 
     /// The client endpoint of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
-        self.detached().targets_of_pods().await
+        self.node_lookup().targets_of_pods().await
     }
 
     /// An owned handle with which a background task can look up the nodes.
-    pub fn detached(&self) -> Detached {
-        Detached {
+    pub fn node_lookup(&self) -> NodeLookup {
+        NodeLookup {
             client: self.client(),
             namespace: self.namespace.clone(),
             name: self.name.clone(),
@@ -350,8 +349,8 @@ impl<'a> Product<'a> {
     }
 
     /// Waits for a completed failover with an epoch above `epoch`.
-    pub async fn failover_after(&self, epoch: i64) -> Result<FailoverStatus> {
-        self.until("a completed failover", FAILOVER_TIMEOUT, |status| {
+    pub async fn wait_for_failover_after(&self, epoch: i64) -> Result<FailoverStatus> {
+        self.wait_for_status("a completed failover", FAILOVER_TIMEOUT, |status| {
             let newest = status
                 .failovers
                 .iter()
@@ -366,8 +365,8 @@ impl<'a> Product<'a> {
     }
 
     /// Waits until the status reports a node as healthy.
-    pub async fn healthy(&self, node: &str) -> Result<()> {
-        self.until(
+    pub async fn wait_until_healthy(&self, node: &str) -> Result<()> {
+        self.wait_for_status(
             &format!("{node} to be healthy"),
             CLUSTER_READY_TIMEOUT,
             |status| match status.nodes.iter().find(|row| row.name == node) {
@@ -382,13 +381,13 @@ impl<'a> Product<'a> {
 
 /// Looks up the current endpoints of a `StandbyCluster`'s nodes.
 #[derive(Clone)]
-pub struct Detached {
+pub struct NodeLookup {
     client: Client,
     namespace: String,
     name: String,
 }
 
-impl Detached {
+impl NodeLookup {
     /// The client endpoint of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
@@ -396,7 +395,7 @@ impl Detached {
         let list = pods.list(&ListParams::default().labels(&of)).await?;
         let mut found = BTreeMap::new();
         for pod in list.items {
-            if let Ok(address) = faults::pod_address(&pod) {
+            if let Ok(address) = pod_address(&pod) {
                 let target = Target {
                     endpoints: vec![format!("https://{address}:{CLIENT_PORT}")],
                     tls: Some(self.certificates(&pod.name_any()).await?),
@@ -416,7 +415,7 @@ impl Detached {
             let bytes = data
                 .get(key)
                 .map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
-            bytes.ok_or_else(|| Error::Wrong(format!("the Secret {name} has no {key}")))
+            bytes.ok_or_else(|| Error::Unexpected(format!("the Secret {name} has no {key}")))
         };
         Ok(Tls {
             authority: text("ca.crt")?,
@@ -428,7 +427,7 @@ impl Detached {
 }
 
 /// A minimal `StandbyCluster` manifest.
-pub fn sample(name: &str) -> String {
+pub fn manifest(name: &str) -> String {
     format!(
         "apiVersion: standby.dev/v1alpha1\n\
          kind: StandbyCluster\n\
@@ -437,10 +436,10 @@ pub fn sample(name: &str) -> String {
     )
 }
 
-/// Like [`sample`], without failover throttling. By default the sixth failover on suspicion within
+/// Like [`manifest`], without failover throttling. By default the sixth failover on suspicion within
 /// ten minutes is delayed, which would distort measurements.
-pub fn tireless_sample(name: &str) -> String {
-    sample(name) + "  failover:\n    limit:\n      withinMs: 1000\n"
+pub fn unthrottled_manifest(name: &str) -> String {
+    manifest(name) + "  failover:\n    limit:\n      withinMs: 1000\n"
 }
 
 fn condition(status: &StandbyClusterStatus, kind: &str) -> std::result::Result<(), String> {

@@ -9,11 +9,12 @@ use serde::Serialize;
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::cluster::host::Host;
+use crate::database::{self, Database};
 use crate::error::{Error, Result, ensure};
-use crate::failover::{self, Fault, Figures};
+use crate::failover::{self, Fault, Measurement};
 use crate::kubernetes::Kubernetes;
 use crate::limits::CLUSTER_READY_TIMEOUT;
-use crate::product::{self, Product, leading_operator};
+use crate::operator::{self, operator_leader};
 use crate::progress::Progress;
 use crate::workload::{Load, Plan, Verdict, Workload};
 use crate::{faults, plugin};
@@ -35,7 +36,7 @@ pub struct Options {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report {
-    failovers: Vec<Figures>,
+    failovers: Vec<Measurement>,
     acknowledged_writes: usize,
     lost_writes: usize,
     watch_events_missed: usize,
@@ -58,46 +59,49 @@ pub async fn run(options: &Options) -> Result<()> {
     } else {
         Cluster::up(options.number, &progress).await?
     };
-    product::install(&cluster, 2, Profile::Fast, &progress).await?;
+    operator::install(&cluster, 2, Profile::Fast, &progress).await?;
 
-    let sample = sample(options);
-    progress.say(&format!("$ kubectl apply -f - <<YAML\n{sample}YAML"));
+    let manifest = manifest(options);
+    progress.say(&format!("$ kubectl apply -f - <<YAML\n{manifest}YAML"));
     let step = progress.step("kubectl wait --for=condition=Ready standbycluster/demo");
-    let product = Product::apply(&cluster, NAMESPACE, &sample).await?;
+    let db = Database::apply(&cluster, NAMESPACE, &manifest).await?;
     wait_by_kubectl(&cluster.api).await?;
     step.done();
     show(&cluster, &progress).await?;
 
     progress.say("4 clients are writing through the Service, and 1 is watching");
     let run = format!("demo-{}", crate::workload::now_us());
-    let workload = Workload::start(Plan::new(product.target().await?, &run)).await?;
-    workload.more(FIRST_WRITES).await?;
+    let workload = Workload::start(Plan::new(db.target().await?, &run)).await?;
+    workload.wait_for_acks(FIRST_WRITES).await?;
     let mut failovers = Vec::new();
     for round in 0..options.rounds {
         if options.rounds > 1 {
             progress.say(&format!("round {} of {}", round + 1, options.rounds));
         }
         for fault in [Fault::PrimaryKilled, Fault::PrimaryHostGone] {
-            failovers.push(fail(&product, &workload, fault, &progress).await?);
+            failovers.push(inject_and_recover(&db, &workload, fault, &progress).await?);
         }
     }
     let step = progress.step("reading back every acknowledged write");
     let (_, verdict) = workload.finish().await?;
     step.done();
     report(options, failovers, &verdict, &progress)?;
-    look_around(&cluster, &progress);
+    print_next_steps(&cluster, &progress);
     ensure(verdict.is_clean(), || {
-        format!("the consistency check failed: {}", verdict.examples.join("; "))
+        format!(
+            "the consistency check failed: {}",
+            verdict.examples.join("; ")
+        )
     })
 }
 
 /// The manifest to apply. With several rounds or a reused Kubernetes, earlier failovers must not
 /// throttle the next one.
-fn sample(options: &Options) -> String {
+fn manifest(options: &Options) -> String {
     if options.keep || options.rounds > 1 {
-        product::tireless_sample(NAME)
+        database::unthrottled_manifest(NAME)
     } else {
-        product::sample(NAME)
+        database::manifest(NAME)
     }
 }
 
@@ -129,17 +133,17 @@ async fn show(cluster: &Cluster, progress: &Progress) -> Result<()> {
 }
 
 /// Injects one fault, prints the failover timeline, and waits for the failed node to rejoin.
-async fn fail(
-    product: &Product<'_>,
+async fn inject_and_recover(
+    db: &Database<'_>,
     workload: &Workload,
     fault: Fault,
     progress: &Progress,
-) -> Result<Figures> {
-    let primary = product.primary().await?;
-    let host = faults::host_of(product.cluster, &primary)?;
+) -> Result<Measurement> {
+    let primary = db.primary().await?;
+    let host = faults::host_of(db.cluster, &primary)?;
     let (name, node) = (primary.name_any(), host.node());
     progress.say(&match fault {
-        Fault::PrimaryHostGone if leads_from(product.cluster, host).await => format!(
+        Fault::PrimaryHostGone if runs_operator_leader(db.cluster, host).await => format!(
             "powering off {node}, which runs {name} and the operator leader: writes pause a few \
              seconds longer, until another operator takes over"
         ),
@@ -148,31 +152,33 @@ async fn fail(
         }
         _ => format!("kill -9 of {name} on {node}, under write load"),
     });
-    let (figures, _) = failover::measure(product, workload, fault).await?;
-    progress.say(&failover::timeline(&figures));
-    show(product.cluster, progress).await?;
-    let step = progress.step(&format!("waiting for {} to rejoin", figures.from));
-    failover::heal(product, &figures).await?;
+    let (measurement, _) = failover::measure(db, workload, fault).await?;
+    progress.say(&failover::timeline(&measurement));
+    show(db.cluster, progress).await?;
+    let step = progress.step(&format!("waiting for {} to rejoin", measurement.from));
+    failover::heal(db, &measurement).await?;
     step.done();
-    let status = product.status().await?;
+    let status = db.status().await?;
     let row = status
         .nodes
         .into_iter()
-        .find(|node| node.name == figures.from);
-    let row = row.ok_or_else(|| Error::Wrong(format!("{} is missing from the status", figures.from)))?;
+        .find(|node| node.name == measurement.from);
+    let row = row.ok_or_else(|| {
+        Error::Unexpected(format!("{} is missing from the status", measurement.from))
+    })?;
     progress.say(&format!(
         "  {} rejoined as {}: {}",
         row.name,
         row.role.as_str(),
         row.reason
     ));
-    Ok(figures)
+    Ok(measurement)
 }
 
 /// Whether the operator leader runs on `host`. Errors count as `false`, since this only selects a
 /// message.
-async fn leads_from(cluster: &Cluster, host: Host) -> bool {
-    let leader = leading_operator(cluster).await;
+async fn runs_operator_leader(cluster: &Cluster, host: Host) -> bool {
+    let leader = operator_leader(cluster).await;
     leader
         .and_then(|pod| faults::host_of(cluster, &pod))
         .is_ok_and(|found| found.name == host.name)
@@ -180,7 +186,7 @@ async fn leads_from(cluster: &Cluster, host: Host) -> bool {
 
 fn report(
     options: &Options,
-    failovers: Vec<Figures>,
+    failovers: Vec<Measurement>,
     verdict: &Verdict,
     progress: &Progress,
 ) -> Result<()> {
@@ -208,7 +214,7 @@ fn report(
     Ok(())
 }
 
-fn look_around(cluster: &Cluster, progress: &Progress) {
+fn print_next_steps(cluster: &Cluster, progress: &Progress) {
     progress.say(&format!(
         "\nThe local Kubernetes stays up. To look around:\n\
          \x20 export KUBECONFIG={} PATH={}:$PATH\n\

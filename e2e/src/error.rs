@@ -70,7 +70,7 @@ pub enum Error {
     Yaml(#[from] serde_yaml::Error),
     /// An expectation did not hold.
     #[error("{0}")]
-    Wrong(String),
+    Unexpected(String),
 }
 
 impl From<kube::Error> for Error {
@@ -94,11 +94,11 @@ impl Error {
     }
 }
 
-/// Returns [`Error::Wrong`] with `message` unless `holds`.
+/// Returns [`Error::Unexpected`] with `message` unless `holds`.
 pub fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<()> {
     if holds {
         Ok(())
     } else {
-        Err(Error::Wrong(message()))
+        Err(Error::Unexpected(message()))
     }
 }

@@ -6,10 +6,10 @@ use std::process::Stdio;
 
 use tokio::process::{Child, Command};
 
-use crate::command::{run, until};
+use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
+use crate::go_binaries::Programs;
 use crate::limits::{API_READY_TIMEOUT, GONE_TIMEOUT};
-use crate::parts::Programs;
 
 /// An etcd member. Dropping it kills its process.
 pub struct Member {
@@ -21,8 +21,8 @@ pub struct Member {
     pub url: String,
 }
 
-/// Starts a cluster of `count` members, with data and logs under `folder`.
-pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<Vec<Member>> {
+/// Starts a cluster of `count` members, with data and logs under `directory`.
+pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Result<Vec<Member>> {
     let ports = free_ports(2 * count)?;
     let peers: Vec<String> = (0..count)
         .map(|i| format!("m{i}=http://127.0.0.1:{}", ports[count + i]))
@@ -32,7 +32,7 @@ pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<V
         .map(|i| {
             let url = format!("http://127.0.0.1:{}", ports[i]);
             let peer = format!("http://127.0.0.1:{}", ports[count + i]);
-            let data = folder.join(format!("m{i}"));
+            let data = directory.join(format!("m{i}"));
             Member {
                 program: programs.path("etcd"),
                 arguments: vec![
@@ -45,7 +45,7 @@ pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<V
                     format!("--initial-cluster={peers}"),
                     "--log-level=warn".to_owned(),
                 ],
-                log: folder.join(format!("m{i}.log")),
+                log: directory.join(format!("m{i}.log")),
                 child: None,
                 url,
             }
@@ -57,7 +57,7 @@ pub async fn start(programs: &Programs, folder: &Path, count: usize) -> Result<V
     let ctl = programs.text("etcdctl");
     let urls: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let endpoints = format!("--endpoints={}", urls.join(","));
-    until("etcd to become healthy", API_READY_TIMEOUT, async || {
+    poll_until("etcd to become healthy", API_READY_TIMEOUT, async || {
         let health = run(&ctl, &[&endpoints, "endpoint", "health"]).await;
         health.map(drop).map_err(|error| error.to_string())
     })
@@ -95,7 +95,7 @@ impl Member {
         };
         tokio::time::timeout(GONE_TIMEOUT, child.kill())
             .await
-            .map_err(|_| Error::Wrong("etcd did not exit after SIGKILL".to_owned()))?
+            .map_err(|_| Error::Unexpected("etcd did not exit after SIGKILL".to_owned()))?
             .map_err(Error::file("kill", &self.program))
     }
 }

@@ -9,10 +9,11 @@ use serde::Serialize;
 use standby_api::names::SWITCHOVER_ANY;
 use standby_api::{FailoverStatus, FailoverSteps};
 
+use crate::database::{Database, NODE_CONTAINER};
 use crate::error::{Error, Result};
 use crate::faults;
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use crate::product::{NODE_CONTAINER, Product, leading_operator};
+use crate::operator::operator_leader;
 use crate::workload::{Load, now_us};
 
 /// The fault that triggers a measured failover.
@@ -47,7 +48,7 @@ impl Fault {
 /// The measurements of one failover.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Figures {
+pub struct Measurement {
     /// The name of the fault.
     pub fault: &'static str,
     /// The longest time without an acknowledged write, in milliseconds.
@@ -68,28 +69,29 @@ const WRITES_AROUND: usize = 200;
 /// Waits for a Ready cluster, injects the fault, and waits for writes to resume. Call [`heal`]
 /// afterwards.
 pub async fn measure(
-    product: &Product<'_>,
+    db: &Database<'_>,
     workload: &impl Load,
     fault: Fault,
-) -> Result<(Figures, Option<FailoverStatus>)> {
-    product.ready(CLUSTER_READY_TIMEOUT).await?;
-    workload.more(WRITES_AROUND).await?;
-    let before = product.status().await?;
+) -> Result<(Measurement, Option<FailoverStatus>)> {
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    workload.wait_for_acks(WRITES_AROUND).await?;
+    let before = db.status().await?;
     let epoch = before.epoch.unwrap_or(0);
     let victim = match fault {
-        Fault::StandbyKilled => product.standby().await?,
-        _ => product.primary().await?,
+        Fault::StandbyKilled => db.standby().await?,
+        _ => db.primary().await?,
     };
     let at_us = now_us();
-    strike(product, &victim, fault).await?;
-    workload.more(WRITES_AROUND).await?;
+    inject(db, &victim, fault).await?;
+    workload.wait_for_acks(WRITES_AROUND).await?;
     let gap = workload.longest_gap(at_us);
-    let gap = gap.ok_or_else(|| Error::Wrong("nothing was written after the fault".to_owned()))?;
+    let gap =
+        gap.ok_or_else(|| Error::Unexpected("nothing was written after the fault".to_owned()))?;
     let failover = match fault {
         Fault::StandbyKilled => None,
-        _ => Some(product.failover_after(epoch).await?),
+        _ => Some(db.wait_for_failover_after(epoch).await?),
     };
-    let figures = Figures {
+    let measurement = Measurement {
         fault: fault.name(),
         gap_ms: gap.millis(),
         gap_began_ms: (gap.from_us - at_us) / 1_000,
@@ -98,71 +100,71 @@ pub async fn measure(
             .map(|one| steps_after(one, at_us))
             .unwrap_or_default(),
         from: victim.name_any(),
-        to: product.status().await?.primary.unwrap_or_default(),
+        to: db.status().await?.primary.unwrap_or_default(),
     };
-    Ok((figures, failover))
+    Ok((measurement, failover))
 }
 
 /// Reverts the fault of [`measure`] and waits for the failed node to rejoin.
-pub async fn heal(product: &Product<'_>, figures: &Figures) -> Result<()> {
-    faults::heal(product.cluster).await?;
-    product.healthy(&figures.from).await?;
-    product.ready(CLUSTER_READY_TIMEOUT).await
+pub async fn heal(db: &Database<'_>, measurement: &Measurement) -> Result<()> {
+    faults::heal(db.cluster).await?;
+    db.wait_until_healthy(&measurement.from).await?;
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await
 }
 
-async fn strike(product: &Product<'_>, victim: &Pod, fault: Fault) -> Result<()> {
+async fn inject(db: &Database<'_>, victim: &Pod, fault: Fault) -> Result<()> {
     match fault {
         Fault::PrimaryKilled | Fault::StandbyKilled => {
-            faults::kill_container(product.cluster, victim, NODE_CONTAINER)
+            faults::kill_container(db.cluster, victim, NODE_CONTAINER)
         }
         Fault::PrimaryHostGone | Fault::LeaderAndPrimaryGone => {
-            faults::host_of(product.cluster, victim)?.power_off().await
+            faults::host_of(db.cluster, victim)?.power_off().await
         }
-        Fault::Switchover => switch_over(product, SWITCHOVER_ANY).await,
+        Fault::Switchover => request_switchover_now(db, SWITCHOVER_ANY).await,
     }
 }
 
-async fn switch_over(product: &Product<'_>, to: &str) -> Result<()> {
-    let epoch = product.status().await?.epoch.unwrap_or(0);
-    product.order_switchover(to, epoch).await
+async fn request_switchover_now(db: &Database<'_>, to: &str) -> Result<()> {
+    let epoch = db.status().await?.epoch.unwrap_or(0);
+    db.request_switchover(to, epoch).await
 }
 
 /// Moves the primary onto the operator leader's host or away from it, as `fault` requires, so that
 /// the measurement does not depend on scheduling.
-pub async fn arrange(product: &Product<'_>, fault: Fault) -> Result<()> {
+pub async fn arrange(db: &Database<'_>, fault: Fault) -> Result<()> {
     let together = match fault {
         Fault::LeaderAndPrimaryGone => true,
         Fault::PrimaryHostGone => false,
         Fault::PrimaryKilled | Fault::StandbyKilled | Fault::Switchover => return Ok(()),
     };
-    product.ready(CLUSTER_READY_TIMEOUT).await?;
-    let host = leading_operator(product.cluster).await?;
-    let host = faults::host_of(product.cluster, &host)?.name;
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    let host = operator_leader(db.cluster).await?;
+    let host = faults::host_of(db.cluster, &host)?.name;
     let mut to = None;
-    for node in product.status().await?.nodes {
-        let pod = product.pod(&node.name).await?;
-        let here = faults::host_of(product.cluster, &pod)?.name == host;
+    for node in db.status().await?.nodes {
+        let pod = db.pod(&node.name).await?;
+        let here = faults::host_of(db.cluster, &pod)?.name == host;
         if here == together {
-            let is_primary = product.primary().await?.name_any() == node.name;
+            let is_primary = db.primary().await?.name_any() == node.name;
             to = Some(node.name);
             if is_primary {
                 return Ok(());
             }
         }
     }
-    let to =
-        to.ok_or_else(|| Error::Wrong(format!("no node is on a host that suits {}", fault.name())))?;
-    switch_over(product, &to).await?;
-    product
-        .until("the switchover", FAILOVER_TIMEOUT, |status| {
-            if status.primary.as_ref() == Some(&to) {
-                Ok(())
-            } else {
-                Err(format!("{:?} is primary, not {to}", status.primary))
-            }
-        })
-        .await?;
-    product.ready(CLUSTER_READY_TIMEOUT).await
+    let to = to.ok_or_else(|| {
+        Error::Unexpected(format!("no node is on a host that suits {}", fault.name()))
+    })?;
+    request_switchover_now(db, &to).await?;
+    db.wait_for_status("the switchover", FAILOVER_TIMEOUT, |status| {
+        if status.primary.as_ref() == Some(&to) {
+            Ok(())
+        } else {
+            Err(format!("{:?} is primary, not {to}", status.primary))
+        }
+    })
+    .await?;
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await
 }
 
 /// Converts step times, which the status counts from the first suspicion, to times since the fault.
@@ -189,27 +191,27 @@ fn steps_after(failover: &FailoverStatus, at_us: i64) -> BTreeMap<&'static str, 
 }
 
 /// Formats the steps of a failover for the terminal.
-pub fn timeline(figures: &Figures) -> String {
+pub fn timeline(measurement: &Measurement) -> String {
     let titles = [
-        ("noticedMs", "noticed"),
+        ("noticedMs", "suspected"),
         ("detectedMs", "detected"),
         ("viewRecordedMs", "view recorded"),
         ("promotedMs", "promoted"),
-        ("announcedMs", "announced"),
+        ("announcedMs", "endpoint published"),
         ("synchronousAgainMs", "standby in sync"),
     ];
     let mut lines = vec![format!(
         "  {}: {} -> {}",
-        figures.fault, figures.from, figures.to
+        measurement.fault, measurement.from, measurement.to
     )];
     for (key, title) in titles {
-        if let Some(after) = figures.steps.get(key) {
+        if let Some(after) = measurement.steps.get(key) {
             lines.push(format!("    {title:<18} {after:>6} ms"));
         }
     }
     lines.push(format!(
         "    {:<18} {:>6.0} ms",
-        "writes paused", figures.gap_ms
+        "writes paused", measurement.gap_ms
     ));
     lines.join("\n")
 }

@@ -8,12 +8,13 @@ use std::process::{Command, Stdio};
 use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Result};
+use crate::paths::{cache_directory, repository};
 use crate::progress::Progress;
 
 /// A Go module in `e2e/go` and the programs built from it.
-pub struct Part {
+pub struct Module {
     /// The module's directory under `e2e/go`. Part of the cache key.
-    pub folder: &'static str,
+    pub directory: &'static str,
     /// The name in progress messages.
     pub title: &'static str,
     programs: &'static [(&'static str, &'static str)],
@@ -31,24 +32,24 @@ const CONTAINERD_FLAGS: &str =
     "-s -w -X github.com/containerd/containerd/v2/version.Version=v2.4.2";
 
 /// The modules of a local Kubernetes, smallest first so that build errors show early.
-pub const PARTS: &[Part] = &[
-    Part {
-        folder: "pause",
+pub const MODULES: &[Module] = &[
+    Module {
+        directory: "pause",
         title: "pause",
         programs: &[("pause", ".")],
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "runc",
+    Module {
+        directory: "runc",
         title: "runc 1.5.2",
         programs: &[("runc", "github.com/opencontainers/runc")],
         cgo: true,
         tags: "seccomp urfave_cli_no_docs netgo osusergo",
         ldflags: "-s -w -extldflags -static",
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "cni",
+    Module {
+        directory: "cni",
         title: "CNI plugins 1.9.1",
         programs: &[
             (
@@ -64,19 +65,19 @@ pub const PARTS: &[Part] = &[
                 "github.com/containernetworking/plugins/plugins/ipam/host-local",
             ),
         ],
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "etcd",
+    Module {
+        directory: "etcd",
         title: "etcd 3.7.3",
         programs: &[
             ("etcd", "go.etcd.io/etcd/server/v3"),
             ("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
         ],
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "containerd",
+    Module {
+        directory: "containerd",
         title: "containerd 2.4.2",
         programs: &[
             (
@@ -91,10 +92,10 @@ pub const PARTS: &[Part] = &[
         ],
         tags: "no_btrfs no_devmapper no_zfs",
         ldflags: CONTAINERD_FLAGS,
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "kube",
+    Module {
+        directory: "kube",
         title: "Kubernetes 1.37.1",
         programs: &[("kube", ".")],
         links: &[
@@ -106,46 +107,46 @@ pub const PARTS: &[Part] = &[
             "kubectl",
         ],
         ldflags: KUBE_FLAGS,
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "provisioner",
+    Module {
+        directory: "provisioner",
         title: "volume provisioner",
         programs: &[("provisioner", ".")],
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "coredns",
+    Module {
+        directory: "coredns",
         title: "CoreDNS 1.15.0",
         programs: &[("coredns", ".")],
-        ..PLAIN
+        ..DEFAULTS
     },
-    Part {
-        folder: "helm",
+    Module {
+        directory: "helm",
         title: "Helm 4.3.1",
         programs: &[("helm", "helm.sh/helm/v4/cmd/helm")],
-        ..PLAIN
+        ..DEFAULTS
     },
 ];
 
 /// etcd's load generator, used only by `bench etcd`.
-pub const BENCHMARK: Part = Part {
-    folder: "benchmark",
+pub const BENCHMARK: Module = Module {
+    directory: "benchmark",
     title: "etcd's benchmark",
     programs: &[("benchmark", "go.etcd.io/etcd/v3/tools/benchmark")],
-    ..PLAIN
+    ..DEFAULTS
 };
 
 /// The history checker, used by the e2e tests and `soak`.
-pub const JUDGE: Part = Part {
-    folder: "judge",
+pub const HISTORY_CHECKER: Module = Module {
+    directory: "judge",
     title: "history checker",
     programs: &[("judge", ".")],
-    ..PLAIN
+    ..DEFAULTS
 };
 
-const PLAIN: Part = Part {
-    folder: "",
+const DEFAULTS: Module = Module {
+    directory: "",
     title: "",
     programs: &[],
     links: &[],
@@ -157,7 +158,7 @@ const PLAIN: Part = Part {
 /// The locations of the built programs.
 #[derive(Clone, Debug, Default)]
 pub struct Programs {
-    folders: Vec<PathBuf>,
+    directories: Vec<PathBuf>,
 }
 
 impl Programs {
@@ -166,9 +167,9 @@ impl Programs {
     /// # Panics
     /// If no built module provides the program, which is a bug in the harness.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folders
+        self.directories
             .iter()
-            .map(|folder| folder.join(name))
+            .map(|directory| directory.join(name))
             .find(|path| path.exists())
             .unwrap_or_else(|| panic!("no Go module provides the program `{name}`"))
     }
@@ -182,7 +183,7 @@ impl Programs {
     ///
     /// # Panics
     /// Like [`Programs::path`].
-    pub fn folder_of(&self, name: &str) -> PathBuf {
+    pub fn directory_of(&self, name: &str) -> PathBuf {
         self.path(name)
             .parent()
             .expect("a program has a parent directory")
@@ -190,52 +191,37 @@ impl Programs {
     }
 }
 
-/// `~/.cache/standby`, the cache that all clones share.
-pub fn cache_folder() -> PathBuf {
-    let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_else(|| "/root".into()));
-    let caches = std::env::var_os("XDG_CACHE_HOME");
-    caches
-        .map_or_else(|| home().join(".cache"), PathBuf::from)
-        .join("standby")
-}
-
-/// The root of this clone.
-///
-/// # Panics
-/// Never: this crate is a workspace member.
-pub fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("e2e has a parent directory")
-        .to_owned()
-}
-
-/// Builds all of [`PARTS`] that are not cached.
+/// Builds all of [`MODULES`] that are not cached.
 pub fn build_all(progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
-    let missing = PARTS
+    let missing = MODULES
         .iter()
-        .filter(|part| part.cached(&go).is_ok_and(|found| found.is_none()));
+        .filter(|module| module.cached(&go).is_ok_and(|found| found.is_none()));
     let total = missing.count();
     let mut number = 0;
-    for part in PARTS {
-        if part.cached(&go)?.is_none() {
+    for module in MODULES {
+        if module.cached(&go)?.is_none() {
             number += 1;
         }
-        programs
-            .folders
-            .push(part.build(&go, &format!("{number} of {total}: "), progress)?);
+        programs.directories.push(module.build(
+            &go,
+            &format!("{number} of {total}: "),
+            progress,
+        )?);
     }
     Ok(programs)
 }
 
 /// Builds the modules in the given directories unless they are cached.
-pub fn build_some(folders: &[&str], progress: &Progress) -> Result<Programs> {
+pub fn build_some(directories: &[&str], progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
-    for part in PARTS.iter().filter(|part| folders.contains(&part.folder)) {
-        programs.folders.push(part.build(&go, "", progress)?);
+    for module in MODULES
+        .iter()
+        .filter(|module| directories.contains(&module.directory))
+    {
+        programs.directories.push(module.build(&go, "", progress)?);
     }
     Ok(programs)
 }
@@ -244,21 +230,21 @@ pub fn build_some(folders: &[&str], progress: &Progress) -> Result<Programs> {
 pub fn build_benchmark(progress: &Progress) -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
-    for part in PARTS
+    for module in MODULES
         .iter()
-        .filter(|part| part.folder == "etcd")
+        .filter(|module| module.directory == "etcd")
         .chain([&BENCHMARK])
     {
-        programs.folders.push(part.build(&go, "", progress)?);
+        programs.directories.push(module.build(&go, "", progress)?);
     }
     Ok(programs)
 }
 
 /// Builds the history checker unless it is cached.
-pub fn build_judge(progress: &Progress) -> Result<Programs> {
-    let folder = JUDGE.build(&go_version()?, "", progress)?;
+pub fn build_history_checker(progress: &Progress) -> Result<Programs> {
+    let directory = HISTORY_CHECKER.build(&go_version()?, "", progress)?;
     Ok(Programs {
-        folders: vec![folder],
+        directories: vec![directory],
     })
 }
 
@@ -266,14 +252,14 @@ pub fn build_judge(progress: &Progress) -> Result<Programs> {
 pub fn find_all() -> Result<Programs> {
     let go = go_version()?;
     let mut programs = Programs::default();
-    for part in PARTS {
-        let folder = part.cached(&go)?.ok_or_else(|| {
-            Error::Wrong(format!(
+    for module in MODULES {
+        let directory = module.cached(&go)?.ok_or_else(|| {
+            Error::Unexpected(format!(
                 "{} is not built yet: run `cargo xtask up` first",
-                part.title
+                module.title
             ))
         })?;
-        programs.folders.push(folder);
+        programs.directories.push(directory);
     }
     Ok(programs)
 }
@@ -289,9 +275,9 @@ fn go_version() -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-impl Part {
+impl Module {
     fn source(&self) -> PathBuf {
-        repository().join("e2e/go").join(self.folder)
+        repository().join("e2e/go").join(self.directory)
     }
 
     /// The cache directory for exactly these sources, flags and compiler version.
@@ -318,37 +304,40 @@ impl Part {
             hash.update(text.as_bytes());
             hash.update([0]);
         }
-        let name = format!("{}-{}", self.folder, &hex(&hash.finalize())[..16]);
-        Ok(cache_folder().join("bin").join(name))
+        let name = format!("{}-{}", self.directory, &hex(&hash.finalize())[..16]);
+        Ok(cache_directory().join("bin").join(name))
     }
 
     fn cached(&self, go: &str) -> Result<Option<PathBuf>> {
-        Ok(Some(self.target(go)?).filter(|folder| folder.exists()))
+        Ok(Some(self.target(go)?).filter(|directory| directory.exists()))
     }
 
-    fn build(&self, go: &str, which: &str, progress: &Progress) -> Result<PathBuf> {
+    fn build(&self, go: &str, label: &str, progress: &Progress) -> Result<PathBuf> {
         let target = self.target(go)?;
         if target.exists() {
             return Ok(target);
         }
         let bin = target.parent().expect("the target has a parent directory");
-        std::fs::create_dir_all(bin).map_err(Error::file("make", bin))?;
+        std::fs::create_dir_all(bin).map_err(Error::file("create", bin))?;
         // Two clones may build at once. Each uses its own directory, and the first rename wins.
-        let unfinished = bin.join(format!(".{}-{}", self.folder, std::process::id()));
-        std::fs::create_dir_all(&unfinished).map_err(Error::file("make", &unfinished))?;
+        let staging = bin.join(format!(".{}-{}", self.directory, std::process::id()));
+        std::fs::create_dir_all(&staging).map_err(Error::file("create", &staging))?;
         for (name, package) in self.programs {
-            self.compile(&unfinished.join(name), name, package, which, progress)?;
+            self.compile(&staging.join(name), name, package, label, progress)?;
         }
         for link in self.links {
-            let path = unfinished.join(link);
+            let path = staging.join(link);
             std::os::unix::fs::symlink(self.programs[0].0, &path)
                 .map_err(Error::file("link", &path))?;
         }
-        if std::fs::rename(&unfinished, &target).is_err() && !target.exists() {
-            return Err(Error::Wrong(format!("cannot create {}", target.display())));
+        if std::fs::rename(&staging, &target).is_err() && !target.exists() {
+            return Err(Error::Unexpected(format!(
+                "cannot create {}",
+                target.display()
+            )));
         }
         // The directory still exists only if another clone won the rename.
-        let _ = std::fs::remove_dir_all(&unfinished);
+        let _ = std::fs::remove_dir_all(&staging);
         Ok(target)
     }
 
@@ -367,10 +356,10 @@ impl Part {
         output: &Path,
         name: &str,
         package: &str,
-        which: &str,
+        label: &str,
         progress: &Progress,
     ) -> Result<()> {
-        let bar = progress.counted(&format!("building {which}{} ({name})", self.title));
+        let bar = progress.counted(&format!("building {label}{} ({name})", self.title));
         bar.set_message("fetching modules");
         let listed = self
             .go()
@@ -407,15 +396,15 @@ impl Part {
                 source,
             })?;
         // `-v` prints the name of each compiled package. Any other line is an error message.
-        let mut complaints = String::new();
+        let mut errors = String::new();
         let stderr = child.stderr.take().expect("standard error is piped");
         for line in BufReader::new(stderr)
             .lines()
             .map_while(std::result::Result::ok)
         {
             if line.contains(' ') {
-                complaints.push_str(&line);
-                complaints.push('\n');
+                errors.push_str(&line);
+                errors.push('\n');
             } else {
                 bar.inc(1);
             }
@@ -431,7 +420,7 @@ impl Part {
         Err(Error::Failed {
             command: format!("go build {package} (in {})", self.source().display()),
             status: status.to_string(),
-            stderr: complaints,
+            stderr: errors,
         })
     }
 }

@@ -10,7 +10,8 @@ use sha2::{Digest, Sha256};
 
 use crate::cargo::{self, Profile};
 use crate::error::{Error, Result};
-use crate::parts::{Programs, cache_folder, hex};
+use crate::go_binaries::{Programs, hex};
+use crate::paths::cache_directory;
 use crate::progress::Progress;
 
 const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
@@ -45,7 +46,7 @@ pub async fn build(profile: Profile, progress: &Progress) -> Result<Vec<PathBuf>
     let binaries = ["standby-operator", "standby-node", "standby-workload"];
     let with_plugin = [&binaries[..], &["kubectl-standby"]].concat();
     cargo::compile(profile, PACKAGES, &with_plugin, progress).await?;
-    let directory = cache_folder().join("images");
+    let directory = cache_directory().join("images");
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
     binaries
         .iter()
@@ -72,11 +73,11 @@ pub(crate) fn pack(binary: &Path, name: &str, tag: &str, archive: &Path) -> Resu
     write(&image, archive)
 }
 
-/// The image of every pod's first process.
-pub fn pause(programs: &Programs, folder: &Path) -> Result<PathBuf> {
+/// Builds the sandbox (pause) image.
+pub fn pause(programs: &Programs, directory: &Path) -> Result<PathBuf> {
     let binary = programs.path("pause");
     let name = "docker.io/local/pause:1";
-    let archive = folder.join("pause.tar");
+    let archive = directory.join("pause.tar");
     write(
         &Image {
             name,
@@ -89,11 +90,11 @@ pub fn pause(programs: &Programs, folder: &Path) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// The image of cluster DNS. It opens port 53, so it runs as root.
-pub fn dns(programs: &Programs, folder: &Path) -> Result<PathBuf> {
+/// Builds the cluster DNS image. It binds port 53, so it runs as root.
+pub fn dns(programs: &Programs, directory: &Path) -> Result<PathBuf> {
     let binary = programs.path("coredns");
     let name = "docker.io/local/coredns:1";
-    let archive = folder.join("coredns.tar");
+    let archive = directory.join("coredns.tar");
     write(
         &Image {
             name,
@@ -137,7 +138,7 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let index = json!({"schemaVersion": 2, "manifests": [entry]});
 
     let unfinished = archive.with_extension(format!("{}.new", std::process::id()));
-    let file = File::create(&unfinished).map_err(Error::file("make", &unfinished))?;
+    let file = File::create(&unfinished).map_err(Error::file("create", &unfinished))?;
     let mut files = tar::Builder::new(BufWriter::new(file));
     let mut add = |name: &str, bytes: &[u8]| {
         append(&mut files, name, bytes, 0o644).map_err(Error::file("write", &unfinished))
@@ -154,10 +155,10 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
         .into_inner()
         .and_then(|mut writer| writer.flush())
         .map_err(Error::file("write", &unfinished))?;
-    std::fs::rename(&unfinished, archive).map_err(Error::file("name", archive))
+    std::fs::rename(&unfinished, archive).map_err(Error::file("rename", archive))
 }
 
-/// The one layer: the binary and nothing else.
+/// The image's only layer, which holds just the binary.
 fn layer(image: &Image<'_>) -> Result<Vec<u8>> {
     let binary = std::fs::read(image.binary).map_err(Error::file("read", image.binary))?;
     let mut files = tar::Builder::new(Vec::with_capacity(binary.len() + 4096));
@@ -175,7 +176,7 @@ fn append<W: Write>(
     let mut header = tar::Header::new_gnu();
     header.set_size(bytes.len() as u64);
     header.set_mode(mode);
-    // The same binary gives the same image, whenever it is packed.
+    // Fixed metadata makes the image reproducible.
     header.set_mtime(0);
     header.set_uid(0);
     header.set_gid(0);

@@ -13,11 +13,10 @@ use kube::{Client, Config, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use tokio::process::Command;
 
-use crate::cluster::layout::Layout;
-use crate::command::{self, until};
+use crate::command::{self, poll_until};
 use crate::error::{Error, Result};
+use crate::go_binaries::Programs;
 use crate::limits::{API_CALL_TIMEOUT, COMMAND_TIMEOUT, LOG_TAIL_LINES, NAMESPACE_GONE_TIMEOUT};
-use crate::parts::Programs;
 
 /// A connection to the API server of a local cluster.
 #[derive(Clone)]
@@ -31,10 +30,9 @@ pub struct Kubernetes {
 
 impl Kubernetes {
     /// Creates a client without sending a request.
-    pub async fn connect(layout: Layout, programs: &Programs) -> Result<Self> {
+    pub async fn connect(kubeconfig: PathBuf, programs: &Programs) -> Result<Self> {
         // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let kubeconfig = layout.kubeconfig();
         let read = Kubeconfig::read_from(&kubeconfig)?;
         let mut config =
             Config::from_custom_kubeconfig(read, &KubeConfigOptions::default()).await?;
@@ -162,7 +160,7 @@ impl Kubernetes {
         limit: Duration,
     ) -> Result<()> {
         let api: Api<Deployment> = self.objects(namespace);
-        until(
+        poll_until(
             &format!("deployment {name} to be ready"),
             limit,
             async || {
@@ -179,22 +177,22 @@ impl Kubernetes {
         .await
     }
 
-    /// Polls an object until `look` returns `Ok`. Its `Err` describes the observed state.
+    /// Polls an object until `check` returns `Ok`. Its `Err` describes the observed state.
     pub async fn wait_for<K, T>(
         &self,
         what: &str,
         (namespace, name): (&str, &str),
         limit: Duration,
-        look: impl Fn(&K) -> std::result::Result<T, String>,
+        check: impl Fn(&K) -> std::result::Result<T, String>,
     ) -> Result<T>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + std::fmt::Debug,
         K::DynamicType: Default,
     {
         let api: Api<K> = self.objects(namespace);
-        until(what, limit, async || {
+        poll_until(what, limit, async || {
             let found = api.get_opt(name).await.map_err(|error| error.to_string())?;
-            look(&found.ok_or_else(|| format!("{name} does not exist"))?)
+            check(&found.ok_or_else(|| format!("{name} does not exist"))?)
         })
         .await
     }
@@ -228,18 +226,18 @@ impl Kubernetes {
         let api: Api<PersistentVolume> = Api::all(self.client.clone());
         let list = api.list(&ListParams::default()).await?;
         let of = |volume: &PersistentVolume| {
-            let claim = volume
+            let pvc = volume
                 .spec
                 .as_ref()
                 .and_then(|spec| spec.claim_ref.as_ref());
-            claim.and_then(|claim| claim.namespace.as_deref()) == Some(namespace)
+            pvc.and_then(|pvc| pvc.namespace.as_deref()) == Some(namespace)
         };
         Ok(list.items.into_iter().filter(of).collect())
     }
 
     /// Collects a namespace's objects, Events and log tails, for diagnosing a failure.
-    pub async fn story_of(&self, namespace: &str) -> String {
-        let mut story = Vec::new();
+    pub async fn diagnostics(&self, namespace: &str) -> String {
+        let mut sections = Vec::new();
         let wide = [
             "get",
             "pods,services,persistentvolumeclaims,standbyclusters,standbyviews",
@@ -271,10 +269,31 @@ impl Kubernetes {
             let Ok(text) = self.kubectl(&command).await else {
                 continue;
             };
-            story.push(format!("$ kubectl {}\n{text}", command.join(" ")));
+            sections.push(format!("$ kubectl {}\n{text}", command.join(" ")));
         }
-        story.join("\n")
+        sections.join("\n")
     }
+}
+
+/// The IP of a pod.
+pub fn pod_address(pod: &Pod) -> Result<&str> {
+    let address = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.pod_ip.as_deref());
+    address.ok_or_else(|| Error::Unexpected(format!("{} has no address", pod.name_any())))
+}
+
+/// Whether a pod is Ready.
+pub fn is_ready(pod: &Pod) -> bool {
+    let conditions = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.conditions.as_ref());
+    conditions.is_some_and(|all| {
+        all.iter()
+            .any(|it| it.type_ == "Ready" && it.status == "True")
+    })
 }
 
 fn http_get(path: &str) -> http::Request<Vec<u8>> {
@@ -318,13 +337,13 @@ impl TestNamespace {
     pub async fn remove(self) -> Result<()> {
         self.delete().await?;
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
-        until(
+        poll_until(
             &format!("namespace {} to be deleted", self.name),
             NAMESPACE_GONE_TIMEOUT,
             async || {
                 match namespaces.get_opt(&self.name).await {
                     Ok(None) => {}
-                    Ok(Some(left)) => return Err(why_left(&left)),
+                    Ok(Some(left)) => return Err(termination_messages(&left)),
                     Err(error) => return Err(error.to_string()),
                 }
                 match self.api.volumes_of(&self.name).await {
@@ -343,7 +362,7 @@ fn is_not_found(error: &kube::Error) -> bool {
 }
 
 /// The condition messages of a namespace that is stuck terminating.
-fn why_left(namespace: &Namespace) -> String {
+fn termination_messages(namespace: &Namespace) -> String {
     let conditions = namespace
         .status
         .as_ref()

@@ -35,7 +35,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of one put, after which the writer reconnects.
 pub const PUT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout of one put, including the connection, for writers on a slow network.
-pub const PATIENT_PUT_TIMEOUT: Duration = Duration::from_secs(5);
+pub const LONG_PUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a writer's connection attempt. Short, because a pending connect to a dead host is
 /// never redirected to the new endpoint.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
@@ -51,18 +51,18 @@ pub const READ_PAGE_KEYS: i64 = 2_000;
 /// The number of log lines shown after a failure.
 pub const LOG_TAIL_LINES: usize = 60;
 /// The default timeout of one e2e test.
-pub const STORY_TIMEOUT: Duration = Duration::from_mins(5);
+pub const TEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout of one `soak` round. Each of its faults may take up to [`CLUSTER_READY_TIMEOUT`] to
 /// heal.
 pub const SOAK_ROUND_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The number of keys in the checked load. Small, so that requests contend.
-pub const AUDIT_KEYS: u32 = 10;
+pub const CHECKED_LOAD_KEYS: u32 = 10;
 /// The number of checked-load clients that connect through the Service.
-pub const AUDIT_CLIENTS: usize = 4;
+pub const CHECKED_LOAD_CLIENTS: usize = 4;
 /// The delay between a checked-load client's requests. Checking time grows superlinearly with the
 /// history.
-pub const AUDIT_PAUSE: Duration = Duration::from_millis(10);
+pub const CHECKED_LOAD_PAUSE: Duration = Duration::from_millis(10);
 /// The request interval of a client that is pinned to one node.
 pub const PINNED_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight requests of a pinned client.
@@ -76,6 +76,6 @@ pub const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for a watch to catch up with the last write.
 pub const WATCH_SETTLE: Duration = Duration::from_secs(15);
 /// How long porcupine searches for a linearization before the checker falls back to revision order.
-pub const JUDGE_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CHECKER_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one run of the history checker.
-pub const JUDGE_TIMEOUT: Duration = Duration::from_mins(4);
+pub const CHECKER_TIMEOUT: Duration = Duration::from_mins(4);

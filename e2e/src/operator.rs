@@ -6,16 +6,23 @@ use kube::ResourceExt;
 use kube::api::{Api, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
-use super::{OPERATOR_NAMESPACE, RELEASE};
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
 use crate::cluster::layout::HostName;
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::{Error, Result};
 use crate::images;
+use crate::kubernetes::is_ready;
 use crate::limits::NODE_READY_TIMEOUT;
-use crate::parts::repository;
+use crate::paths::repository;
 use crate::progress::Progress;
+
+/// The namespace of the operator.
+pub const OPERATOR_NAMESPACE: &str = "standby-system";
+/// The name of the Helm release.
+pub const RELEASE: &str = "standby";
+/// The container name in an operator's pod.
+pub const OPERATOR_CONTAINER: &str = "operator";
 
 /// Builds and loads the images, and installs the chart with `operators` replicas.
 pub async fn install(
@@ -50,13 +57,13 @@ pub async fn install(
     let target = format!("deployment/{name}");
     let restart = ["-n", OPERATOR_NAMESPACE, "rollout", "restart", &target];
     cluster.api.kubectl(&restart).await?;
-    rolled_out(cluster, &target).await?;
+    wait_for_rollout(cluster, &target).await?;
     step.done();
     Ok(())
 }
 
 /// Waits until a Deployment's rollout is complete.
-async fn rolled_out(cluster: &Cluster, target: &str) -> Result<()> {
+async fn wait_for_rollout(cluster: &Cluster, target: &str) -> Result<()> {
     let limit = format!("--timeout={}s", NODE_READY_TIMEOUT.as_secs());
     let status = [
         "-n",
@@ -78,7 +85,7 @@ pub async fn operator_deployment(cluster: &Cluster) -> Result<String> {
         .next()
         .and_then(|line| line.rsplit('/').next());
     name.map(String::from)
-        .ok_or_else(|| Error::Wrong("the chart created no Deployment".to_owned()))
+        .ok_or_else(|| Error::Unexpected("the chart created no Deployment".to_owned()))
 }
 
 /// Scales the operator and waits until exactly `count` pods are ready.
@@ -96,9 +103,9 @@ async fn run_operators(cluster: &Cluster, count: u8, node_selector: &Value) -> R
     deployments
         .patch(&name, &PatchParams::default(), &Patch::Merge(&wanted))
         .await?;
-    rolled_out(cluster, &format!("deployment/{name}")).await?;
+    wait_for_rollout(cluster, &format!("deployment/{name}")).await?;
     let pods: Api<Pod> = cluster.api.objects(OPERATOR_NAMESPACE);
-    until(
+    poll_until(
         &format!("{count} operators"),
         NODE_READY_TIMEOUT,
         async || {
@@ -119,14 +126,14 @@ async fn run_operators(cluster: &Cluster, count: u8, node_selector: &Value) -> R
 
 /// Runs a single operator on `host` until the next [`scale_operator`], for faults that take down
 /// the other hosts. Uses a node selector, because a cordon would trigger switchovers.
-pub async fn one_operator_on(cluster: &Cluster, host: HostName) -> Result<()> {
+pub async fn pin_operator_to(cluster: &Cluster, host: HostName) -> Result<()> {
     scale_operator(cluster, 0).await?;
     let host = cluster.layout.node_name(host);
     run_operators(cluster, 1, &json!({ "kubernetes.io/hostname": host })).await
 }
 
 /// The pod of the operator that holds the leader election Lease.
-pub async fn leading_operator(cluster: &Cluster) -> Result<Pod> {
+pub async fn operator_leader(cluster: &Cluster) -> Result<Pod> {
     let leases: Api<k8s_openapi::api::coordination::v1::Lease> =
         cluster.api.objects(OPERATOR_NAMESPACE);
     let list = leases.list(&ListParams::default()).await?;
@@ -143,23 +150,11 @@ pub async fn leading_operator(cluster: &Cluster) -> Result<Pod> {
             .any(|holder| holder.contains(&pod.name_any()))
     };
     let leader = pods.items.into_iter().find(leads);
-    leader.ok_or_else(|| Error::Wrong(format!("no operator pod holds the lease: {holders:?}")))
+    leader.ok_or_else(|| Error::Unexpected(format!("no operator pod holds the lease: {holders:?}")))
 }
 
 /// The pods of all operators.
 pub async fn operator_pods(cluster: &Cluster) -> Result<Vec<Pod>> {
     let pods: Api<Pod> = cluster.api.objects(OPERATOR_NAMESPACE);
     Ok(pods.list(&ListParams::default()).await?.items)
-}
-
-/// Whether a pod is Ready.
-pub fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.conditions.as_ref());
-    conditions.is_some_and(|all| {
-        all.iter()
-            .any(|it| it.type_ == "Ready" && it.status == "True")
-    })
 }

@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
-use crate::command::{ended, shown};
+use crate::command::{display, run_unchecked};
 use crate::error::{Error, Result};
 use crate::limits::PLUGIN_TIMEOUT;
 
@@ -22,13 +22,13 @@ pub struct Plugin {
 
 /// The result of a plugin command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub struct Output {
     /// The exit code.
     pub code: i32,
     /// Standard output.
-    pub printed: String,
+    pub stdout: String,
     /// Standard error.
-    pub said: String,
+    pub stderr: String,
 }
 
 impl Plugin {
@@ -40,7 +40,7 @@ impl Plugin {
                 "{} is missing: `cargo xtask demo` compiles it",
                 binary.display()
             );
-            return Err(Error::Wrong(text));
+            return Err(Error::Unexpected(text));
         }
         Ok(Self {
             binary,
@@ -49,31 +49,31 @@ impl Plugin {
     }
 
     /// Runs a command and returns its result, whatever the exit code.
-    pub async fn run(&self, arguments: &[&str]) -> Result<Ended> {
+    pub async fn run(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = self.command(arguments);
-        let done = ended(&mut command, PLUGIN_TIMEOUT).await?;
-        let code = done.status.code().ok_or_else(|| Error::Failed {
-            command: shown(&command),
-            status: done.status.to_string(),
-            stderr: String::from_utf8_lossy(&done.stderr).into_owned(),
+        let output = run_unchecked(&mut command, PLUGIN_TIMEOUT).await?;
+        let code = output.status.code().ok_or_else(|| Error::Failed {
+            command: display(&command),
+            status: output.status.to_string(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         })?;
-        Ok(Ended {
+        Ok(Output {
             code,
-            printed: String::from_utf8_lossy(&done.stdout).into_owned(),
-            said: String::from_utf8_lossy(&done.stderr).into_owned(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         })
     }
 
     /// Runs a command and returns its standard output. A non-zero exit code is an error.
     pub async fn text(&self, arguments: &[&str]) -> Result<String> {
-        let ended = self.run(arguments).await?;
-        if ended.code == 0 {
-            return Ok(ended.printed);
+        let run_unchecked = self.run(arguments).await?;
+        if run_unchecked.code == 0 {
+            return Ok(run_unchecked.stdout);
         }
         Err(Error::Failed {
-            command: shown(&self.command(arguments)),
-            status: format!("exit code {}", ended.code),
-            stderr: format!("{}{}", ended.printed, ended.said),
+            command: display(&self.command(arguments)),
+            status: format!("exit code {}", run_unchecked.code),
+            stderr: format!("{}{}", run_unchecked.stdout, run_unchecked.stderr),
         })
     }
 

@@ -14,7 +14,7 @@ pub struct Progress {
 pub struct Step {
     bar: ProgressBar,
     title: String,
-    begun: Instant,
+    started: Instant,
     terminal: bool,
 }
 
@@ -74,7 +74,7 @@ impl Progress {
         Step {
             bar,
             title: title.to_owned(),
-            begun: Instant::now(),
+            started: Instant::now(),
             terminal: self.terminal,
         }
     }
@@ -98,7 +98,7 @@ impl Step {
 
     /// Finishes the step and prints its duration.
     pub fn done(&self) {
-        let seconds = self.begun.elapsed().as_secs_f64();
+        let seconds = self.started.elapsed().as_secs_f64();
         self.bar.finish_and_clear();
         let text = format!("  {} ({seconds:.1} s)", self.title);
         if self.terminal {

@@ -6,7 +6,7 @@ use crate::cargo::{self, Profile};
 use crate::command::run;
 use crate::error::{Error, Result};
 use crate::images;
-use crate::parts::{cache_folder, repository};
+use crate::paths::{cache_directory, repository};
 use crate::progress::Progress;
 
 /// The released commit. It is also the tag of the release's images.
@@ -24,7 +24,7 @@ pub struct Release {
 
 /// Returns the release from the cache, building it first if necessary.
 pub async fn build(progress: &Progress) -> Result<Release> {
-    let directory = cache_folder().join("released").join(COMMIT);
+    let directory = cache_directory().join("released").join(COMMIT);
     let source = directory.join("source");
     let archives = BINARIES.map(|name| directory.join(format!("{name}.tar")));
     // The archives are written last and atomically, so they mark a complete build.
@@ -61,7 +61,7 @@ async fn check_out(destination: &Path) -> Result<()> {
         COMMIT,
     ];
     run("git", &arguments).await.map_err(|error| {
-        Error::Wrong(format!(
+        Error::Unexpected(format!(
             "cannot read the released commit {COMMIT} (in a shallow clone, run `git fetch \
              --unshallow`): {error}"
         ))

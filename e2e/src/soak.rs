@@ -10,17 +10,17 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde::Serialize;
 
-use crate::audit::Verdict;
 use crate::bench::save;
 use crate::cargo::Profile;
+use crate::checked_load::Verdict;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result, ensure};
 use crate::faults;
-use crate::harm::{ALL, Harm};
+use crate::faults::catalog::{ALL, FaultKind};
+use crate::fixture::Fixture;
 use crate::limits::{CLUSTER_READY_TIMEOUT, SOAK_ROUND_TIMEOUT};
-use crate::product;
+use crate::operator;
 use crate::progress::Progress;
-use crate::scene::Scene;
 use crate::workload::Load;
 
 /// Options of `soak`.
@@ -38,15 +38,15 @@ pub struct Options {
 /// The JSON output.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Figures {
+struct Results {
     seed: u64,
     minutes: f64,
     rounds: usize,
-    faults: BTreeMap<String, usize>,
+    faults: BTreeMap<&'static str, usize>,
     /// Faults that were drawn but had no target.
     faults_not_done: usize,
     /// The longest write gap per kind of fault, in milliseconds.
-    longest_gap_ms: BTreeMap<String, f64>,
+    longest_gap_ms: BTreeMap<&'static str, f64>,
     failovers: usize,
     acknowledged: usize,
     in_doubt: usize,
@@ -60,123 +60,123 @@ struct Figures {
 }
 
 /// The number of faults injected into each cluster.
-const FAULTS_A_ROUND: usize = 4;
+const FAULTS_PER_ROUND: usize = 4;
 /// The maximum duration of a fault.
-const LASTS_MAX: Duration = Duration::from_secs(8);
+const FAULT_DURATION_MAX: Duration = Duration::from_secs(8);
 /// The probability that the next fault overlaps the current one.
-const TOGETHER: f64 = 0.3;
+const OVERLAP_PROBABILITY: f64 = 0.3;
 
 /// Runs the soak test.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
-    product::install(&cluster, 2, Profile::Fast, &progress).await?;
+    operator::install(&cluster, 2, Profile::Fast, &progress).await?;
     let mut random = StdRng::seed_from_u64(options.seed);
-    let begun = Instant::now();
-    let end = begun + Duration::from_secs(options.minutes * 60);
-    let mut figures = Figures {
+    let started = Instant::now();
+    let end = started + Duration::from_secs(options.minutes * 60);
+    let mut results = Results {
         seed: options.seed,
-        ..Figures::default()
+        ..Results::default()
     };
     while Instant::now() < end {
-        figures.rounds += 1;
-        let name = format!("soak-{}", figures.rounds);
+        results.rounds += 1;
+        let name = format!("soak-{}", results.rounds);
         let namespace = cluster.api.namespace(&name).await?;
-        let played = Box::pin(round(&cluster, &name, &mut random, &mut figures));
-        let played = tokio::time::timeout(SOAK_ROUND_TIMEOUT, played).await;
-        let endless = |_| Err(Error::Wrong("the round timed out".into()));
-        if let Err(error) = played.unwrap_or_else(endless) {
-            figures.stuck += 1;
-            progress.say(&cluster.api.story_of(&name).await);
-            figures.problems.push(format!("{name}: {error}"));
+        let outcome = Box::pin(round(&cluster, &name, &mut random, &mut results));
+        let outcome = tokio::time::timeout(SOAK_ROUND_TIMEOUT, outcome).await;
+        let timed_out = |_| Err(Error::Unexpected("the round timed out".into()));
+        if let Err(error) = outcome.unwrap_or_else(timed_out) {
+            results.stuck += 1;
+            progress.say(&cluster.api.diagnostics(&name).await);
+            results.problems.push(format!("{name}: {error}"));
         }
         faults::heal(&cluster).await?;
-        product::scale_operator(&cluster, 2).await?;
+        operator::scale_operator(&cluster, 2).await?;
         namespace.remove().await?;
-        figures.minutes = begun.elapsed().as_secs_f64() / 60.0;
-        tell(&progress, &figures, options.json.as_deref())?;
+        results.minutes = started.elapsed().as_secs_f64() / 60.0;
+        report(&progress, &results, options.json.as_deref())?;
     }
-    ensure(figures.violations == 0 && figures.stuck == 0, || {
-        figures.problems.join("\n")
+    ensure(results.violations == 0 && results.stuck == 0, || {
+        results.problems.join("\n")
     })
 }
 
-fn tell(progress: &Progress, figures: &Figures, json: Option<&Path>) -> Result<()> {
+fn report(progress: &Progress, results: &Results, json: Option<&Path>) -> Result<()> {
     progress.say(&format!(
         "{:.0} min, {} rounds, {} faults, {} failovers, {} acknowledged, {} violations, {} stuck",
-        figures.minutes,
-        figures.rounds,
-        figures.faults.values().sum::<usize>(),
-        figures.failovers,
-        figures.acknowledged,
-        figures.violations,
-        figures.stuck,
+        results.minutes,
+        results.rounds,
+        results.faults.values().sum::<usize>(),
+        results.failovers,
+        results.acknowledged,
+        results.violations,
+        results.stuck,
     ));
-    save(figures, json)
+    save(results, json)
 }
 
 async fn round(
     cluster: &Cluster,
     name: &str,
     random: &mut StdRng,
-    figures: &mut Figures,
+    results: &mut Results,
 ) -> Result<()> {
-    let mut scene = Scene::open(cluster, name).await?;
-    let mut lasting = Vec::new();
-    for number in 0..FAULTS_A_ROUND {
-        let harm = *ALL.choose(random).expect("the catalog is not empty");
-        eprintln!("       {name}: {}", harm.name());
-        scene.strike();
-        let struck = match harm.strike(&scene.product).await {
+    let mut fixture = Fixture::start(cluster, name).await?;
+    let mut guards = Vec::new();
+    for number in 0..FAULTS_PER_ROUND {
+        let kind = *ALL.choose(random).expect("the catalog is not empty");
+        eprintln!("       {name}: {}", kind.name());
+        fixture.mark_fault();
+        let injected = match kind.inject(&fixture.db).await {
             Ok(faults) => {
-                lasting.extend(faults);
-                *figures.faults.entry(harm.name()).or_default() += 1;
-                tokio::time::sleep(random.random_range(Duration::ZERO..LASTS_MAX)).await;
+                guards.extend(faults);
+                *results.faults.entry(kind.name()).or_default() += 1;
+                tokio::time::sleep(random.random_range(Duration::ZERO..FAULT_DURATION_MAX)).await;
                 true
             }
             // After an earlier fault, the target role may be vacant or the API server down.
             Err(error) if number > 0 => {
-                eprintln!("       {} could not be injected: {error}", harm.name());
-                figures.faults_not_done += 1;
+                eprintln!("       {} could not be injected: {error}", kind.name());
+                results.faults_not_done += 1;
                 false
             }
             Err(error) => return Err(error),
         };
-        if random.random_bool(TOGETHER) && number + 1 < FAULTS_A_ROUND {
+        if random.random_bool(OVERLAP_PROBABILITY) && number + 1 < FAULTS_PER_ROUND {
             continue;
         }
-        lasting.clear();
+        guards.clear();
         faults::heal(cluster).await?;
-        scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-        scene.load.more(1).await?;
-        if struck {
-            note_gap(&scene, harm, figures);
+        fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+        fixture.load.wait_for_acks(1).await?;
+        if injected {
+            record_gap(&fixture, kind, results);
         }
     }
-    figures.failovers += scene.product.status().await?.failovers.len();
-    let product_name = scene.product.namespace.clone();
-    let record = scene.end().await?;
-    let verdict = crate::audit::judge(&record, &product_name).await?;
+    results.failovers += fixture.db.status().await?.failovers.len();
+    let namespace = fixture.db.namespace.clone();
+    let record = fixture.finish_unchecked().await?;
+    let verdict = crate::checked_load::check_history(&record, &namespace).await?;
     eprintln!("       {verdict}");
-    add(figures, name, verdict);
+    add(results, name, verdict);
     Ok(())
 }
 
-fn note_gap(scene: &Scene<'_>, harm: Harm, figures: &mut Figures) {
-    let gap = scene.load.longest_gap(scene.struck_us());
+fn record_gap(fixture: &Fixture<'_>, kind: FaultKind, results: &mut Results) {
+    let gap = fixture.load.longest_gap(fixture.fault_us());
     let gap_ms = gap.map_or(0.0, |gap| gap.millis());
-    let longest = figures.longest_gap_ms.entry(harm.name()).or_default();
+    let longest = results.longest_gap_ms.entry(kind.name()).or_default();
     *longest = longest.max(gap_ms);
 }
 
-fn add(figures: &mut Figures, name: &str, verdict: Verdict) {
-    figures.acknowledged += verdict.acknowledged;
-    figures.in_doubt += verdict.in_doubt;
-    figures.reads += verdict.reads;
-    figures.watch_events += verdict.watch_events;
+fn add(results: &mut Results, name: &str, verdict: Verdict) {
+    results.acknowledged += verdict.acknowledged;
+    results.in_doubt += verdict.in_doubt;
+    results.reads += verdict.reads;
+    results.watch_events += verdict.watch_events;
     if !verdict.clean {
-        figures.violations += 1;
+        results.violations += 1;
         let problems = verdict.problems.unwrap_or_default().join("; ");
-        figures.problems.push(format!("{name}: {problems}"));
+        results.problems.push(format!("{name}: {problems}"));
     }
 }

@@ -70,7 +70,8 @@ pub struct Counters {
     /// Bytes to the operator, counted the same way.
     pub sent_bytes: u64,
     /// Commands from the operator.
-    pub orders: u64,
+    #[serde(rename = "orders")]
+    pub commands: u64,
     /// Reports to the operator.
     pub reports: u64,
     /// Sessions opened.

@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
     // Exit when standard input closes.
     while let Some(line) = commands.recv().await {
         let answer = match serde_json::from_str::<Command>(&line) {
-            Ok(command) => fleet.obey(command).await,
+            Ok(command) => fleet.execute(command).await,
             Err(error) => Answer::Failed(format!("{error} in {line}")),
         };
         let mut text = serde_json::to_string(&answer).context("cannot serialize the response")?;

@@ -77,7 +77,7 @@ impl Cluster {
     /// Adds a node, replacing any node of the same name.
     pub fn add(&mut self, node: Node) {
         self.0.insert(node.id.name.clone(), node);
-        self.settle();
+        self.replicate();
     }
 
     /// Kills or restarts a node's process.
@@ -95,7 +95,7 @@ impl Cluster {
             node.complete.clear();
         }
         node.alive = alive;
-        self.settle();
+        self.replicate();
     }
 
     /// Pushes a view to a node.
@@ -103,7 +103,7 @@ impl Cluster {
         if let Some(node) = self.0.get_mut(pod) {
             node.adopt(view, awaited);
         }
-        self.settle();
+        self.replicate();
     }
 
     /// Commands a node to step down (V8).
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Brings the followers in sync, and commits if every awaited standby is among them (V1).
-    fn settle(&mut self) {
+    fn replicate(&mut self) {
         let Some(mut primary) = self.primary().cloned() else {
             return;
         };
@@ -251,7 +251,7 @@ mod tests {
         cluster
     }
 
-    fn tell(cluster: &mut Cluster, view: &View, awaited: &[&str]) {
+    fn push_to_all(cluster: &mut Cluster, view: &View, awaited: &[&str]) {
         for name in ["a", "b", "c"] {
             cluster.push(name, view.clone(), all(awaited));
         }
@@ -265,9 +265,9 @@ mod tests {
     fn serving() -> (Cluster, View) {
         let mut cluster = three();
         let first = View::first(ClusterId("x".into()), id("a"));
-        tell(&mut cluster, &first, &["b"]);
+        push_to_all(&mut cluster, &first, &["b"]);
         let second = first.with_synchronous(all(&["b"]));
-        tell(&mut cluster, &second, &[]);
+        push_to_all(&mut cluster, &second, &[]);
         (cluster, second)
     }
 
@@ -275,11 +275,14 @@ mod tests {
     fn a_follower_is_complete_only_when_the_primary_waits_for_it() {
         let mut cluster = three();
         let first = View::first(ClusterId("x".into()), id("a"));
-        tell(&mut cluster, &first, &["b"]);
+        push_to_all(&mut cluster, &first, &["b"]);
         let peers = report(&cluster, "a").peers;
         let complete: Vec<bool> = peers.iter().map(|peer| peer.complete).collect();
         assert_eq!((peers.len(), complete), (2, vec![true, false]));
-        assert!(!report(&cluster, "a").serving, "there is no synchronous standby yet");
+        assert!(
+            !report(&cluster, "a").serving,
+            "there is no synchronous standby yet"
+        );
     }
 
     #[test]
@@ -293,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn followers_of_a_dead_primary_say_that_it_refuses() {
+    fn followers_of_a_dead_primary_report_connection_refused() {
         let (mut cluster, _) = serving();
         cluster.set_alive("a", false);
         let link = report(&cluster, "b").primary_link.expect("b is a follower");
@@ -301,11 +304,11 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_primary_comes_back_without_its_role_and_follows_the_next() {
+    fn a_killed_primary_rejoins_as_a_follower() {
         let (mut cluster, view) = serving();
         cluster.set_alive("a", false);
         let next = view.promote(id("b"));
-        tell(&mut cluster, &next, &["c"]);
+        push_to_all(&mut cluster, &next, &["c"]);
         let settled = next.with_synchronous(all(&["c"]));
         cluster.push("b", settled.clone(), BTreeSet::new());
         cluster.push("c", settled.clone(), BTreeSet::new());

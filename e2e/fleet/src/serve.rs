@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::command::{Answer, Command, Member, Name};
 use crate::limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS};
 use crate::model::{Cluster, Node};
-use crate::wire::{Counts, Wire, count};
+use crate::wire::{Counts, MeteredStream, count};
 
 /// The state of one cluster, and a channel that notifies its sessions of changes.
 struct Shared {
@@ -43,7 +43,7 @@ impl Shared {
 }
 
 /// What is needed to restart a node's listener.
-struct Place {
+struct Endpoint {
     address: SocketAddr,
     tls: TlsAcceptor,
     killed: CancellationToken,
@@ -53,13 +53,13 @@ struct Place {
 #[derive(Default)]
 pub struct Fleet {
     clusters: HashMap<String, Arc<Shared>>,
-    places: HashMap<(String, String), Place>,
+    endpoints: HashMap<(String, String), Endpoint>,
     counts: Arc<Counts>,
 }
 
 impl Fleet {
     /// Executes a command.
-    pub async fn obey(&mut self, command: Command) -> Answer {
+    pub async fn execute(&mut self, command: Command) -> Answer {
         let done = match command {
             Command::Add(member) => self.add(*member).await,
             Command::Kill(names) => names.iter().try_for_each(|name| self.kill(name)),
@@ -83,12 +83,12 @@ impl Fleet {
         });
         let id = NodeId::new(member.name.pod, member.volume);
         shared.change(|cluster| cluster.add(Node::new(id, member.cluster_id)));
-        let place = Place {
+        let endpoint = Endpoint {
             address: member.address,
             tls,
             killed: CancellationToken::new(),
         };
-        if let Some(before) = self.places.insert(key.clone(), place) {
+        if let Some(before) = self.endpoints.insert(key.clone(), endpoint) {
             before.killed.cancel();
         }
         self.listen(&key).await
@@ -96,8 +96,8 @@ impl Fleet {
 
     fn kill(&mut self, name: &Name) -> Result<()> {
         let key = (name.cluster.clone(), name.pod.clone());
-        let place = self.places.get(&key).context("no such node")?;
-        place.killed.cancel();
+        let endpoint = self.endpoints.get(&key).context("no such node")?;
+        endpoint.killed.cancel();
         let shared = self.clusters.get(&name.cluster);
         shared
             .context("no such cluster")?
@@ -108,8 +108,8 @@ impl Fleet {
     async fn start_all(&mut self, names: &[Name]) -> Result<()> {
         for name in names {
             let key = (name.cluster.clone(), name.pod.clone());
-            let place = self.places.get_mut(&key).context("no such node")?;
-            place.killed = CancellationToken::new();
+            let endpoint = self.endpoints.get_mut(&key).context("no such node")?;
+            endpoint.killed = CancellationToken::new();
             let shared = self.clusters.get(&name.cluster);
             shared
                 .context("no such cluster")?
@@ -120,25 +120,25 @@ impl Fleet {
     }
 
     async fn listen(&self, key: &(String, String)) -> Result<()> {
-        let place = self.places.get(key).context("no such node")?;
-        let listener = TcpListener::bind(place.address)
+        let endpoint = self.endpoints.get(key).context("no such node")?;
+        let listener = TcpListener::bind(endpoint.address)
             .await
-            .with_context(|| format!("cannot listen on {}", place.address))?;
+            .with_context(|| format!("cannot listen on {}", endpoint.address))?;
         let cluster = self.clusters.get(&key.0).context("no such cluster")?;
-        let accepting = Accepting {
+        let acceptor = Acceptor {
             listener,
-            tls: place.tls.clone(),
-            node: Arc::new(Serving {
+            tls: endpoint.tls.clone(),
+            node: Arc::new(ControlPort {
                 pod: key.1.clone(),
                 shared: cluster.clone(),
                 counts: self.counts.clone(),
-                killed: place.killed.clone(),
+                killed: endpoint.killed.clone(),
             }),
         };
-        let killed = place.killed.clone();
+        let killed = endpoint.killed.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = accepting.run() => {}
+                () = acceptor.run() => {}
                 () = killed.cancelled() => {}
             }
         });
@@ -160,13 +160,13 @@ fn identity(member: &Member) -> Result<ServerConfig> {
     Ok(config)
 }
 
-struct Accepting {
+struct Acceptor {
     listener: TcpListener,
     tls: TlsAcceptor,
-    node: Arc<Serving>,
+    node: Arc<ControlPort>,
 }
 
-impl Accepting {
+impl Acceptor {
     async fn run(self) {
         loop {
             let Ok((stream, _)) = self.listener.accept().await else {
@@ -187,23 +187,23 @@ impl Accepting {
 }
 
 /// The control port of one node.
-struct Serving {
+struct ControlPort {
     pod: String,
     shared: Arc<Shared>,
     counts: Arc<Counts>,
     killed: CancellationToken,
 }
 
-type Operator = NodeSession<TlsStream<Wire>>;
+type Operator = NodeSession<TlsStream<MeteredStream>>;
 
-impl Serving {
-    fn wire(&self, stream: TcpStream) -> Wire {
+impl ControlPort {
+    fn wire(&self, stream: TcpStream) -> MeteredStream {
         // This fails only on a socket that is about to close.
         let _ = stream.set_nodelay(true);
-        Wire::new(stream, self.killed.clone(), self.counts.clone())
+        MeteredStream::new(stream, self.killed.clone(), self.counts.clone())
     }
 
-    async fn serve(&self, stream: TlsStream<Wire>) {
+    async fn serve(&self, stream: TlsStream<MeteredStream>) {
         count(&self.counts.sessions);
         tokio::select! {
             // Ignore session errors: the operator reconnects.
@@ -215,23 +215,23 @@ impl Serving {
     /// Runs until the operator disconnects, the node is killed, or an error occurs.
     async fn session(&self, mut operator: Operator) -> Result<()> {
         let mut changed = self.shared.changed.subscribe();
-        let mut told = None;
+        let mut last_sent = None;
         loop {
             let mut report = self.report()?;
-            if told.as_ref() != Some(&report) {
-                told = Some(report.clone());
-                self.tell(&mut operator, &report)?;
+            if last_sent.as_ref() != Some(&report) {
+                last_sent = Some(report.clone());
+                self.send_report(&mut operator, &report)?;
             }
             tokio::select! {
                 order = operator.hear() => {
                     let order = order?.context("the operator disconnected")?;
-                    count(&self.counts.orders);
+                    count(&self.counts.commands);
                     let sequence = order.sequence;
-                    self.obey(order)?;
+                    self.execute(order)?;
                     report = self.report()?;
-                    told = Some(report.clone());
+                    last_sent = Some(report.clone());
                     report.answers = sequence;
-                    self.tell(&mut operator, &report)?;
+                    self.send_report(&mut operator, &report)?;
                 }
                 changed = changed.changed() => changed?,
             }
@@ -243,12 +243,12 @@ impl Serving {
         report.context("the node is no longer running")
     }
 
-    fn tell(&self, operator: &mut Operator, report: &v1::Report) -> Result<()> {
+    fn send_report(&self, operator: &mut Operator, report: &v1::Report) -> Result<()> {
         count(&self.counts.reports);
         Ok(operator.tell(report)?)
     }
 
-    fn obey(&self, order: v1::Order) -> Result<()> {
+    fn execute(&self, order: v1::Order) -> Result<()> {
         match order.order {
             Some(v1::order::Order::PushView(push)) => {
                 let Some(view) = push.view else { return Ok(()) };

@@ -18,7 +18,7 @@ pub struct Counts {
     received_bytes: AtomicU64,
     sent_bytes: AtomicU64,
     /// Commands from the operator.
-    pub orders: AtomicU64,
+    pub commands: AtomicU64,
     /// Reports to the operator.
     pub reports: AtomicU64,
     /// Sessions opened.
@@ -33,7 +33,7 @@ impl Counts {
         Counters {
             received_bytes: now(&self.received_bytes),
             sent_bytes: now(&self.sent_bytes),
-            orders: now(&self.orders),
+            commands: now(&self.commands),
             reports: now(&self.reports),
             sessions: now(&self.sessions),
         }
@@ -46,13 +46,13 @@ pub fn count(counter: &AtomicU64) {
 }
 
 /// A metered connection.
-pub struct Wire {
+pub struct MeteredStream {
     stream: TcpStream,
     killed: Pin<Box<WaitForCancellationFutureOwned>>,
     counts: Arc<Counts>,
 }
 
-impl Wire {
+impl MeteredStream {
     /// Wraps a connection, which breaks once `killed` is canceled.
     #[must_use]
     pub fn new(stream: TcpStream, killed: CancellationToken, counts: Arc<Counts>) -> Self {
@@ -72,7 +72,7 @@ fn add(counter: &AtomicU64, bytes: usize) {
     counter.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for MeteredStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -88,7 +88,7 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for MeteredStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

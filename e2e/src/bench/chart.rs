@@ -17,10 +17,10 @@ const TICKS: u32 = 5;
 ///
 /// # Panics
 /// Never: writing to a `String` cannot fail.
-pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
+pub fn dot_plot(title: &str, rows: &[(String, Vec<f64>)]) -> String {
     let longest = rows.iter().flat_map(|(_, times)| times).copied();
     let end = round_up(longest.fold(1.0, f64::max));
-    let place = |time_ms: f64| LEFT + time_ms / end * WIDTH;
+    let x_of = |time_ms: f64| LEFT + time_ms / end * WIDTH;
     let height = rows.iter().fold(TOP, |height, _| height + ROW) + 40.0;
     let mut text = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{:.0}\" height=\"{height:.0}\" \
@@ -29,11 +29,12 @@ pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
          <text x=\"20\" y=\"28\" font-size=\"16\">{title}</text>\n",
         LEFT + WIDTH + 60.0
     );
-    let mut line = |words: String| writeln!(text, "{words}").expect("writing to a String cannot fail");
+    let mut line =
+        |element: String| writeln!(text, "{element}").expect("writing to a String cannot fail");
     let bottom = height - 36.0;
     for tick in 0..=TICKS {
         let time_ms = end * f64::from(tick) / f64::from(TICKS);
-        let x = place(time_ms);
+        let x = x_of(time_ms);
         line(format!(
             "<line x1=\"{x:.1}\" y1=\"44\" x2=\"{x:.1}\" y2=\"{bottom:.1}\" stroke=\"#ddd\"/>\
              <text x=\"{x:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{time_ms:.0} ms</text>",
@@ -48,13 +49,13 @@ pub fn dots(title: &str, rows: &[(String, Vec<f64>)]) -> String {
             y + 4.0
         ));
         for time_ms in times {
-            let x = place(*time_ms);
+            let x = x_of(*time_ms);
             line(format!(
                 "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"#1f6feb\" fill-opacity=\"0.45\"/>"
             ));
         }
         if let Some(median) = super::percentile(times, 50) {
-            let x = place(median);
+            let x = x_of(median);
             line(format!(
                 "<line x1=\"{x:.1}\" y1=\"{:.1}\" x2=\"{x:.1}\" y2=\"{:.1}\" stroke=\"black\" stroke-width=\"2\"/>",
                 y - 9.0,
@@ -82,7 +83,7 @@ fn round_up(value: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{dots, round_up};
+    use super::{dot_plot, round_up};
 
     #[test]
     fn the_axis_ends_at_a_round_number() {
@@ -91,10 +92,10 @@ mod tests {
     }
 
     #[test]
-    fn every_time_is_a_dot() {
+    fn draws_one_dot_per_sample() {
         let rows = vec![("killed".to_owned(), vec![10.0, 20.0, 30.0])];
-        let picture = dots("times", &rows);
-        assert_eq!(picture.matches("<circle").count(), 3);
-        assert!(picture.contains("killed"));
+        let svg = dot_plot("times", &rows);
+        assert_eq!(svg.matches("<circle").count(), 3);
+        assert!(svg.contains("killed"));
     }
 }

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::hardship::{self, Borne};
-use super::{Case, figure, save};
+use super::false_positives::{self, Outcome};
+use super::{Case, chart, save};
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
+use crate::database::{Database, unthrottled_manifest};
 use crate::error::{Error, Result, ensure};
 use crate::failover::{self, Fault};
 use crate::faults;
-use crate::harm::Harm;
-use crate::product::{self, Product, tireless_sample};
+use crate::faults::catalog::FaultKind;
+use crate::operator;
 use crate::progress::Progress;
 use crate::workload::{Load, Plan, Workload, now_us};
 
@@ -34,30 +35,31 @@ pub struct Options {
 }
 
 /// The faults that must cause a failover.
-const TRUE: [Harm; 6] = [
-    Harm::PrimaryKilled,
-    Harm::PrimaryHostGone,
-    Harm::PrimaryStopped,
-    Harm::PrimaryMute,
-    Harm::PrimaryDeaf,
-    Harm::PrimaryFrozen,
+const REAL_FAULTS: [FaultKind; 6] = [
+    FaultKind::PrimaryKilled,
+    FaultKind::PrimaryHostGone,
+    FaultKind::PrimaryStopped,
+    FaultKind::PrimaryEgressDropped,
+    FaultKind::PrimaryIngressDropped,
+    FaultKind::PrimaryFrozen,
 ];
 /// Writes to acknowledge before and after a fault, so that the gap has two ends.
 const WRITES_AROUND: usize = 200;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Figures {
+struct Results {
     cases: Vec<Case>,
     /// The result of each false-positive run.
-    borne: Vec<Borne>,
+    #[serde(rename = "borne")]
+    tolerated: Vec<Outcome>,
 }
 
 /// Runs the benchmark.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
-    product::install(&cluster, 2, Profile::Release, &progress).await?;
+    operator::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-detection").await?;
     let outcome = measure(&cluster, &namespace.name, options, &progress).await;
     faults::heal(&cluster).await?;
@@ -66,34 +68,34 @@ pub async fn run(options: &Options) -> Result<()> {
     let cases = times
         .iter()
         .filter_map(|(name, times_ms)| Case::of(name, times_ms));
-    let mut figures = Figures {
+    let mut results = Results {
         cases: cases.collect(),
-        borne: Vec::new(),
+        tolerated: Vec::new(),
     };
-    for case in &figures.cases {
+    for case in &results.cases {
         progress.say(&format!(
             "{:<32} {:>3} runs  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
     }
-    save(&figures, options.json.as_deref())?;
+    save(&results, options.json.as_deref())?;
     if let Some(file) = &options.figure {
-        let picture = figure::dots(
+        let svg = chart::dot_plot(
             "Time from the fault to its detection, and until writes resume",
             &times,
         );
-        std::fs::write(file, picture).map_err(Error::file("write", file))?;
+        std::fs::write(file, svg).map_err(Error::file("write", file))?;
     }
-    let each = Duration::from_mins(options.minutes) / hardship::COUNT;
-    for one in hardship::ALL.iter().filter(|_| !each.is_zero()) {
+    let each = Duration::from_mins(options.minutes) / false_positives::COUNT;
+    for one in false_positives::ALL.iter().filter(|_| !each.is_zero()) {
         let step = progress.step(one.name);
-        let borne = one.bear(&cluster, each).await?;
+        let tolerated = one.run(&cluster, each).await?;
         step.done();
-        progress.say(&borne.to_string());
-        figures.borne.push(borne);
-        save(&figures, options.json.as_deref())?;
+        progress.say(&tolerated.to_string());
+        results.tolerated.push(tolerated);
+        save(&results, options.json.as_deref())?;
     }
-    let failovers: usize = figures.borne.iter().map(|one| one.failovers).sum();
+    let failovers: usize = results.tolerated.iter().map(|one| one.failovers).sum();
     ensure(failovers == 0, || {
         format!("{failovers} failovers of a healthy primary")
     })
@@ -106,18 +108,18 @@ async fn measure(
     options: &Options,
     progress: &Progress,
 ) -> Result<Vec<(String, Vec<f64>)>> {
-    let product = Product::apply(cluster, namespace, &tireless_sample("db")).await?;
-    let load = Workload::start(Plan::new(product.target().await?, "detect")).await?;
+    let db = Database::apply(cluster, namespace, &unthrottled_manifest("db")).await?;
+    let load = Workload::start(Plan::new(db.target().await?, "detect")).await?;
     let mut times: BTreeMap<String, Vec<f64>> = BTreeMap::new();
-    let mut order = Vec::new();
-    for harm in TRUE {
-        let step = progress.counted(&harm.name());
+    let mut names = Vec::new();
+    for kind in REAL_FAULTS {
+        let step = progress.counted(kind.name());
         step.set_length(u64::try_from(options.runs).unwrap_or(u64::MAX));
         for _ in 0..options.runs {
-            for (what, time_ms) in once(&product, &load, harm).await? {
-                let name = format!("{}: {what}", harm.name());
+            for (what, time_ms) in once(&db, &load, kind).await? {
+                let name = format!("{}: {what}", kind.name());
                 if !times.contains_key(&name) {
-                    order.push(name.clone());
+                    names.push(name.clone());
                 }
                 times.entry(name).or_default().push(time_ms);
             }
@@ -127,7 +129,7 @@ async fn measure(
     }
     let (_, verdict) = load.finish().await?;
     ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
-    let ordered = order.into_iter().map(|name| {
+    let ordered = names.into_iter().map(|name| {
         let found = times.remove(&name).unwrap_or_default();
         (name, found)
     });
@@ -135,24 +137,26 @@ async fn measure(
 }
 
 async fn once(
-    product: &Product<'_>,
+    db: &Database<'_>,
     load: &Workload,
-    harm: Harm,
+    kind: FaultKind,
 ) -> Result<Vec<(&'static str, f64)>> {
     // Keep the primary off the operator leader's host, or the times would include a leader
     // election.
-    failover::arrange(product, Fault::PrimaryHostGone).await?;
-    load.more(WRITES_AROUND).await?;
-    let status = product.status().await?;
+    failover::arrange(db, Fault::PrimaryHostGone).await?;
+    load.wait_for_acks(WRITES_AROUND).await?;
+    let status = db.status().await?;
     let from = status.primary.unwrap_or_default();
     let at_us = now_us();
-    let lasting = harm.strike(product).await?;
-    let failover = product.failover_after(status.epoch.unwrap_or(0)).await?;
-    load.more(WRITES_AROUND).await?;
+    let guards = kind.inject(db).await?;
+    let failover = db
+        .wait_for_failover_after(status.epoch.unwrap_or(0))
+        .await?;
+    load.wait_for_acks(WRITES_AROUND).await?;
     let gap_ms = load.longest_gap(at_us).map_or(0.0, |gap| gap.millis());
-    drop(lasting);
-    faults::heal(product.cluster).await?;
-    product.healthy(&from).await?;
+    drop(guards);
+    faults::heal(db.cluster).await?;
+    db.wait_until_healthy(&from).await?;
     let noticed_us = failover.time.0.as_microsecond() - at_us;
     let detected_us = noticed_us + failover.steps.detected_ms.unwrap_or(0) * 1000;
     let millis = |micros: i64| f64::from(u32::try_from(micros.max(0)).unwrap_or(u32::MAX)) / 1000.0;

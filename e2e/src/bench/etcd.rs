@@ -8,13 +8,14 @@ use serde::Serialize;
 use standby_testkit::LoopbackCluster;
 use tokio::process::Command;
 
-use super::{Case, chosen, percentile, save};
+use super::{Case, percentile, save, select_by_name};
 use crate::cargo::{self, Profile};
 use crate::command;
 use crate::error::{Error, Result};
 use crate::etcd;
+use crate::go_binaries::{self, Programs};
 use crate::limits::COMMAND_TIMEOUT;
-use crate::parts::{self, Programs, cache_folder};
+use crate::paths::cache_directory;
 use crate::progress::Progress;
 
 /// The default number of rounds. The median is reported.
@@ -58,7 +59,7 @@ const LOADS: &[(&str, &str)] = &[
 ];
 
 #[derive(Default, Serialize)]
-struct Figures {
+struct Results {
     /// Standby's throughput divided by etcd's. For watch latency, etcd's p50 divided by Standby's.
     ratios: BTreeMap<String, f64>,
     cases: Vec<Case>,
@@ -69,7 +70,7 @@ struct Figures {
 
 /// The load generator's report of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Said {
+struct Report {
     per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
@@ -77,9 +78,9 @@ struct Said {
 
 /// Runs the workloads named in `only`, or all of them, `rounds` times.
 pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<()> {
-    let loads = chosen(LOADS, |(name, _)| *name, only)?;
+    let loads = select_by_name(LOADS, |(name, _)| *name, only)?;
     let progress = Progress::new();
-    let programs = parts::build_benchmark(&progress)?;
+    let programs = go_binaries::build_benchmark(&progress)?;
     cargo::compile(
         Profile::Release,
         &["standby-node"],
@@ -87,33 +88,35 @@ pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<
         &progress,
     )
     .await?;
-    let folder = cache_folder().join(format!("bench-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let outcome = measure(&programs, &folder, (&loads, rounds), &progress).await;
-    std::fs::remove_dir_all(&folder).map_err(Error::file("remove", &folder))?;
-    let figures = outcome?;
-    for (name, ratio) in &figures.ratios {
+    let directory = cache_directory().join(format!("bench-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    let outcome = measure(&programs, &directory, (&loads, rounds), &progress).await;
+    std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
+    let results = outcome?;
+    for (name, ratio) in &results.ratios {
         progress.say(&format!("{name:<16} {ratio:>6.2} times etcd"));
     }
-    save(&figures, json)
+    save(&results, json)
 }
 
 async fn measure(
     programs: &Programs,
-    folder: &Path,
+    directory: &Path,
     (loads, rounds): (&[&(&'static str, &str)], usize),
     progress: &Progress,
-) -> Result<Figures> {
-    let members = etcd::start(programs, folder, 3).await?;
+) -> Result<Results> {
+    let members = etcd::start(programs, directory, 3).await?;
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
-    let pair = LoopbackCluster::start(&Profile::Release.binary("standby-node"), 2, Some(folder))
+    let pair = LoopbackCluster::start(&Profile::Release.binary("standby-node"), 2, Some(directory))
         .await
-        .map_err(|error| Error::Wrong(format!("cannot start two nodes on loopback: {error:#}")))?;
+        .map_err(|error| {
+            Error::Unexpected(format!("cannot start two nodes on loopback: {error:#}"))
+        })?;
     let ours = pair.client_url(0);
     let step = progress.counted("etcd's load generator");
     step.set_length(u64::try_from(rounds * loads.len() * 2).unwrap_or(u64::MAX));
-    let mut said: BTreeMap<(&str, &str), Vec<Said>> = BTreeMap::new();
+    let mut report: BTreeMap<(&str, &str), Vec<Report>> = BTreeMap::new();
     for round in 0..rounds {
         for (name, load) in loads {
             let mut sides = [("standby", &ours), ("etcd", &theirs)];
@@ -123,7 +126,8 @@ async fn measure(
             }
             for (side, endpoints) in sides {
                 step.set_message(&format!("{name} on {side}"));
-                said.entry((name, side))
+                report
+                    .entry((name, side))
                     .or_default()
                     .push(once(programs, endpoints, load).await?);
                 step.inc(1);
@@ -131,25 +135,25 @@ async fn measure(
         }
     }
     step.done();
-    Ok(summed_up(&said))
+    Ok(summarize(&report))
 }
 
-fn summed_up(said: &BTreeMap<(&str, &str), Vec<Said>>) -> Figures {
-    let mut figures = Figures::default();
-    let median = |key: &(&str, &str), of: fn(&Said) -> f64| {
-        let values: Vec<f64> = said.get(key)?.iter().map(of).collect();
+fn summarize(report: &BTreeMap<(&str, &str), Vec<Report>>) -> Results {
+    let mut results = Results::default();
+    let median = |key: &(&str, &str), of: fn(&Report) -> f64| {
+        let values: Vec<f64> = report.get(key)?.iter().map(of).collect();
         percentile(&values, 50)
     };
-    for (key @ (name, side), rounds) in said {
+    for (key @ (name, side), rounds) in report {
         let full = format!("{side}/{name}");
-        let by_round = rounds.iter().map(|said| said.per_second).collect();
-        figures.per_second_by_round.insert(full.clone(), by_round);
-        if let Some(per_second) = median(key, |said| said.per_second) {
-            figures.per_second.insert(full.clone(), per_second);
+        let by_round = rounds.iter().map(|report| report.per_second).collect();
+        results.per_second_by_round.insert(full.clone(), by_round);
+        if let Some(per_second) = median(key, |report| report.per_second) {
+            results.per_second.insert(full.clone(), per_second);
         }
-        let times = median(key, |said| said.p50_ms).zip(median(key, |said| said.p99_ms));
+        let times = median(key, |report| report.p50_ms).zip(median(key, |report| report.p99_ms));
         if let Some((p50_ms, p99_ms)) = times {
-            figures.cases.push(Case {
+            results.cases.push(Case {
                 name: full,
                 runs: rounds.len(),
                 p50_ms,
@@ -158,18 +162,19 @@ fn summed_up(said: &BTreeMap<(&str, &str), Vec<Said>>) -> Figures {
         }
         let (ours, theirs) = ((*name, "standby"), (*name, "etcd"));
         let ratio = if *name == "watch-latency" {
-            median(&theirs, |said| said.p50_ms).zip(median(&ours, |said| said.p50_ms))
+            median(&theirs, |report| report.p50_ms).zip(median(&ours, |report| report.p50_ms))
         } else {
-            median(&ours, |said| said.per_second).zip(median(&theirs, |said| said.per_second))
+            median(&ours, |report| report.per_second)
+                .zip(median(&theirs, |report| report.per_second))
         };
         if let Some((above, below)) = ratio {
-            figures.ratios.insert((*name).to_owned(), above / below);
+            results.ratios.insert((*name).to_owned(), above / below);
         }
     }
-    figures
+    results
 }
 
-async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Said> {
+async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Report> {
     let plain = endpoints.replace("http://", "");
     let program: PathBuf = programs.path("benchmark");
     let mut command = Command::new(program);
@@ -180,11 +185,13 @@ async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Said> 
     }
     command.args(load.split_whitespace());
     let text = command::output(command, COMMAND_TIMEOUT * 10).await?;
-    parse(&text).ok_or_else(|| Error::Wrong(format!("cannot parse the load generator's output: {text}")))
+    parse(&text).ok_or_else(|| {
+        Error::Unexpected(format!("cannot parse the load generator's output: {text}"))
+    })
 }
 
 /// Parses the load generator's output. Watch workloads print two reports; the last one is used.
-fn parse(text: &str) -> Option<Said> {
+fn parse(text: &str) -> Option<Report> {
     let find = |start: &str, end: &str| {
         let lines = text
             .lines()
@@ -194,7 +201,7 @@ fn parse(text: &str) -> Option<Said> {
             .filter_map(|rest| rest.trim().trim_end_matches(end).trim().parse::<f64>().ok())
             .next_back()
     };
-    Some(Said {
+    Some(Report {
         per_second: find("Requests/sec:", "")?,
         p50_ms: find("50% in", "secs.")? * 1000.0,
         p99_ms: find("99% in", "secs.")? * 1000.0,
@@ -203,16 +210,16 @@ fn parse(text: &str) -> Option<Said> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Said, parse};
+    use super::{Report, parse};
 
     #[test]
-    fn the_report_of_the_load_generator_is_read() {
+    fn parses_the_load_generator_output() {
         let text = "\nSummary:\n  Total:\t3.0 secs.\n  Requests/sec:\t998.1234\n\n\
                     Latency distribution:\n  50% in 0.0009 secs.\n  99% in 0.0045 secs.\n";
-        let said = parse(text).unwrap();
+        let report = parse(text).unwrap();
         assert_eq!(
-            said,
-            Said {
+            report,
+            Report {
                 per_second: 998.1234,
                 p50_ms: 0.9,
                 p99_ms: 4.5

@@ -6,20 +6,21 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{Case, chosen, save};
+use super::{Case, save, select_by_name};
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
+use crate::database::{self, Database};
 use crate::error::{Result, ensure};
 use crate::failover::{self, Fault};
-use crate::product::{self, Product};
+use crate::operator;
 use crate::progress::Progress;
 use crate::workload::{Plan, Verdict, Workload};
 
 #[derive(Serialize)]
-struct Figures {
+struct Results {
     cases: Vec<Case>,
     /// Every run in order, for breaking down a long gap.
-    runs: Vec<failover::Figures>,
+    runs: Vec<failover::Measurement>,
     /// `None` if the benchmark was aborted.
     verdict: Option<Verdict>,
 }
@@ -27,7 +28,7 @@ struct Figures {
 /// Times in milliseconds, by fault and step.
 type Times = BTreeMap<String, Vec<f64>>;
 
-fn times(runs: &[failover::Figures]) -> Times {
+fn times(runs: &[failover::Measurement]) -> Times {
     let mut times = Times::new();
     for run in runs {
         let mut note = |what: &str, time_ms: f64| {
@@ -54,10 +55,10 @@ const FAULTS: [Fault; 5] = [
 /// Injects each fault named in `only`, or every fault, `kills` times. After an error the cluster is
 /// left in place for debugging.
 pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>) -> Result<()> {
-    let faults = chosen(&FAULTS, |fault| fault.name(), only)?;
+    let faults = select_by_name(&FAULTS, |fault| fault.name(), only)?;
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
-    product::install(&cluster, 2, Profile::Release, &progress).await?;
+    operator::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-failover").await?;
     let mut runs = Vec::new();
     let outcome = measure(
@@ -82,39 +83,39 @@ pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>)
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
     }
-    let figures = Figures {
+    let results = Results {
         cases,
         runs,
         verdict,
     };
-    save(&figures, json)?;
+    save(&results, json)?;
     if let Some(error) = broken {
         return Err(error);
     }
     crate::faults::heal(&cluster).await?;
     namespace.remove().await?;
-    let clean = figures.verdict.as_ref().is_none_or(Verdict::is_clean);
-    ensure(clean, || format!("{:?}", figures.verdict))
+    let clean = results.verdict.as_ref().is_none_or(Verdict::is_clean);
+    ensure(clean, || format!("{:?}", results.verdict))
 }
 
 async fn measure(
     cluster: &Cluster,
     namespace: &str,
     (faults, kills): (&[&Fault], usize),
-    runs: &mut Vec<failover::Figures>,
+    runs: &mut Vec<failover::Measurement>,
     progress: &Progress,
 ) -> Result<Verdict> {
-    let sample = product::tireless_sample("db");
-    let product = Product::apply(cluster, namespace, &sample).await?;
-    let workload = Workload::start(Plan::new(product.target().await?, "bench")).await?;
+    let manifest = database::unthrottled_manifest("db");
+    let db = Database::apply(cluster, namespace, &manifest).await?;
+    let workload = Workload::start(Plan::new(db.target().await?, "bench")).await?;
     for &&fault in faults {
         let step = progress.counted(fault.name());
         step.set_length(u64::try_from(kills).unwrap_or(u64::MAX));
         for _ in 0..kills {
-            failover::arrange(&product, fault).await?;
-            let (figures, _) = failover::measure(&product, &workload, fault).await?;
-            failover::heal(&product, &figures).await?;
-            runs.push(figures);
+            failover::arrange(&db, fault).await?;
+            let (results, _) = failover::measure(&db, &workload, fault).await?;
+            failover::heal(&db, &results).await?;
+            runs.push(results);
             step.inc(1);
         }
         step.done();

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use crate::cluster::Cluster;
+use crate::database::{Database, NODE_CONTAINER};
 use crate::error::{Result, ensure};
 use crate::faults;
-use crate::harm::Harm;
-use crate::product::{NODE_CONTAINER, Product};
+use crate::faults::catalog::FaultKind;
 use crate::workload::{Load, Plan, Workload, now_us};
 
 /// The duration of each pause of the primary's process.
@@ -18,14 +18,15 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The time between two pauses.
 const PAUSE_INTERVAL: Duration = Duration::from_secs(3);
 /// The CPU limit of a starved primary in millicores, which is less than the load needs.
-const STARVED_THOUSANDTHS: u64 = 50;
+const STARVED_MILLICORES: u64 = 50;
 /// Each writer's delay between puts, so that an hour of keys fits on the volume.
 const WRITER_PAUSE_MS: u64 = 10;
 /// Writes to acknowledge before and after the run, so that every gap has two ends.
 const WRITES_AROUND: usize = 200;
 
 /// A combination of degraded conditions on the primary.
-pub(super) struct Hardship {
+pub(super) struct DegradedConditions {
+    /// Identifies the run in the JSON output.
     pub name: &'static str,
     jitter: bool,
     starved: bool,
@@ -33,26 +34,26 @@ pub(super) struct Hardship {
 }
 
 pub(super) const COUNT: u32 = 4;
-pub(super) const ALL: [Hardship; COUNT as usize] = [
-    Hardship {
+pub(super) const ALL: [DegradedConditions; COUNT as usize] = [
+    DegradedConditions {
         name: "all three at once",
         jitter: true,
         starved: true,
         pauses: true,
     },
-    Hardship {
+    DegradedConditions {
         name: "300 ms of jitter",
         jitter: true,
         starved: false,
         pauses: false,
     },
-    Hardship {
+    DegradedConditions {
         name: "5 % of a processor",
         jitter: false,
         starved: true,
         pauses: false,
     },
-    Hardship {
+    DegradedConditions {
         name: "pauses of 500 ms",
         jitter: false,
         starved: false,
@@ -63,7 +64,7 @@ pub(super) const ALL: [Hardship; COUNT as usize] = [
 /// The result of one run.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Borne {
+pub(super) struct Outcome {
     name: &'static str,
     minutes: f64,
     pub failovers: usize,
@@ -73,7 +74,7 @@ pub(super) struct Borne {
     longest_gap_ms: f64,
 }
 
-impl fmt::Display for Borne {
+impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -88,36 +89,36 @@ impl fmt::Display for Borne {
     }
 }
 
-impl Hardship {
-    /// Applies the conditions for `lasts` to a new cluster, whose failure detectors have not
+impl DegradedConditions {
+    /// Applies the conditions for `duration` to a new cluster, whose failure detectors have not
     /// adapted to them yet.
-    pub async fn bear(&self, cluster: &Cluster, lasts: Duration) -> Result<Borne> {
-        let namespace = cluster.api.namespace("bench-hardship").await?;
-        let product = Product::create(cluster, &namespace.name, "db").await?;
-        let outcome = Box::pin(self.under_load(&product, lasts)).await;
+    pub async fn run(&self, cluster: &Cluster, duration: Duration) -> Result<Outcome> {
+        let namespace = cluster.api.namespace("bench-degraded").await?;
+        let db = Database::create(cluster, &namespace.name, "db").await?;
+        let outcome = Box::pin(self.under_load(&db, duration)).await;
         namespace.remove().await?;
         outcome
     }
 
-    async fn under_load(&self, product: &Product<'_>, lasts: Duration) -> Result<Borne> {
-        let mut plan = Plan::new(product.target().await?, "bear");
+    async fn under_load(&self, db: &Database<'_>, duration: Duration) -> Result<Outcome> {
+        let mut plan = Plan::new(db.target().await?, "bear");
         plan.pause_ms = WRITER_PAUSE_MS;
-        plan.patient = true;
+        plan.long_timeouts = true;
         let load = Workload::start(plan).await?;
-        load.more(WRITES_AROUND).await?;
-        let epoch = product.status().await?.epoch.unwrap_or(0);
+        load.wait_for_acks(WRITES_AROUND).await?;
+        let epoch = db.status().await?.epoch.unwrap_or(0);
         let (at_us, before) = (now_us(), load.acknowledged());
-        let lasted = self.inflict(product, lasts).await?;
+        let elapsed = self.apply(db, duration).await?;
         let acknowledged = load.acknowledged() - before;
-        load.more(WRITES_AROUND).await?;
+        load.wait_for_acks(WRITES_AROUND).await?;
         let longest = load.longest_gap(at_us);
         let (_, verdict) = load.finish().await?;
         ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
-        let status = product.status().await?;
+        let status = db.status().await?;
         let failovers = status.failovers.iter().filter(|one| one.epoch > epoch);
-        Ok(Borne {
+        Ok(Outcome {
             name: self.name,
-            minutes: lasted.as_secs_f64() / 60.0,
+            minutes: elapsed.as_secs_f64() / 60.0,
             failovers: failovers.count(),
             new_views: status.epoch.unwrap_or(0) - epoch,
             acknowledged,
@@ -125,18 +126,18 @@ impl Hardship {
         })
     }
 
-    async fn inflict(&self, product: &Product<'_>, lasts: Duration) -> Result<Duration> {
-        let (cluster, primary) = (product.cluster, product.primary().await?);
-        let mut lasting = Vec::new();
+    async fn apply(&self, db: &Database<'_>, duration: Duration) -> Result<Duration> {
+        let (cluster, primary) = (db.cluster, db.primary().await?);
+        let mut guards = Vec::new();
         if self.jitter {
-            lasting.extend(Harm::Jitter.strike(product).await?);
+            guards.extend(FaultKind::Jitter.inject(db).await?);
         }
         if self.starved {
-            let starved = faults::starve(cluster, &primary, NODE_CONTAINER, STARVED_THOUSANDTHS)?;
-            lasting.push(starved);
+            let starved = faults::starve(cluster, &primary, NODE_CONTAINER, STARVED_MILLICORES)?;
+            guards.push(starved);
         }
-        let begun = Instant::now();
-        while begun.elapsed() < lasts {
+        let started = Instant::now();
+        while started.elapsed() < duration {
             if self.pauses {
                 let stopped = faults::stop_container(cluster, &primary, NODE_CONTAINER)?;
                 tokio::time::sleep(PAUSE).await;
@@ -144,6 +145,6 @@ impl Hardship {
             }
             tokio::time::sleep(PAUSE_INTERVAL).await;
         }
-        Ok(begun.elapsed())
+        Ok(started.elapsed())
     }
 }

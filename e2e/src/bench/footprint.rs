@@ -10,13 +10,14 @@ use kube::api::{Api, ListParams};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::processes::{Taken, Watched};
+use super::processes::{ProcessMeter, Usage};
 use super::save;
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
+use crate::database::{Database, NODE_CONTAINER};
 use crate::error::{Error, Result};
 use crate::faults::container_processes;
-use crate::product::{self, NODE_CONTAINER, OPERATOR_NAMESPACE, Product};
+use crate::operator::{self, OPERATOR_NAMESPACE};
 use crate::progress::Progress;
 
 /// The duration of the CPU measurement.
@@ -25,7 +26,7 @@ const BYTES_PER_MB: f64 = 1e6;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Figures {
+struct Results {
     images: Vec<Size>,
     processes: Vec<Process>,
 }
@@ -42,36 +43,36 @@ struct Size {
 struct Process {
     pod: String,
     #[serde(flatten)]
-    taken: Taken,
+    usage: Usage,
 }
 
 /// Measures an idle three-node cluster with two operators.
 pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
-    product::install(&cluster, 2, Profile::Release, &progress).await?;
+    operator::install(&cluster, 2, Profile::Release, &progress).await?;
     let namespace = cluster.api.namespace("bench-footprint").await?;
     let outcome = measure(&cluster, &namespace.name, &progress).await;
     namespace.remove().await?;
     let processes = outcome?;
     let images = ["standby-operator", "standby-node"].map(size).into_iter();
-    let figures = Figures {
+    let results = Results {
         images: images.collect::<Result<_>>()?,
         processes,
     };
-    for image in &figures.images {
+    for image in &results.images {
         progress.say(&format!(
             "image {:<18} {:>6.1} MB",
             image.name, image.megabytes
         ));
     }
-    for one in &figures.processes {
+    for one in &results.processes {
         progress.say(&format!(
             "{:<32} {:>6.1} MiB  {:>5.2} % CPU",
-            one.pod, one.taken.resident_mib, one.taken.processor_percent
+            one.pod, one.usage.resident_mib, one.usage.cpu_percent
         ));
     }
-    save(&figures, json)
+    save(&results, json)
 }
 
 fn size(name: &'static str) -> Result<Size> {
@@ -87,7 +88,7 @@ fn size(name: &'static str) -> Result<Size> {
 }
 
 async fn measure(cluster: &Cluster, namespace: &str, progress: &Progress) -> Result<Vec<Process>> {
-    Product::create(cluster, namespace, "idle").await?;
+    Database::create(cluster, namespace, "idle").await?;
     let mut found = Vec::new();
     for (namespace, container) in [
         (namespace, Some(NODE_CONTAINER)),
@@ -100,7 +101,7 @@ async fn measure(cluster: &Cluster, namespace: &str, progress: &Progress) -> Res
                 .or(first.map(|one| one.name.as_str()))
                 .unwrap_or_default();
             for process in container_processes(cluster, &pod, container)? {
-                found.push((pod.name_any(), Watched::begin(process)?));
+                found.push((pod.name_any(), ProcessMeter::begin(process)?));
             }
         }
     }
@@ -109,9 +110,9 @@ async fn measure(cluster: &Cluster, namespace: &str, progress: &Progress) -> Res
     step.done();
     found
         .into_iter()
-        .map(|(pod, watched)| {
-            let taken = watched.end(IDLE.as_secs_f64())?;
-            Ok(Process { pod, taken })
+        .map(|(pod, meter)| {
+            let usage = meter.end(IDLE.as_secs_f64())?;
+            Ok(Process { pod, usage })
         })
         .collect()
 }

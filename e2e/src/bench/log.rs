@@ -8,19 +8,19 @@ use tokio::process::Command;
 
 use crate::cargo;
 use crate::error::{Error, Result};
-use crate::parts::cache_folder;
+use crate::paths::cache_directory;
 
 /// Runs the benchmark, which prints its own results.
 pub async fn run(json: Option<&Path>) -> Result<()> {
     // The cache directory is on a real disk and outside the clone.
-    let folder = cache_folder();
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
+    let directory = cache_directory();
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
     let mut command = Command::from(cargo::command());
     command
         .args(["run", "--quiet", "--release", "--package", "standby-store"])
         .args(["--example", "log_bench", "--", "--dir"])
-        .arg(&folder)
-        .env("CARGO_TARGET_DIR", folder.join("target"))
+        .arg(&directory)
+        .env("CARGO_TARGET_DIR", directory.join("target"))
         .stdin(Stdio::null())
         .kill_on_drop(true);
     if let Some(file) = json {
@@ -35,7 +35,7 @@ pub async fn run(json: Option<&Path>) -> Result<()> {
     if status.success() {
         return Ok(());
     }
-    Err(Error::Wrong(format!(
+    Err(Error::Unexpected(format!(
         "the log benchmark failed: {status}"
     )))
 }

@@ -1,12 +1,12 @@
 //! Benchmarks. Each prints its results and can write them as JSON. Ratios come from alternating
 //! runs, because the speed of a shared machine varies over time.
 
+pub mod chart;
 pub mod detection;
 pub mod etcd;
 pub mod failover;
-pub mod figure;
+mod false_positives;
 pub mod footprint;
-mod hardship;
 pub mod log;
 pub mod operator;
 pub mod processes;
@@ -49,14 +49,14 @@ impl Case {
 ///
 /// # Errors
 /// If a name in `only` is unknown.
-pub fn chosen<'a, T>(
+pub fn select_by_name<'a, T>(
     all: &'a [T],
     name: impl Fn(&T) -> &'static str,
     only: &[String],
 ) -> Result<Vec<&'a T>> {
     let names: Vec<&str> = all.iter().map(&name).collect();
     if let Some(unknown) = only.iter().find(|only| !names.contains(&only.as_str())) {
-        return Err(Error::Wrong(format!(
+        return Err(Error::Unexpected(format!(
             "--only {unknown}: must be one of {}, or a comma-separated list of them",
             names.join(", ")
         )));
@@ -78,31 +78,36 @@ pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
 ///
 /// # Errors
 /// If the parent directory does not exist.
-pub fn file_to_write(text: &str) -> std::result::Result<PathBuf, String> {
+pub fn parse_output_path(text: &str) -> std::result::Result<PathBuf, String> {
     let file = std::path::absolute(text).map_err(|error| error.to_string())?;
     match file.parent() {
-        Some(folder) if !folder.is_dir() => Err(format!("directory {} does not exist", folder.display())),
+        Some(directory) if !directory.is_dir() => {
+            Err(format!("directory {} does not exist", directory.display()))
+        }
         _ => Ok(file),
     }
 }
 
 /// Writes results as JSON, if a file was given.
-pub fn save(figures: &impl Serialize, file: Option<&Path>) -> Result<()> {
+pub fn save(results: &impl Serialize, file: Option<&Path>) -> Result<()> {
     let Some(file) = file else { return Ok(()) };
-    let text = serde_json::to_string_pretty(figures)? + "\n";
+    let text = serde_json::to_string_pretty(results)? + "\n";
     std::fs::write(file, text).map_err(Error::file("write", file))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{file_to_write, percentile};
+    use super::{parse_output_path, percentile};
 
     #[test]
-    fn a_file_in_a_missing_folder_is_refused() {
+    fn an_output_file_in_a_missing_directory_is_rejected() {
         let here = std::env::current_dir().unwrap();
-        assert_eq!(file_to_write("new.json"), Ok(here.join("new.json")));
-        let refusal = format!("directory {} does not exist", here.join("missing").display());
-        assert_eq!(file_to_write("missing/new.json"), Err(refusal));
+        assert_eq!(parse_output_path("new.json"), Ok(here.join("new.json")));
+        let refusal = format!(
+            "directory {} does not exist",
+            here.join("missing").display()
+        );
+        assert_eq!(parse_output_path("missing/new.json"), Err(refusal));
     }
 
     #[test]

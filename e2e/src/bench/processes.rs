@@ -13,50 +13,51 @@ const KIB_PER_MIB: f64 = 1024.0;
 /// The resource usage of a process during a measurement.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Taken {
+pub struct Usage {
     /// Resident memory at the end, in MiB.
     pub resident_mib: f64,
     /// Peak resident memory, in MiB.
     pub peak_mib: f64,
     /// CPU usage, in percent of one core.
-    pub processor_percent: f64,
+    #[serde(rename = "processorPercent")]
+    pub cpu_percent: f64,
 }
 
 /// A process under measurement.
 #[derive(Clone, Copy, Debug)]
-pub struct Watched {
+pub struct ProcessMeter {
     process: i32,
-    spent: Duration,
+    cpu_time: Duration,
 }
 
-impl Watched {
+impl ProcessMeter {
     /// Starts measuring.
     pub fn begin(process: i32) -> Result<Self> {
-        let spent = spent(&of(process)?.stat().map_err(unreadable(process))?);
-        Ok(Self { process, spent })
+        let cpu_time = cpu_time(&of(process)?.stat().map_err(unreadable(process))?);
+        Ok(Self { process, cpu_time })
     }
 
     /// Returns the usage since the start, which was `seconds` ago.
-    pub fn end(self, seconds: f64) -> Result<Taken> {
+    pub fn end(self, seconds: f64) -> Result<Usage> {
         let process = of(self.process)?;
         let unreadable = unreadable(self.process);
         let stat = process.stat().map_err(&unreadable)?;
         let status = process.status().map_err(&unreadable)?;
-        let spent = spent(&stat).saturating_sub(self.spent).as_secs_f64();
+        let cpu_time = cpu_time(&stat).saturating_sub(self.cpu_time).as_secs_f64();
         let mib = |kib: Option<u64>| {
             let kib = u32::try_from(kib.unwrap_or_default()).unwrap_or(u32::MAX);
             f64::from(kib) / KIB_PER_MIB
         };
-        Ok(Taken {
+        Ok(Usage {
             resident_mib: mib(status.vmrss),
             peak_mib: mib(status.vmhwm),
-            processor_percent: 100.0 * spent / seconds,
+            cpu_percent: 100.0 * cpu_time / seconds,
         })
     }
 }
 
 /// The total CPU time of a process.
-fn spent(stat: &Stat) -> Duration {
+fn cpu_time(stat: &Stat) -> Duration {
     let ticks = stat.utime + stat.stime;
     Duration::from_millis(ticks * 1_000 / procfs::ticks_per_second())
 }
@@ -66,18 +67,18 @@ fn of(process: i32) -> Result<Process> {
 }
 
 fn unreadable(process: i32) -> impl Fn(ProcError) -> Error {
-    move |error| Error::Wrong(format!("cannot inspect process {process}: {error}"))
+    move |error| Error::Unexpected(format!("cannot inspect process {process}: {error}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Watched;
+    use super::ProcessMeter;
 
     #[test]
-    fn this_process_takes_some_memory() {
+    fn measures_the_memory_of_this_process() {
         let process = i32::try_from(std::process::id()).expect("small");
-        let taken = Watched::begin(process).and_then(|it| it.end(1.0));
-        let taken = taken.expect("the test's own process is readable");
-        assert!(taken.resident_mib > 1.0 && taken.peak_mib >= taken.resident_mib);
+        let usage = ProcessMeter::begin(process).and_then(|it| it.end(1.0));
+        let usage = usage.expect("the test's own process is readable");
+        assert!(usage.resident_mib > 1.0 && usage.peak_mib >= usage.resident_mib);
     }
 }

@@ -9,7 +9,7 @@ use clap::{Parser, Subcommand};
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::progress::Progress;
-use standby_e2e::{bench, demo, images, parts, soak};
+use standby_e2e::{bench, demo, go_binaries, images, paths, soak};
 
 /// A local Kubernetes for trying, testing and measuring Standby.
 #[derive(Parser)]
@@ -34,7 +34,7 @@ enum Task {
     /// was lost.
     Demo {
         /// Write the results to this file as JSON.
-        #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
+        #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
         /// Reuse a running local Kubernetes instead of creating a new one.
         #[arg(long)]
@@ -48,7 +48,7 @@ enum Task {
         #[command(subcommand)]
         what: Bench,
         /// Write the results to this file as JSON.
-        #[arg(long, global = true, value_name = "FILE", value_parser = bench::file_to_write)]
+        #[arg(long, global = true, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
     },
     /// Inject random faults and check every client history.
@@ -60,15 +60,18 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
         /// Write the results to this file as JSON.
-        #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
+        #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
     },
-    /// Write the custom resource definitions to `crds/`.
+    /// Generate the custom resource definitions and the API reference from the Rust types.
     Crds {
         /// Do not write; fail if the files are out of date.
         #[arg(long)]
         check: bool,
     },
+    /// Build Helm unless it is cached, and print its path.
+    #[command(hide = true)]
+    HelmPath,
 }
 
 #[derive(Subcommand)]
@@ -104,7 +107,7 @@ enum Bench {
         #[arg(long, default_value_t = 60)]
         minutes: u64,
         /// Write a chart to this file as SVG.
-        #[arg(long, value_name = "FILE", value_parser = bench::file_to_write)]
+        #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         figure: Option<PathBuf>,
     },
     /// Measure one operator's memory, CPU and API requests with many simulated clusters, both idle
@@ -118,8 +121,8 @@ enum Bench {
         failovers: u16,
         /// The duration of the idle measurement in seconds. It should cover the operator's longest
         /// periodic task.
-        #[arg(long, default_value_t = 330)]
-        rest: u64,
+        #[arg(long, visible_alias = "rest", default_value_t = 330)]
+        idle: u64,
         /// `heartbeatIntervalMs` of every cluster. With the default, the operator and the nodes of
         /// 1,000 clusters exchange 24,000 messages per second.
         #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u32).range(20..=2_500))]
@@ -175,6 +178,7 @@ async fn run(arguments: Arguments) -> Result<()> {
             .await?;
         }
         Task::Crds { check } => crds(check)?,
+        Task::HelmPath => print_helm_path(&progress)?,
         Task::Images => {
             let archives = images::build(Profile::Release, &progress).await?;
             if let Ok(cluster) = Cluster::attach(number).await {
@@ -213,13 +217,13 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         Bench::Operator {
             clusters,
             failovers,
-            rest,
+            idle,
             heartbeat_ms,
         } => {
             let options = bench::operator::Options {
                 clusters: usize::from(clusters),
                 failovers: usize::from(failovers.min(clusters)),
-                rest: Duration::from_secs(rest),
+                idle: Duration::from_secs(idle),
                 heartbeat_ms,
             };
             bench::operator::run(&options, json).await?;
@@ -228,22 +232,29 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Generates the checked-in CRD files from the Rust types, or checks that they are up to date.
+/// Writes the files that are generated from the CRD types, or checks that they are up to date.
 fn crds(check: bool) -> Result<()> {
-    for (name, text) in standby_api::crds() {
-        for folder in ["crds", "charts/standby/files/crds"] {
-            let path = parts::repository().join(folder).join(&name);
-            if check {
-                let found = std::fs::read_to_string(&path).unwrap_or_default();
-                ensure!(
-                    found == text,
-                    "{} is stale: run `cargo xtask crds`",
-                    path.display()
-                );
-            } else {
-                std::fs::write(&path, &text).with_context(|| path.display().to_string())?;
-            }
+    for (file, text) in standby_api::crds::generated_files() {
+        let path = paths::repository().join(file);
+        if check {
+            let found = std::fs::read_to_string(&path).unwrap_or_default();
+            ensure!(
+                found == text,
+                "{} is stale: run `cargo xtask crds`",
+                path.display()
+            );
+        } else {
+            std::fs::write(&path, &text).with_context(|| path.display().to_string())?;
         }
     }
+    Ok(())
+}
+
+#[expect(clippy::print_stdout, reason = "xtask reads the path")]
+fn print_helm_path(progress: &Progress) -> Result<()> {
+    println!(
+        "{}",
+        go_binaries::build_some(&["helm"], progress)?.text("helm")
+    );
     Ok(())
 }

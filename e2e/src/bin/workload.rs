@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use standby_e2e::workload::{Load, Plan, Said, Workload};
+use standby_e2e::workload::{Load, Message, Plan, Workload};
 use tokio::sync::mpsc;
 use tokio::time::{interval, sleep};
 
@@ -29,7 +29,7 @@ struct Arguments {
 }
 
 /// The interval between reports of the number of acknowledged writes.
-const TELL_INTERVAL: Duration = Duration::from_millis(50);
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -62,18 +62,18 @@ async fn interactive() -> Result<()> {
         let _ = std::io::stdin().lock().read_to_end(&mut Vec::new());
         drop(ended);
     });
-    let mut tell = interval(TELL_INTERVAL);
+    let mut report = interval(REPORT_INTERVAL);
     loop {
         tokio::select! {
             _ = end.recv() => break,
-            _ = tell.tick() => say(&Said::Acknowledged(workload.acknowledged()))?,
+            _ = report.tick() => say(&Message::Acknowledged(workload.acknowledged()))?,
         }
     }
     let (history, verdict) = workload.finish().await?;
-    say(&Said::Finished { history, verdict })
+    say(&Message::Finished { history, verdict })
 }
 
-fn say(said: &Said) -> Result<()> {
-    println!("{}", serde_json::to_string(said)?);
+fn say(message: &Message) -> Result<()> {
+    println!("{}", serde_json::to_string(message)?);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Runs the history checker on a recorded history. The checker is a Go program (`e2e/go/judge`), so
+//! Runs the history checker on a recorded history. The checker is a Go program (`e2e/go/check_history`), so
 //! that it can use etcd's robustness packages and porcupine.
 
 use std::path::{Path, PathBuf};
@@ -9,8 +9,9 @@ use tokio::process::Command;
 use super::record::Record;
 use crate::command;
 use crate::error::{Error, Result, ensure};
-use crate::limits::{JUDGE_SEARCH_TIMEOUT, JUDGE_TIMEOUT};
-use crate::parts::{self, cache_folder};
+use crate::go_binaries;
+use crate::limits::{CHECKER_SEARCH_TIMEOUT, CHECKER_TIMEOUT};
+use crate::paths::cache_directory;
 use crate::progress::Progress;
 use crate::workload::now_us;
 
@@ -27,7 +28,8 @@ pub struct Verdict {
     /// The number of writes whose outcome the client never learned.
     pub in_doubt: usize,
     /// The number of in-doubt writes that took effect.
-    pub doubt_happened: usize,
+    #[serde(rename = "doubtHappened")]
+    pub in_doubt_applied: usize,
     /// The number of reads.
     pub reads: usize,
     /// The number of events across all watches.
@@ -53,7 +55,7 @@ impl std::fmt::Display for Verdict {
             "{} acknowledged, {} in doubt ({} applied), {} reads, {} events; checked in {:.1} s",
             self.acknowledged,
             self.in_doubt,
-            self.doubt_happened,
+            self.in_doubt_applied,
             self.reads,
             self.watch_events,
             self.seconds
@@ -71,15 +73,15 @@ impl Verdict {
 }
 
 /// Checks a history. One with violations is kept in the cache directory, with a visualization.
-pub async fn judge(record: &Record, name: &str) -> Result<Verdict> {
-    let program = parts::build_judge(&Progress::new())?.path("judge");
-    let folder = cache_folder().join("histories");
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let file = |end: &str| folder.join(format!("{name}-{}.{end}", now_us()));
-    let (history, verdict, picture) = (file("json"), file("verdict.json"), file("html"));
+pub async fn check_history(record: &Record, name: &str) -> Result<Verdict> {
+    let program = go_binaries::build_history_checker(&Progress::new())?.path("judge");
+    let directory = cache_directory().join("histories");
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    let file = |end: &str| directory.join(format!("{name}-{}.{end}", now_us()));
+    let (history, verdict, visualization) = (file("json"), file("verdict.json"), file("html"));
     std::fs::write(&history, serde_json::to_vec(record)?)
         .map_err(Error::file("write", &history))?;
-    let said = ask(&program, &history, &verdict, &picture).await?;
+    let output = request(&program, &history, &verdict, &visualization).await?;
     let text = std::fs::read(&verdict).map_err(Error::file("read", &verdict))?;
     let mut found: Verdict = serde_json::from_slice(&text)?;
     if found.clean {
@@ -89,8 +91,8 @@ pub async fn judge(record: &Record, name: &str) -> Result<Verdict> {
     } else {
         let problems = found.problems.get_or_insert_default();
         problems.push(format!("kept in {}", history.display()));
-        if !said.is_empty() {
-            let text: String = said.chars().take(SAID_MAX).collect();
+        if !output.is_empty() {
+            let text: String = output.chars().take(OUTPUT_MAX_CHARS).collect();
             problems.push(text);
         }
     }
@@ -98,19 +100,19 @@ pub async fn judge(record: &Record, name: &str) -> Result<Verdict> {
 }
 
 /// The maximum number of characters shown of the checker's output.
-const SAID_MAX: usize = 2_000;
+const OUTPUT_MAX_CHARS: usize = 2_000;
 
-async fn ask(
+async fn request(
     program: &Path,
     history: &PathBuf,
     verdict: &PathBuf,
-    picture: &PathBuf,
+    visualization: &PathBuf,
 ) -> Result<String> {
     let mut command = Command::new(program);
     command.arg("-history").arg(history);
     command.arg("-verdict").arg(verdict);
-    command.arg("-picture").arg(picture);
-    let limit = format!("-limit={}s", JUDGE_SEARCH_TIMEOUT.as_secs());
+    command.arg("-picture").arg(visualization);
+    let limit = format!("-limit={}s", CHECKER_SEARCH_TIMEOUT.as_secs());
     command.arg(limit);
-    command::output(command, JUDGE_TIMEOUT).await
+    command::output(command, CHECKER_TIMEOUT).await
 }

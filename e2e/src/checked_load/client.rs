@@ -14,19 +14,21 @@ use tokio::sync::{Semaphore, watch as signal};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-use super::record::{Answer, Kind, Operation, Pair, Recorder};
-use super::{Nodes, PREFIX, PREFIX_END};
+use super::record::{Answer, Kind, Operation, PREFIX, PREFIX_END, Pair, Recorder};
 use crate::limits::{
-    AUDIT_KEYS, AUDIT_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING, PINNED_TIMEOUT, PUT_TIMEOUT,
-    RECONNECT_PAUSE,
+    CHECKED_LOAD_KEYS, CHECKED_LOAD_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING, PINNED_TIMEOUT,
+    PUT_TIMEOUT, RECONNECT_PAUSE,
 };
 use crate::workload::Target;
 
 /// One in this many requests of a pinned client is a write.
-const PINNED_WRITE_EACH: u32 = 8;
+const PINNED_WRITE_ONE_IN: u32 = 8;
+
+/// The current endpoint of each node, by name.
+pub(super) type Nodes = signal::Receiver<BTreeMap<String, Target>>;
 
 /// A request that has not been sent yet.
-pub(super) struct Ask {
+pub(super) struct Request {
     kind: Kind,
     key: String,
     end: String,
@@ -35,7 +37,7 @@ pub(super) struct Ask {
     revision: i64,
 }
 
-impl Ask {
+impl Request {
     fn of(kind: Kind, key: String) -> Self {
         Self {
             kind,
@@ -48,10 +50,10 @@ impl Ask {
     }
 
     /// A read of the whole key range.
-    pub(super) fn everything() -> Self {
-        let mut ask = Self::of(Kind::Read, PREFIX.to_owned());
-        PREFIX_END.clone_into(&mut ask.end);
-        ask
+    pub(super) fn read_all() -> Self {
+        let mut request = Self::of(Kind::Read, PREFIX.to_owned());
+        PREFIX_END.clone_into(&mut request.end);
+        request
     }
 
     async fn send(&self, client: &mut Client) -> Result<Answer, String> {
@@ -117,35 +119,35 @@ impl Sender {
     }
 
     /// Sends a request, waits for the response until `end` resolves, and records the outcome.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &mut self,
         client: &mut Client,
-        ask: Ask,
+        request: Request,
         end: impl Future<Output = ()>,
     ) -> Option<Answer> {
         let call = self.recorder.now().max(self.free_at + 1);
         let outcome = tokio::select! {
-            outcome = ask.send(client) => outcome,
+            outcome = request.send(client) => outcome,
             () = end => Err("timed out".to_owned()),
         };
         let returned = self.recorder.now().max(call + 1);
         self.free_at = returned;
-        let (answer, doubt) = match outcome {
+        let (answer, error_message) = match outcome {
             Ok(answer) => (Some(answer), String::new()),
-            Err(doubt) => (None, doubt),
+            Err(error_message) => (None, error_message),
         };
         self.recorder.operation(Operation {
             client: self.client,
             call,
             returned,
-            kind: ask.kind,
-            key: ask.key,
-            end: ask.end,
-            value: ask.value,
-            expected: ask.expected,
-            revision: ask.revision,
+            kind: request.kind,
+            key: request.key,
+            end: request.end,
+            value: request.value,
+            expected: request.expected,
+            revision: request.revision,
             answer: answer.clone(),
-            doubt,
+            error_message,
         });
         answer
     }
@@ -155,20 +157,20 @@ impl Sender {
 pub(super) async fn mixed(target: Target, recorder: Arc<Recorder>, stop: signal::Receiver<bool>) {
     let mut sender = Sender::new(recorder.clone());
     let mut known: BTreeMap<String, i64> = BTreeMap::new();
-    let mut kept: Option<Client> = None;
+    let mut connection: Option<Client> = None;
     while !*stop.borrow() {
-        if kept.is_none() {
+        if connection.is_none() {
             // Without a connection nothing was sent, so there is nothing to record.
-            kept = target.quick_client().await.ok();
+            connection = target.quick_client().await.ok();
         }
-        let ask = choose(&recorder, &known);
-        let (kind, key) = (ask.kind, ask.key.clone());
-        let answer = match &mut kept {
-            Some(client) => sender.ask(client, ask, sleep(PUT_TIMEOUT)).await,
+        let request = choose(&recorder, &known);
+        let (kind, key) = (request.kind, request.key.clone());
+        let answer = match &mut connection {
+            Some(client) => sender.request(client, request, sleep(PUT_TIMEOUT)).await,
             None => None,
         };
         let Some(answer) = answer else {
-            kept = None;
+            connection = None;
             sleep(RECONNECT_PAUSE).await;
             continue;
         };
@@ -178,37 +180,37 @@ pub(super) async fn mixed(target: Target, recorder: Arc<Recorder>, stop: signal:
             Kind::Swap if !answer.succeeded => {}
             Kind::Put | Kind::Swap => drop(known.insert(key, answer.revision)),
         }
-        sleep(AUDIT_PAUSE).await;
+        sleep(CHECKED_LOAD_PAUSE).await;
     }
 }
 
-fn choose(recorder: &Recorder, known: &BTreeMap<String, i64>) -> Ask {
+fn choose(recorder: &Recorder, known: &BTreeMap<String, i64>) -> Request {
     let mut random = rand::rng();
-    let key = format!("{PREFIX}{}", random.random_range(0..AUDIT_KEYS));
+    let key = format!("{PREFIX}{}", random.random_range(0..CHECKED_LOAD_KEYS));
     match random.random_range(0..100) {
-        0..40 => written(Kind::Put, key, recorder),
+        0..40 => write_request(Kind::Put, key, recorder),
         40..65 => {
             let expected = known.get(&key).copied().unwrap_or(0);
-            Ask {
+            Request {
                 expected,
-                ..written(Kind::Swap, key, recorder)
+                ..write_request(Kind::Swap, key, recorder)
             }
         }
-        65..73 => Ask::of(Kind::Delete, key),
-        73..88 => Ask::of(Kind::Read, key),
-        88..96 => Ask::everything(),
+        65..73 => Request::of(Kind::Delete, key),
+        73..88 => Request::of(Kind::Read, key),
+        88..96 => Request::read_all(),
         // Read an older revision: history must never change.
-        _ => Ask {
+        _ => Request {
             revision: random.random_range(2..=recorder.newest().max(2)),
-            ..Ask::everything()
+            ..Request::read_all()
         },
     }
 }
 
-fn written(kind: Kind, key: String, recorder: &Recorder) -> Ask {
-    Ask {
+fn write_request(kind: Kind, key: String, recorder: &Recorder) -> Request {
+    Request {
         value: recorder.value(),
-        ..Ask::of(kind, key)
+        ..Request::of(kind, key)
     }
 }
 
@@ -221,43 +223,44 @@ pub(super) async fn pinned(
 ) {
     let mut tick = interval(PINNED_INTERVAL);
     let free = Arc::new(Semaphore::new(PINNED_OUTSTANDING));
-    let mut under_way = JoinSet::new();
-    let mut kept: Option<(Target, Client)> = None;
+    let mut in_flight = JoinSet::new();
+    let mut connection: Option<(Target, Client)> = None;
     let mut number = 0_u32;
     loop {
         tokio::select! {
             _ = stop.changed() => break,
             _ = tick.tick() => {}
         }
-        while under_way.try_join_next().is_some() {}
+        while in_flight.try_join_next().is_some() {}
         let Some(target) = nodes.borrow_and_update().get(&node).cloned() else {
             continue;
         };
-        if kept.as_ref().is_none_or(|(of, _)| *of != target) {
+        if connection.as_ref().is_none_or(|(of, _)| *of != target) {
             let options = ConnectOptions::new().with_timeout(PINNED_TIMEOUT);
-            kept = match target.client(options).await {
+            connection = match target.client(options).await {
                 Ok(client) => Some((target, client)),
                 Err(_) => continue,
             };
         }
-        let (Some((_, client)), Ok(permit)) = (&kept, free.clone().try_acquire_owned()) else {
+        let (Some((_, client)), Ok(permit)) = (&connection, free.clone().try_acquire_owned())
+        else {
             continue;
         };
         number += 1;
-        let key = format!("{PREFIX}{}", rand::rng().random_range(0..AUDIT_KEYS));
-        let ask = if number.is_multiple_of(PINNED_WRITE_EACH) {
-            written(Kind::Put, key, &recorder)
+        let key = format!("{PREFIX}{}", rand::rng().random_range(0..CHECKED_LOAD_KEYS));
+        let request = if number.is_multiple_of(PINNED_WRITE_ONE_IN) {
+            write_request(Kind::Put, key, &recorder)
         } else {
-            Ask::of(Kind::Read, key)
+            Request::of(Kind::Read, key)
         };
         let (mut client, mut sender) = (client.clone(), Sender::new(recorder.clone()));
         let limit = stopped_or(PINNED_TIMEOUT, stop.clone());
-        under_way.spawn(async move {
-            sender.ask(&mut client, ask, limit).await;
+        in_flight.spawn(async move {
+            sender.request(&mut client, request, limit).await;
             drop(permit);
         });
     }
-    while under_way.join_next().await.is_some() {}
+    while in_flight.join_next().await.is_some() {}
 }
 
 /// Resolves after `limit`, or shortly after the load is stopped.

@@ -5,8 +5,8 @@
 //! The store must be empty and have no other writers. Checking time grows superlinearly with the
 //! history, so this load is slower than [`crate::workload`].
 
+mod checker;
 mod client;
-mod judge;
 mod record;
 mod watcher;
 
@@ -17,30 +17,23 @@ use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-pub use self::judge::{Verdict, judge};
+pub use self::checker::{Verdict, check_history};
 pub use self::record::{Answer, Event, Kind, NodeLog, Operation, Pair, Record, Response, Watch};
 
-use self::client::{Ask, Sender};
+use self::client::{Nodes, Request, Sender};
 use self::record::Recorder;
-use self::watcher::At;
-use crate::command::until;
+use self::watcher::Endpoint;
+use crate::command::poll_until;
+use crate::database::Database;
 use crate::error::Result;
 use crate::limits::{
-    AUDIT_CLIENTS, CHECK_TIMEOUT, FAILOVER_TIMEOUT, LOOKUP_INTERVAL, PUT_TIMEOUT, WATCH_SETTLE,
+    CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, FAILOVER_TIMEOUT, LOOKUP_INTERVAL, PUT_TIMEOUT,
+    WATCH_SETTLE,
 };
-use crate::product::Product;
 use crate::workload::{Gap, Load, Target};
 
-/// The prefix of every key.
-pub(crate) const PREFIX: &str = "k/";
-/// The exclusive end of the key range.
-pub(crate) const PREFIX_END: &str = "k0";
-
-/// The current endpoint of each node, by name.
-type Nodes = signal::Receiver<BTreeMap<String, Target>>;
-
 /// A running checked load.
-pub struct Audit {
+pub struct CheckedLoad {
     service: Target,
     nodes: Nodes,
     recorder: Arc<Recorder>,
@@ -53,11 +46,11 @@ pub struct Audit {
     watchers: BTreeMap<String, u64>,
 }
 
-impl Audit {
+impl CheckedLoad {
     /// Starts load on a `StandbyCluster`, through its Service and directly on each node.
-    pub async fn start(product: &Product<'_>) -> Result<Self> {
-        let (tell, nodes) = signal::channel(product.targets_of_pods().await?);
-        let own = product.detached();
+    pub async fn start(db: &Database<'_>) -> Result<Self> {
+        let (publisher, nodes) = signal::channel(db.targets_of_pods().await?);
+        let own = db.node_lookup();
         let mut lookup = JoinSet::new();
         lookup.spawn(async move {
             let mut tick = interval(LOOKUP_INTERVAL);
@@ -65,18 +58,18 @@ impl Audit {
                 tick.tick().await;
                 // Keep the previous endpoints if the lookup fails.
                 if let Ok(found) = own.targets_of_pods().await {
-                    tell.send_replace(found);
+                    publisher.send_replace(found);
                 }
             }
         });
-        Self::start_at(product.target().await?, nodes, lookup).await
+        Self::start_at(db.target().await?, nodes, lookup).await
     }
 
     /// Starts load on servers with fixed addresses, for testing the checker itself.
     pub async fn start_on(service: Target, servers: BTreeMap<String, Target>) -> Result<Self> {
-        let (tell, nodes) = signal::channel(servers);
+        let (publisher, nodes) = signal::channel(servers);
         let mut lookup = JoinSet::new();
-        lookup.spawn(async move { tell.closed().await });
+        lookup.spawn(async move { publisher.closed().await });
         Self::start_at(service, nodes, lookup).await
     }
 
@@ -85,27 +78,27 @@ impl Audit {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let recorder = Arc::new(Recorder::new());
         // The checker's model starts from an empty store and needs a read that confirms it.
-        read_everything(&service, &recorder).await?;
-        let (stop_clients, enough) = signal::channel(false);
+        read_all_keys(&service, &recorder).await?;
+        let (stop_clients, clients_stop) = signal::channel(false);
         let (stop_watches, end) = signal::channel(false);
         let mut watches = JoinSet::new();
         let mut numbers = BTreeMap::new();
         let mut clients = JoinSet::new();
         let names: Vec<String> = nodes.borrow().keys().cloned().collect();
-        let at_service = (String::new(), At::Service(service.clone()));
+        let at_service = (String::new(), Endpoint::Service(service.clone()));
         let at_nodes = names
             .iter()
-            .map(|name| (name.clone(), At::Node(name.clone(), nodes.clone())));
+            .map(|name| (name.clone(), Endpoint::Node(name.clone(), nodes.clone())));
         for (name, at) in at_nodes.chain([at_service]) {
             let client = recorder.client();
             numbers.insert(name, client);
             watches.spawn(watcher::run(at, client, recorder.clone(), end.clone()));
         }
-        for _ in 0..AUDIT_CLIENTS {
+        for _ in 0..CHECKED_LOAD_CLIENTS {
             clients.spawn(client::mixed(
                 service.clone(),
                 recorder.clone(),
-                enough.clone(),
+                clients_stop.clone(),
             ));
         }
         for name in names {
@@ -113,7 +106,7 @@ impl Audit {
                 name,
                 nodes.clone(),
                 recorder.clone(),
-                enough.clone(),
+                clients_stop.clone(),
             ));
         }
         Ok(Self {
@@ -129,12 +122,12 @@ impl Audit {
         })
     }
 
-    /// Like [`Audit::finish`], for a cluster that has been recreated: the final reads go to the new
+    /// Like [`CheckedLoad::finish`], for a cluster that has been recreated: the final reads go to the new
     /// cluster.
-    pub async fn finish_at(mut self, product: &Product<'_>) -> Result<Record> {
+    pub async fn finish_at(mut self, db: &Database<'_>) -> Result<Record> {
         self.lookup.shutdown().await;
-        self.service = product.target().await?;
-        let (_, nodes) = signal::channel(product.targets_of_pods().await?);
+        self.service = db.target().await?;
+        let (_, nodes) = signal::channel(db.targets_of_pods().await?);
         self.nodes = nodes;
         // The watched nodes no longer exist.
         self.watchers.clear();
@@ -148,46 +141,50 @@ impl Audit {
         while self.clients.join_next().await.is_some() {}
         // A timed-out write may still take effect, so repeat until the revision is stable.
         let (last, logs) = loop {
-            let last = read_everything(&self.service, &self.recorder).await?;
+            let last = read_all_keys(&self.service, &self.recorder).await?;
             let logs = logs(&self.nodes, last).await?;
-            if read_everything(&self.service, &self.recorder).await? == last {
+            if read_all_keys(&self.service, &self.recorder).await? == last {
                 break (last, logs);
             }
         };
-        let arrive: Vec<u64> = self
+        let must_catch_up: Vec<u64> = self
             .watchers
             .iter()
             .filter(|(name, _)| name.is_empty() || logs.iter().any(|log| log.node == **name))
             .map(|(_, client)| *client)
             .collect();
         // The checker reports any watch that is still behind after the timeout.
-        let _ = until("the watches to catch up", WATCH_SETTLE, async || match arrive
-            .iter()
-            .find(|client| self.recorder.seen(**client) < last)
-        {
-            None => Ok(()),
-            Some(client) => Err(format!("client {client}")),
-        })
+        let _ = poll_until(
+            "the watches to catch up",
+            WATCH_SETTLE,
+            async || match must_catch_up
+                .iter()
+                .find(|client| self.recorder.seen(**client) < last)
+            {
+                None => Ok(()),
+                Some(client) => Err(format!("client {client}")),
+            },
+        )
         .await;
         self.stop_watches.send_replace(true);
         while self.watches.join_next().await.is_some() {}
         self.lookup.shutdown().await;
         let mut record = self.recorder.take();
         record.logs = logs;
-        record.arrive = arrive;
+        record.must_catch_up = must_catch_up;
         Ok(record)
     }
 
     /// Stops the load and checks its history. Any violation is an error.
     pub async fn finish_clean(self, name: &str) -> Result<Verdict> {
-        let verdict = judge(&Box::pin(self.finish()).await?, name).await?;
+        let verdict = check_history(&Box::pin(self.finish()).await?, name).await?;
         eprintln!("       {verdict}");
         verdict.must_be_clean()?;
         Ok(verdict)
     }
 }
 
-impl Load for Audit {
+impl Load for CheckedLoad {
     fn acknowledged(&self) -> usize {
         self.recorder.acknowledged()
     }
@@ -206,26 +203,26 @@ async fn logs(nodes: &Nodes, last: i64) -> Result<Vec<NodeLog>> {
     let names: Vec<String> = nodes.borrow().keys().cloned().collect();
     let mut logs = Vec::new();
     for name in names {
-        let look = async || {
+        let check = async || {
             // A pod that was just deleted comes back with a different IP.
             let target = nodes.borrow().get(&name).cloned();
             let target = target.ok_or_else(|| "the node has no address".to_owned())?;
             let log = watcher::log_of(&name, &target, last).await;
             log.map_err(|error| error.to_string())
         };
-        logs.push(until(&format!("the log of {name}"), CHECK_TIMEOUT, look).await?);
+        logs.push(poll_until(&format!("the log of {name}"), CHECK_TIMEOUT, check).await?);
     }
     Ok(logs)
 }
 
 /// Reads all keys, retrying until the cluster responds, and returns the store's revision.
-async fn read_everything(service: &Target, recorder: &Arc<Recorder>) -> Result<i64> {
-    until("a linearizable read", FAILOVER_TIMEOUT, async || {
+async fn read_all_keys(service: &Target, recorder: &Arc<Recorder>) -> Result<i64> {
+    poll_until("a linearizable read", FAILOVER_TIMEOUT, async || {
         let client = service.quick_client().await;
         let mut client = client.map_err(|error| error.to_string())?;
         let mut sender = Sender::new(recorder.clone());
         let answer = sender
-            .ask(&mut client, Ask::everything(), sleep(PUT_TIMEOUT))
+            .request(&mut client, Request::read_all(), sleep(PUT_TIMEOUT))
             .await;
         let answer = answer.ok_or_else(|| "no response".to_owned())?;
         Ok(answer.revision)

@@ -1,4 +1,4 @@
-//! The history of one run, in the JSON format that the checker (`e2e/go/judge`) reads.
+//! The history of one run, in the JSON format that the checker (`e2e/go/check_history`) reads.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -8,6 +8,11 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::workload::{Gap, now_us};
+
+/// The prefix of every key.
+pub(super) const PREFIX: &str = "k/";
+/// The exclusive end of the key range.
+pub(super) const PREFIX_END: &str = "k0";
 
 /// The type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +53,8 @@ pub struct Operation {
     /// The response. Without one, the request may or may not have taken effect.
     pub answer: Option<Answer>,
     /// The error, if there is no response.
-    pub doubt: String,
+    #[serde(rename = "doubt")]
+    pub error_message: String,
 }
 
 /// The response to a request.
@@ -166,11 +172,12 @@ pub struct Record {
     /// Each node's final event log.
     pub logs: Vec<NodeLog>,
     /// The clients whose watch must reach the last revision.
-    pub arrive: Vec<u64>,
+    #[serde(rename = "arrive")]
+    pub must_catch_up: Vec<u64>,
 }
 
 #[derive(Default)]
-struct Grown {
+struct Recording {
     record: Record,
     /// The times of acknowledged writes, in microseconds since the Unix epoch.
     acknowledged_us: Vec<i64>,
@@ -180,27 +187,27 @@ struct Grown {
 
 /// Collects the history while the load runs.
 pub(super) struct Recorder {
-    begun: Instant,
+    started: Instant,
     clients: AtomicU64,
     values: AtomicU64,
     newest: AtomicI64,
-    grown: Mutex<Grown>,
+    recording: Mutex<Recording>,
 }
 
 impl Recorder {
     pub(super) fn new() -> Self {
         Self {
-            begun: Instant::now(),
+            started: Instant::now(),
             clients: AtomicU64::new(0),
             values: AtomicU64::new(0),
             newest: AtomicI64::new(1),
-            grown: Mutex::default(),
+            recording: Mutex::default(),
         }
     }
 
     /// Monotonic nanoseconds since the start of the run.
     pub(super) fn now(&self) -> i64 {
-        i64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(i64::MAX)
+        i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX)
     }
 
     /// Allocates a client ID.
@@ -218,10 +225,10 @@ impl Recorder {
         self.newest.load(Ordering::Relaxed)
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Grown) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut Recording) -> T) -> T {
         change(
             &mut self
-                .grown
+                .recording
                 .lock()
                 .expect("the history lock is not poisoned"),
         )
@@ -232,21 +239,21 @@ impl Recorder {
             self.newest.fetch_max(answer.revision, Ordering::Relaxed);
         }
         let acknowledged = operation.kind != Kind::Read && operation.answer.is_some();
-        self.change(|grown| {
+        self.change(|recording| {
             if acknowledged {
-                grown.acknowledged_us.push(now_us());
+                recording.acknowledged_us.push(now_us());
             }
-            grown.record.operations.push(operation);
+            recording.record.operations.push(operation);
         });
     }
 
     /// Appends a response to the watcher's latest stream.
     pub(super) fn response(&self, client: u64, response: Response) {
-        self.change(|grown| {
+        self.change(|recording| {
             if let Some(last) = response.events.last() {
-                grown.seen.insert(client, last.revision);
+                recording.seen.insert(client, last.revision);
             }
-            let watches = grown.record.watches.iter_mut().rev();
+            let watches = recording.record.watches.iter_mut().rev();
             if let Some(watch) = watches.into_iter().find(|watch| watch.client == client) {
                 watch.responses.push(response);
             }
@@ -254,26 +261,26 @@ impl Recorder {
     }
 
     pub(super) fn watch(&self, watch: Watch) {
-        self.change(|grown| grown.record.watches.push(watch));
+        self.change(|recording| recording.record.watches.push(watch));
     }
 
     pub(super) fn seen(&self, client: u64) -> i64 {
-        self.change(|grown| grown.seen.get(&client).copied().unwrap_or(1))
+        self.change(|recording| recording.seen.get(&client).copied().unwrap_or(1))
     }
 
     pub(super) fn acknowledged(&self) -> usize {
-        self.change(|grown| grown.acknowledged_us.len())
+        self.change(|recording| recording.acknowledged_us.len())
     }
 
     pub(super) fn last_acknowledged_us(&self) -> i64 {
-        self.change(|grown| grown.acknowledged_us.last().copied().unwrap_or(0))
+        self.change(|recording| recording.acknowledged_us.last().copied().unwrap_or(0))
     }
 
     pub(super) fn longest_gap(&self, since_us: i64) -> Option<Gap> {
-        self.change(|grown| Gap::longest(&grown.acknowledged_us, since_us))
+        self.change(|recording| Gap::longest(&recording.acknowledged_us, since_us))
     }
 
     pub(super) fn take(&self) -> Record {
-        self.change(|grown| std::mem::take(&mut grown.record))
+        self.change(|recording| std::mem::take(&mut recording.record))
     }
 }

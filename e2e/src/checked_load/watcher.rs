@@ -7,21 +7,21 @@ use etcd_client::{Client, WatchOptions, WatchResponse};
 use tokio::sync::watch as signal;
 use tokio::time::{sleep, timeout};
 
-use super::record::{Event, NodeLog, Recorder, Response, Watch};
-use super::{Nodes, PREFIX};
+use super::client::Nodes;
+use super::record::{Event, NodeLog, PREFIX, Recorder, Response, Watch};
 use crate::error::{Error, Result};
 use crate::limits::{CHECK_TIMEOUT, PINNED_PAUSE};
 use crate::workload::Target;
 
 /// The endpoint that a watcher connects to.
-pub(super) enum At {
+pub(super) enum Endpoint {
     /// The Service.
     Service(Target),
     /// One node, at its pod's current address.
     Node(String, Nodes),
 }
 
-impl At {
+impl Endpoint {
     fn target(&self) -> Option<Target> {
         match self {
             Self::Service(target) => Some(target.clone()),
@@ -32,7 +32,7 @@ impl At {
 
 /// Watches until stopped, resuming after the last seen revision.
 pub(super) async fn run(
-    at: At,
+    at: Endpoint,
     client: u64,
     recorder: Arc<Recorder>,
     mut stop: signal::Receiver<bool>,
@@ -50,7 +50,7 @@ pub(super) async fn run(
     }
 }
 
-async fn follow(target: &Target, next: &mut i64, client: u64, notes: &Recorder) -> Result<()> {
+async fn follow(target: &Target, next: &mut i64, client: u64, recorder: &Recorder) -> Result<()> {
     let mut connection = target.watch_client().await?;
     let from = WatchOptions::new()
         .with_prefix()
@@ -58,22 +58,22 @@ async fn follow(target: &Target, next: &mut i64, client: u64, notes: &Recorder) 
         .with_progress_notify()
         .with_start_revision(*next);
     let mut stream = connection.watch(PREFIX, Some(from)).await?;
-    let mut begun = false;
+    let mut started = false;
     while let Some(answer) = stream.message().await? {
         if answer.canceled() {
-            return Err(cancelled(&answer));
+            return Err(canceled_error(&answer));
         }
         if answer.created() {
             continue;
         }
-        if !begun {
-            notes.watch(Watch {
+        if !started {
+            recorder.watch(Watch {
                 client,
                 key: PREFIX.to_owned(),
                 revision: *next,
                 responses: Vec::new(),
             });
-            begun = true;
+            started = true;
         }
         let response = Response {
             revision: answer
@@ -85,13 +85,13 @@ async fn follow(target: &Target, next: &mut i64, client: u64, notes: &Recorder) 
         if let Some(last) = response.events.last() {
             *next = last.revision + 1;
         }
-        notes.response(client, response);
+        recorder.response(client, response);
     }
     Ok(())
 }
 
-fn cancelled(answer: &WatchResponse) -> Error {
-    Error::Wrong(format!(
+fn canceled_error(answer: &WatchResponse) -> Error {
+    Error::Unexpected(format!(
         "watch canceled: {} (compacted at {})",
         answer.cancel_reason(),
         answer.compact_revision()
@@ -101,7 +101,7 @@ fn cancelled(answer: &WatchResponse) -> Error {
 /// Fetches a node's events up to revision `last`.
 pub(super) async fn log_of(node: &str, target: &Target, last: i64) -> Result<NodeLog> {
     let mut connection = target.watch_client().await?;
-    let events = timeout(CHECK_TIMEOUT, told(&mut connection, last));
+    let events = timeout(CHECK_TIMEOUT, read_events(&mut connection, last));
     let events = events.await.map_err(|_| Error::Timeout {
         what: format!("{node} to return all events up to revision {last}"),
         waited: CHECK_TIMEOUT,
@@ -113,15 +113,16 @@ pub(super) async fn log_of(node: &str, target: &Target, last: i64) -> Result<Nod
     })
 }
 
-async fn told(connection: &mut Client, last: i64) -> Result<Vec<Event>> {
+async fn read_events(connection: &mut Client, last: i64) -> Result<Vec<Event>> {
     let all = WatchOptions::new().with_all_keys().with_start_revision(2);
     let mut stream = connection.watch("", Some(all)).await?;
     let mut events: Vec<Event> = Vec::new();
     while events.last().map_or(1, |event| event.revision) < last {
         let answer = stream.message().await?;
-        let answer = answer.ok_or_else(|| Error::Wrong("the watch stream closed".to_owned()))?;
+        let answer =
+            answer.ok_or_else(|| Error::Unexpected("the watch stream closed".to_owned()))?;
         if answer.canceled() {
-            return Err(cancelled(&answer));
+            return Err(canceled_error(&answer));
         }
         events.extend(answer.events().iter().filter_map(Event::of));
     }

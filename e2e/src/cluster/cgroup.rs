@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::{Error, Result};
 use crate::limits::GONE_TIMEOUT;
 
@@ -21,20 +21,20 @@ pub fn is_unified() -> bool {
 }
 
 /// The directories of the cgroup `name` in every mounted hierarchy.
-fn folders(name: &str) -> Vec<PathBuf> {
+fn directories(name: &str) -> Vec<PathBuf> {
     if is_unified() {
         return vec![Path::new(ROOT).join(name)];
     }
     CONTROLLERS
         .iter()
         .map(|controller| Path::new(ROOT).join(controller))
-        .filter(|folder| folder.exists())
-        .map(|folder| folder.join(name))
+        .filter(|directory| directory.exists())
+        .map(|directory| directory.join(name))
         .collect()
 }
 
 /// Creates the cgroup `name` (levels separated by `/`) and returns its `cgroup.procs` files.
-pub fn make(name: &str) -> Result<Vec<PathBuf>> {
+pub fn create(name: &str) -> Result<Vec<PathBuf>> {
     if is_unified() {
         let controllers = Path::new(ROOT).join("cgroup.controllers");
         let names = std::fs::read_to_string(&controllers)
@@ -48,22 +48,22 @@ pub fn make(name: &str) -> Result<Vec<PathBuf>> {
             // Fails if a controller cannot be delegated. The kubelet then reports which one.
             let _ = std::fs::write(level.join("cgroup.subtree_control"), &names);
             level.push(part);
-            std::fs::create_dir_all(&level).map_err(Error::file("make", &level))?;
+            std::fs::create_dir_all(&level).map_err(Error::file("create", &level))?;
         }
     } else {
-        for folder in folders(name) {
-            std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
+        for directory in directories(name) {
+            std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
         }
-        fill_cpuset(name)?;
+        init_cpuset(name)?;
     }
-    Ok(folders(name)
+    Ok(directories(name)
         .into_iter()
-        .map(|folder| folder.join("cgroup.procs"))
+        .map(|directory| directory.join("cgroup.procs"))
         .collect())
 }
 
 /// A v1 cpuset is unusable until every level lists its CPUs and memory nodes.
-fn fill_cpuset(name: &str) -> Result<()> {
+fn init_cpuset(name: &str) -> Result<()> {
     let mut level = Path::new(ROOT).join("cpuset");
     if !level.exists() {
         return Ok(());
@@ -94,9 +94,9 @@ fn listing(name: &str) -> PathBuf {
 /// The PIDs in the cgroup and its descendants, in the test machine's PID namespace.
 pub fn processes(name: &str) -> Vec<i32> {
     let mut found = Vec::new();
-    for folder in tree(&listing(name)) {
+    for directory in tree(&listing(name)) {
         // A cgroup that is removed concurrently has no processes.
-        let text = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+        let text = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
         found.extend(
             text.lines()
                 .filter_map(|line| line.trim().parse::<i32>().ok()),
@@ -116,13 +116,13 @@ pub fn of_container(host_cgroup: &str, controller: &str, container_id: &str) -> 
     };
     tree(&top.join(host_cgroup))
         .into_iter()
-        .find(|folder| folder.ends_with(container_id))
+        .find(|directory| directory.ends_with(container_id))
 }
 
 /// The processes of one container.
 pub fn container_processes(host_cgroup: &str, container_id: &str) -> Vec<i32> {
     of_container(host_cgroup, "pids", container_id)
-        .and_then(|folder| std::fs::read_to_string(folder.join("cgroup.procs")).ok())
+        .and_then(|directory| std::fs::read_to_string(directory.join("cgroup.procs")).ok())
         .unwrap_or_default()
         .lines()
         .filter_map(|line| line.trim().parse().ok())
@@ -133,11 +133,11 @@ pub fn container_processes(host_cgroup: &str, container_id: &str) -> Vec<i32> {
 fn tree(top: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut open = vec![top.to_owned()];
-    while let Some(folder) = open.pop() {
-        let Ok(entries) = std::fs::read_dir(&folder) else {
+    while let Some(directory) = open.pop() {
+        let Ok(entries) = std::fs::read_dir(&directory) else {
             continue;
         };
-        found.push(folder.clone());
+        found.push(directory.clone());
         open.extend(
             entries
                 .filter_map(std::result::Result::ok)
@@ -157,7 +157,7 @@ pub fn signal(process: i32, signal: Signal) {
 
 /// Kills every process in the cgroup and waits until all have exited.
 pub async fn kill(name: &str) -> Result<()> {
-    until(
+    poll_until(
         &format!("the processes of {name} to exit"),
         GONE_TIMEOUT,
         async || {
@@ -177,16 +177,16 @@ pub async fn kill(name: &str) -> Result<()> {
 
 /// Removes the cgroup and its descendants once they have no processes.
 pub async fn remove(name: &str) -> Result<()> {
-    let mut tops = folders(name);
+    let mut tops = directories(name);
     // runc also creates cgroups here when v2 is mounted alongside v1.
     tops.push(Path::new(ROOT).join("unified").join(name));
-    until(
+    poll_until(
         &format!("the cgroups of {name} to be removed"),
         GONE_TIMEOUT,
         async || {
             for top in &tops {
-                for folder in tree(top).into_iter().rev() {
-                    let _ = std::fs::remove_dir(folder);
+                for directory in tree(top).into_iter().rev() {
+                    let _ = std::fs::remove_dir(directory);
                 }
             }
             match tops.iter().find(|top| top.exists()) {

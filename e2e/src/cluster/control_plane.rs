@@ -9,11 +9,11 @@ use rustix::process::Signal;
 use super::cgroup;
 use super::layout::Layout;
 use super::pid_file::PidFile;
-use super::process::Detached;
-use crate::command::until;
+use super::process::Daemon;
+use crate::command::poll_until;
 use crate::error::Result;
+use crate::go_binaries::Programs;
 use crate::limits::GONE_TIMEOUT;
-use crate::parts::Programs;
 
 /// One program of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Program {
 
     /// The PID, if the program is running.
     pub fn process(self, layout: Layout) -> Option<i32> {
-        self.pid_file(layout).living()
+        self.pid_file(layout).running()
     }
 
     /// Starts the program unless it is running.
@@ -83,12 +83,12 @@ impl Program {
         if self.process(layout).is_some() {
             return Ok(());
         }
-        let detached = Detached {
+        let daemon = Daemon {
             log: self.log(layout),
             cgroup: layout.control_cgroup(),
         };
         let arguments = [&self.arguments(layout)[..], more].concat();
-        let process = detached.start(&programs.path(self.name()), &arguments)?;
+        let process = daemon.start(&programs.path(self.name()), &arguments)?;
         self.pid_file(layout).write(process)
     }
 
@@ -109,7 +109,7 @@ impl Program {
         if let Some(process) = self.process(layout) {
             cgroup::signal(process, signal);
         }
-        until(
+        poll_until(
             &format!("{} to exit", self.name()),
             limit,
             async || match self.process(layout) {

@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 
-use super::host_files;
-use super::layout::{HostName, Layout};
+use super::layout::{HOSTS, HostName, Layout};
 use super::pid_file::PidFile;
-use super::process::Detached;
+use super::process::Daemon;
 use super::{cgroup, network};
-use crate::command::{run, until};
+use crate::command::{poll_until, run};
 use crate::error::Result;
+use crate::go_binaries::Programs;
 use crate::limits::{CONTAINERD_TIMEOUT, GONE_TIMEOUT};
-use crate::parts::Programs;
 
 /// One worker host of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -32,22 +31,22 @@ impl Host {
     }
 
     /// The host's directory, which survives a power loss.
-    pub fn folder(self) -> PathBuf {
-        self.layout.host_folder(self.name)
+    pub fn directory(self) -> PathBuf {
+        self.layout.host_directory(self.name)
     }
 
     /// The log directory of the host's programs.
     pub fn logs(self) -> PathBuf {
-        self.folder().join("logs")
+        self.directory().join("logs")
     }
 
     fn pid_file(self) -> PidFile {
-        PidFile(self.folder().join("power.pid"))
+        PidFile(self.directory().join("power.pid"))
     }
 
     /// The PID of the parent of the host's init process, if the host is powered on.
     pub fn power(self) -> Option<i32> {
-        self.pid_file().living()
+        self.pid_file().running()
     }
 
     /// The PID of the host's init process, in the test machine's PID namespace.
@@ -62,23 +61,18 @@ impl Host {
             .ok()
     }
 
-    /// Writes the configuration of its programs.
-    pub fn install(self, programs: &Programs) -> Result<()> {
-        host_files::write(self, programs)
-    }
-
     /// Powers the host on: brings its link up and starts its init process.
     pub async fn power_on(self) -> Result<()> {
         if self.power().is_some() {
             return Ok(());
         }
         network::set_link(self.layout, self.name, true).await?;
-        let detached = Detached {
+        let daemon = Daemon {
             log: self.logs().join("init.log"),
             cgroup: format!("{}/host", self.node()),
         };
         let namespace = format!("--net=/run/netns/{}", self.node());
-        let init = self.folder().join("init");
+        let init = self.directory().join("init");
         let init = init.to_string_lossy();
         let arguments = [
             namespace.as_str(),
@@ -95,7 +89,7 @@ impl Host {
             "bash",
             init.as_ref(),
         ];
-        let process = detached.start(Path::new("/usr/bin/nsenter"), &arguments)?;
+        let process = daemon.start(Path::new("/usr/bin/nsenter"), &arguments)?;
         self.pid_file().write(process)
     }
 
@@ -105,13 +99,13 @@ impl Host {
         // Take the link down first: a host that loses power sends no TCP resets.
         network::set_link(self.layout, self.name, false).await?;
         // A process that is blocked on a frozen file system cannot be killed.
-        crate::faults::thaw(self).await?;
+        self.thaw_volumes().await?;
         if let Some(init) = self.init() {
             cgroup::signal(init, Signal::KILL);
         }
         cgroup::kill(&self.node()).await?;
-        network::forget(self.layout, self.name).await?;
-        until(
+        network::clear_kernel_state(self.layout, self.name).await?;
+        poll_until(
             &format!("the loop devices of {} to be released", self.node()),
             GONE_TIMEOUT,
             async || {
@@ -129,18 +123,43 @@ impl Host {
         .await
     }
 
+    /// Thaws all of the host's volumes.
+    pub async fn thaw_volumes(self) -> Result<()> {
+        let Some(init) = self.init() else {
+            return Ok(());
+        };
+        let directory = self.directory().join("volumes");
+        let Ok(entries) = std::fs::read_dir(&directory) else {
+            return Ok(());
+        };
+        for entry in entries.filter_map(std::result::Result::ok) {
+            let path = entry.path();
+            if path.is_dir() {
+                let init = init.to_string();
+                let path = path.to_string_lossy();
+                // Fails harmlessly if the volume is not frozen.
+                let _ = run(
+                    "nsenter",
+                    &["-t", &init, "-m", "fsfreeze", "--unfreeze", &path],
+                )
+                .await;
+            }
+        }
+        Ok(())
+    }
+
     /// The loop devices that back this host's volumes.
     pub async fn loop_devices(self) -> Result<Vec<String>> {
         let listed = run(
             "losetup",
             &["--list", "--noheadings", "--output", "NAME,BACK-FILE"],
         );
-        let folder = self.folder();
+        let directory = self.directory();
         Ok(listed
             .await?
             .lines()
             .filter_map(|line| line.trim().split_once(' '))
-            .filter(|(_, file)| Path::new(file.trim()).starts_with(&folder))
+            .filter(|(_, file)| Path::new(file.trim()).starts_with(&directory))
             .map(|(device, _)| device.to_owned())
             .collect())
     }
@@ -149,7 +168,7 @@ impl Host {
     pub async fn runtime_ready(self, programs: &Programs) -> Result<()> {
         let ctr = programs.text("ctr");
         let socket = self.socket();
-        until(
+        poll_until(
             &format!("containerd on {}", self.node()),
             CONTAINERD_TIMEOUT,
             async || {
@@ -185,9 +204,17 @@ impl Host {
 
     /// The socket of the container runtime.
     pub fn socket(self) -> String {
-        self.folder()
+        self.directory()
             .join("containerd.sock")
             .to_string_lossy()
             .into_owned()
     }
+}
+
+/// Thaws the volumes of all running hosts. Processes blocked on a frozen volume cannot be killed.
+pub async fn thaw_all(layout: Layout) -> Result<()> {
+    for name in HOSTS {
+        Host { layout, name }.thaw_volumes().await?;
+    }
+    Ok(())
 }

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::host::Host;
 use super::network::POD_BRIDGE;
 use crate::error::{Error, Result};
-use crate::parts::Programs;
+use crate::go_binaries::Programs;
 
 /// The sandbox image.
 pub const PAUSE_IMAGE: &str = "docker.io/local/pause:1";
 
 /// Writes all files of a host.
 pub fn write(host: Host, programs: &Programs) -> Result<()> {
-    let folder = host.folder();
+    let directory = host.directory();
     for sub in [
         "cni",
         "volumes",
@@ -22,8 +22,8 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
         "plugins",
         "kubelet/pki",
     ] {
-        let path = folder.join(sub);
-        std::fs::create_dir_all(&path).map_err(Error::file("make", path))?;
+        let path = directory.join(sub);
+        std::fs::create_dir_all(&path).map_err(Error::file("create", path))?;
     }
     let files = [
         ("containerd.toml", containerd(host, programs)),
@@ -33,7 +33,7 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
         ("init", init(host, programs)),
     ];
     for (name, text) in files {
-        let path = folder.join(name);
+        let path = directory.join(name);
         std::fs::write(&path, text).map_err(Error::file("write", path))?;
     }
     Ok(())
@@ -49,16 +49,16 @@ fn pretty(value: &Value) -> String {
 }
 
 fn containerd(host: Host, programs: &Programs) -> String {
-    let folder = host.folder();
-    let folder = folder.display();
+    let directory = host.directory();
+    let directory = directory.display();
     let (socket, runc, bin) = (
         host.socket(),
         programs.text("runc"),
-        programs.folder_of("bridge").display().to_string(),
+        programs.directory_of("bridge").display().to_string(),
     );
     format!(
         r#"version = 4
-root = "{folder}/containerd"
+root = "{directory}/containerd"
 state = "/run/containerd"
 disabled_plugins = [
   "io.containerd.nri.v1.nri", "io.containerd.snapshotter.v1.blockfile",
@@ -74,7 +74,7 @@ disabled_plugins = [
   address = "{socket}.ttrpc"
 
 [plugins."io.containerd.internal.v1.opt"]
-  path = "{folder}/opt"
+  path = "{directory}/opt"
 
 [plugins."io.containerd.cri.v1.images"]
   snapshotter = "overlayfs"
@@ -95,7 +95,7 @@ disabled_plugins = [
         SystemdCgroup = false
   [plugins."io.containerd.cri.v1.runtime".cni]
     bin_dirs = ["{bin}"]
-    conf_dir = "{folder}/cni"
+    conf_dir = "{directory}/cni"
 "#
     )
 }
@@ -121,8 +121,8 @@ fn cni(host: Host) -> Value {
 }
 
 fn kubelet(host: Host) -> Value {
-    let folder = host.folder();
-    let folder = folder.display();
+    let directory = host.directory();
+    let directory = directory.display();
     let pki = host.layout.pki();
     let pki = pki.display();
     let node = host.node();
@@ -150,8 +150,8 @@ fn kubelet(host: Host) -> Value {
         "enforceNodeAllocatable": ["pods"],
         "failCgroupV1": false,
         "failSwapOn": false,
-        "podLogsDir": format!("{folder}/pod-logs"),
-        "volumePluginDir": format!("{folder}/plugins"),
+        "podLogsDir": format!("{directory}/pod-logs"),
+        "volumePluginDir": format!("{directory}/plugins"),
         "makeIPTablesUtilChains": false,
         "protectKernelDefaults": false,
         // The hosts share one disk, and evicted images could not be pulled again.
@@ -196,15 +196,15 @@ fn kube_proxy(host: Host) -> Value {
 /// server, because a kubelet that cannot reach it backs off. After a power cycle the file already
 /// exists.
 fn init(host: Host, programs: &Programs) -> String {
-    let folder = host.folder();
-    let folder = folder.display();
+    let directory = host.directory();
+    let directory = directory.display();
     let node = host.node();
     let pki = host.layout.pki();
     let pki = pki.display();
     let (zone, address) = (host.name, host.layout.host_address(host.name));
     let path = [
-        programs.folder_of("containerd").display().to_string(),
-        programs.folder_of("runc").display().to_string(),
+        programs.directory_of("containerd").display().to_string(),
+        programs.directory_of("runc").display().to_string(),
         "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned(),
     ]
     .join(":");
@@ -218,30 +218,30 @@ mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs tmpfs /var/lib/cni
 mount -t tmpfs tmpfs /var/log/containers
 mkdir -p /run/lock
-rm -f {folder}/containerd.sock {folder}/containerd.sock.ttrpc
-for image in {folder}/volumes/*.img; do
+rm -f {directory}/containerd.sock {directory}/containerd.sock.ttrpc
+for image in {directory}/volumes/*.img; do
   [ -e "$image" ] || continue
   mkdir -p "${{image%.img}}"
   mount -o loop "$image" "${{image%.img}}"
 done
-{containerd} --config {folder}/containerd.toml >> {folder}/logs/containerd.log 2>&1 &
+{containerd} --config {directory}/containerd.toml >> {directory}/logs/containerd.log 2>&1 &
 (
-  until [ -e {folder}/go ]; do sleep 0.05; done
-  {kube_proxy} --config={folder}/kube-proxy.json >> {folder}/logs/kube-proxy.log 2>&1 &
+  until [ -e {directory}/go ]; do sleep 0.05; done
+  {kube_proxy} --config={directory}/kube-proxy.json >> {directory}/logs/kube-proxy.log 2>&1 &
   {provisioner} --kubeconfig={pki}/provisioner.kubeconfig --host={node} \
-    --folder={folder}/volumes >> {folder}/logs/provisioner.log 2>&1 &
-  until [ -S {folder}/containerd.sock ]; do sleep 0.05; done
-  # The socket is there before anybody answers on it, and a kubelet that gets no answer ends.
+    --folder={directory}/volumes >> {directory}/logs/provisioner.log 2>&1 &
+  until [ -S {directory}/containerd.sock ]; do sleep 0.05; done
+  # The socket exists before containerd serves it, and the kubelet exits if it gets no response.
   while :; do
-    {kubelet} --config={folder}/kubelet.json --kubeconfig={pki}/{node}.kubeconfig \
-      --root-dir={folder}/kubelet --cert-dir={folder}/kubelet/pki --hostname-override={node} \
+    {kubelet} --config={directory}/kubelet.json --kubeconfig={pki}/{node}.kubeconfig \
+      --root-dir={directory}/kubelet --cert-dir={directory}/kubelet/pki --hostname-override={node} \
       --node-ip={address} --node-labels=topology.kubernetes.io/zone={zone} \
-      >> {folder}/logs/kubelet.log 2>&1
+      >> {directory}/logs/kubelet.log 2>&1
     sleep 0.5
   done
 ) &
 sleep infinity &
-# The first process adopts every orphan of the host and must reap it.
+# PID 1 adopts every orphan on the host and must reap it.
 while :; do wait; done
 "#
     )

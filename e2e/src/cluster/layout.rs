@@ -59,33 +59,33 @@ impl Layout {
     }
 
     /// The directory that holds all of the cluster's state.
-    pub fn folder(self) -> PathBuf {
+    pub fn directory(self) -> PathBuf {
         PathBuf::from(format!("/var/lib/standby-{}", self.number))
     }
 
     /// The kubeconfig of the administrator.
     pub fn kubeconfig(self) -> PathBuf {
-        self.folder().join("kubeconfig")
+        self.directory().join("kubeconfig")
     }
 
     /// The directory with symlinks to `kubectl` and other client tools.
     pub fn bin(self) -> PathBuf {
-        self.folder().join("bin")
+        self.directory().join("bin")
     }
 
     /// Certificates and keys.
     pub fn pki(self) -> PathBuf {
-        self.folder().join("pki")
+        self.directory().join("pki")
     }
 
     /// The directory with the control plane's data, PID files and logs.
     pub fn control(self) -> PathBuf {
-        self.folder().join("control")
+        self.directory().join("control")
     }
 
     /// A host's directory. Kept short, because Unix socket paths are limited to 107 bytes.
-    pub fn host_folder(self, host: HostName) -> PathBuf {
-        self.folder().join(host.to_string())
+    pub fn host_directory(self, host: HostName) -> PathBuf {
+        self.directory().join(host.to_string())
     }
 
     /// A host's Node name, which also names its network namespace and cgroups.
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn simulated_pods_have_addresses_of_their_own_until_none_is_left() {
+    fn simulated_pod_addresses_cover_exactly_their_cidr() {
         let layout = Layout::new(98);
         let address = |number| layout.simulated_address(number).map(|it| it.to_string());
         assert_eq!(address(0).as_deref(), Some("10.198.16.0"));
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn a_socket_path_of_a_host_is_short_enough() {
         let socket = Layout::new(99)
-            .host_folder(HOSTS[0])
+            .host_directory(HOSTS[0])
             .join("containerd.sock.ttrpc");
         assert!(socket.to_string_lossy().len() < 107);
     }

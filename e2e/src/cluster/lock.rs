@@ -9,23 +9,25 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use crate::error::{Error, Result};
-use crate::parts::cache_folder;
+use crate::paths::cache_directory;
 
 /// The locks that this process holds until it exits.
-static CLAIMED: Mutex<BTreeMap<u8, File>> = Mutex::new(BTreeMap::new());
+static LOCKS: Mutex<BTreeMap<u8, File>> = Mutex::new(BTreeMap::new());
 
 /// Locks cluster `number` for this process.
-pub fn claim(number: u8) -> Result<()> {
-    let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Entry::Vacant(free) = claimed.entry(number) {
-        let folder = cache_folder();
-        std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-        free.insert(claim_file(&folder.join(format!("cluster-{number}.lock")))?);
+pub fn acquire(number: u8) -> Result<()> {
+    let mut locks = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Entry::Vacant(free) = locks.entry(number) {
+        let directory = cache_directory();
+        std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+        free.insert(lock_file(
+            &directory.join(format!("cluster-{number}.lock")),
+        )?);
     }
     Ok(())
 }
 
-fn claim_file(path: &Path) -> Result<File> {
+fn lock_file(path: &Path) -> Result<File> {
     let mut options = File::options();
     let opened = options.read(true).write(true).create(true).truncate(false);
     let mut file = opened.open(path).map_err(Error::file("open", path))?;
@@ -35,7 +37,7 @@ fn claim_file(path: &Path) -> Result<File> {
             let mut process = String::new();
             // The holder's PID only improves the message.
             let _ = file.read_to_string(&mut process);
-            return Err(Error::Wrong(format!(
+            return Err(Error::Unexpected(format!(
                 "process {} uses this local Kubernetes: wait for it to exit, stop it, or use \
                  another cluster with `--number 1`",
                 process.trim()
@@ -54,17 +56,17 @@ fn claim_file(path: &Path) -> Result<File> {
 
 #[cfg(test)]
 mod tests {
-    use super::claim_file;
+    use super::lock_file;
 
     #[test]
-    fn a_second_run_is_refused_until_the_first_has_ended() {
-        let path = std::env::temp_dir().join(format!("claim-{}", std::process::id()));
-        let first = claim_file(&path).expect("the lock is free");
-        let error = claim_file(&path).expect_err("the lock is held").to_string();
+    fn the_lock_is_exclusive_until_dropped() {
+        let path = std::env::temp_dir().join(format!("lock-{}", std::process::id()));
+        let first = lock_file(&path).expect("the lock is free");
+        let error = lock_file(&path).expect_err("the lock is held").to_string();
         let own = format!("process {} uses", std::process::id());
         assert!(error.contains(&own), "{error}");
         drop(first);
-        claim_file(&path).expect("the lock was released");
+        lock_file(&path).expect("the lock was released");
         std::fs::remove_file(path).expect("the lock file exists");
     }
 }

@@ -1,18 +1,18 @@
 //! A local Kubernetes with one control plane and three worker hosts in three zones, built from
 //! namespaces, cgroups and processes on the test machine.
 
-pub mod alone;
 pub mod cgroup;
-mod claim;
 pub mod control_plane;
 pub mod host;
 mod host_files;
 pub mod layout;
+mod lock;
 mod manifests;
 pub mod network;
 mod pid_file;
 mod pki;
 mod process;
+pub mod standalone;
 
 use std::path::{Path, PathBuf};
 
@@ -22,17 +22,17 @@ use tokio::time::{Duration, timeout};
 use self::control_plane::Program;
 use self::host::Host;
 use self::layout::{HOSTS, HostName, Layout};
-use self::process::Detached;
-use crate::command::{run, until};
+use self::process::Daemon;
+use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
+use crate::go_binaries::{self, Programs};
 use crate::images;
 use crate::kubernetes::{self, Kubernetes};
 use crate::limits::{API_READY_TIMEOUT, NODE_READY_TIMEOUT};
-use crate::parts::{self, Programs};
 use crate::progress::Progress;
 
 /// Directories that the hosts mount over. Created if missing, and removed at teardown if empty.
-const COVERED: [&str; 2] = ["/var/lib/cni", "/var/log/containers"];
+const MOUNT_POINTS: [&str; 2] = ["/var/lib/cni", "/var/log/containers"];
 /// Timeout of a quick check, such as one readiness probe of the API server.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -49,8 +49,8 @@ pub struct Cluster {
 impl Cluster {
     /// Creates cluster `number`, after removing any leftovers of an earlier run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
-        claim::claim(number)?;
-        let programs = parts::build_all(progress)?;
+        lock::acquire(number)?;
+        let programs = go_binaries::build_all(progress)?;
         let layout = Layout::new(number);
         let step = progress.step("removing leftovers of an earlier run");
         remove(layout).await?;
@@ -62,8 +62,8 @@ impl Cluster {
         Program::Etcd.start(layout, &programs)?;
         Program::ApiServer.start(layout, &programs)?;
         try_join_all(hosts.iter().map(|host| host.power_on())).await?;
-        let pause = images::pause(&programs, &layout.folder())?;
-        let dns = images::dns(&programs, &layout.folder())?;
+        let pause = images::pause(&programs, &layout.directory())?;
+        let dns = images::dns(&programs, &layout.directory())?;
         let loaded = try_join_all(hosts.iter().map(|host| async {
             host.runtime_ready(&programs).await?;
             host.load(&programs, &pause).await?;
@@ -78,7 +78,7 @@ impl Cluster {
             api,
         };
         let step = progress.step("waiting for three Ready nodes, storage and DNS");
-        cluster.start_the_rest().await?;
+        cluster.finish_startup().await?;
         step.done();
         Ok(cluster)
     }
@@ -86,14 +86,16 @@ impl Cluster {
     /// Connects to a running cluster.
     pub async fn attach(number: u8) -> Result<Self> {
         let layout = Layout::new(number);
-        let programs = parts::find_all()?;
-        let api = Kubernetes::connect(layout, &programs).await?;
+        let programs = go_binaries::find_all()?;
+        let api = Kubernetes::connect(layout.kubeconfig(), &programs).await?;
         timeout(PROBE_TIMEOUT, api.is_ready())
             .await
             .ok()
             .and_then(Result::ok)
             .ok_or_else(|| {
-                Error::Wrong(format!("cluster {number} is not running: run `cargo xtask up`"))
+                Error::Unexpected(format!(
+                    "cluster {number} is not running: run `cargo xtask up`"
+                ))
             })?;
         Ok(Self {
             layout,
@@ -104,9 +106,9 @@ impl Cluster {
 
     /// Reuses cluster `number` if it is running and intact, and recreates it otherwise.
     pub async fn attach_or_up(number: u8, progress: &Progress) -> Result<Self> {
-        claim::claim(number)?;
+        lock::acquire(number)?;
         match Self::attach(number).await {
-            Ok(cluster) if cluster.is_whole().await => {
+            Ok(cluster) if cluster.is_intact().await => {
                 progress.say("reusing the running local Kubernetes");
                 Ok(cluster)
             }
@@ -115,7 +117,7 @@ impl Cluster {
     }
 
     /// Whether every host is powered on and Ready, and the whole control plane is running.
-    async fn is_whole(&self) -> bool {
+    async fn is_intact(&self) -> bool {
         let hosts = HOSTS
             .into_iter()
             .all(|name| self.host(name).power().is_some());
@@ -127,7 +129,7 @@ impl Cluster {
 
     /// Removes cluster `number`, even if it was only partly created.
     pub async fn down(number: u8) -> Result<()> {
-        claim::claim(number)?;
+        lock::acquire(number)?;
         remove(Layout::new(number)).await
     }
 
@@ -143,7 +145,7 @@ impl Cluster {
     pub fn host_of_node(&self, node: &str) -> Result<Host> {
         let name = self.layout.host_of_node(node);
         name.map(|name| self.host(name))
-            .ok_or_else(|| Error::Wrong(format!("no host has the Node name {node}")))
+            .ok_or_else(|| Error::Unexpected(format!("no host has the Node name {node}")))
     }
 
     /// Imports image archives on every host that is powered on.
@@ -172,17 +174,17 @@ impl Cluster {
         Ok(())
     }
 
-    async fn start_the_rest(&self) -> Result<()> {
+    async fn finish_startup(&self) -> Result<()> {
         let layout = self.layout;
         Program::Controllers.start(layout, &self.programs)?;
         Program::Scheduler.start(layout, &self.programs)?;
         for name in HOSTS {
-            let go = self.host(name).folder().join("go");
+            let go = self.host(name).directory().join("go");
             std::fs::write(&go, "").map_err(Error::file("write", go))?;
         }
         self.start_switch_proxy()?;
         self.api.apply_text(&manifests::all(layout)).await?;
-        until("three Ready nodes", NODE_READY_TIMEOUT, async || {
+        poll_until("three Ready nodes", NODE_READY_TIMEOUT, async || {
             self.api.nodes_ready(HOSTS.len()).await
         })
         .await?;
@@ -199,7 +201,7 @@ impl Cluster {
         let config = layout.control().join("switch-proxy.json");
         std::fs::write(&config, host_files::switch_proxy(host))
             .map_err(Error::file("write", &config))?;
-        let detached = Detached {
+        let daemon = Daemon {
             log: layout.control().join("switch-proxy.log"),
             cgroup: layout.control_cgroup(),
         };
@@ -208,7 +210,7 @@ impl Cluster {
         let config = format!("--config={}", config.display());
         // kube-proxy exits when the Node it is named after is deleted, which some tests do.
         let again = r#"while true; do nsenter "$@"; sleep 0.5; done"#;
-        detached
+        daemon
             .start(
                 Path::new("/usr/bin/bash"),
                 &["-c", again, "again", &namespace, &proxy, &config],
@@ -219,25 +221,27 @@ impl Cluster {
 
 async fn prepare(layout: Layout, hosts: &[Host], programs: &Programs) -> Result<()> {
     let control = layout.control();
-    std::fs::create_dir_all(&control).map_err(Error::file("make", &control))?;
-    for folder in COVERED {
-        std::fs::create_dir_all(folder).map_err(Error::file("make", folder))?;
+    std::fs::create_dir_all(&control).map_err(Error::file("create", &control))?;
+    for directory in MOUNT_POINTS {
+        std::fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
     }
     let bin = layout.bin();
-    std::fs::create_dir_all(&bin).map_err(Error::file("make", &bin))?;
+    std::fs::create_dir_all(&bin).map_err(Error::file("create", &bin))?;
     for program in ["kubectl", "helm", "etcdctl", "ctr"] {
         let link = bin.join(program);
         std::os::unix::fs::symlink(programs.path(program), &link)
             .map_err(Error::file("link", link))?;
     }
-    pki::make(layout)?;
-    network::make(layout).await?;
-    hosts.iter().try_for_each(|host| host.install(programs))
+    pki::create(layout)?;
+    network::create(layout).await?;
+    hosts
+        .iter()
+        .try_for_each(|host| host_files::write(*host, programs))
 }
 
 async fn api_ready(layout: Layout, programs: &Programs) -> Result<Kubernetes> {
-    let api = Kubernetes::connect(layout, programs).await?;
-    until("the API server", API_READY_TIMEOUT, async || {
+    let api = Kubernetes::connect(layout.kubeconfig(), programs).await?;
+    poll_until("the API server", API_READY_TIMEOUT, async || {
         if Program::ApiServer.process(layout).is_none() {
             // The process has exited, so stop waiting.
             return Ok(Err(kubernetes::tail(&Program::ApiServer.log(layout))));
@@ -248,18 +252,18 @@ async fn api_ready(layout: Layout, programs: &Programs) -> Result<Kubernetes> {
         }
     })
     .await?
-    .map_err(|log| Error::Wrong(format!("the API server exited:\n{log}")))?;
+    .map_err(|log| Error::Unexpected(format!("the API server exited:\n{log}")))?;
     Ok(api)
 }
 
 /// Removes every process, cgroup, network namespace and file of a cluster.
 async fn remove(layout: Layout) -> Result<()> {
-    crate::faults::thaw_all(layout).await?;
+    host::thaw_all(layout).await?;
     let names = cgroup::with_prefix(&layout.prefix());
     try_join_all(names.iter().map(|name| cgroup::kill(name))).await?;
     for name in HOSTS {
         let host = Host { layout, name };
-        until(
+        poll_until(
             &format!("the loop devices of {} to be released", host.node()),
             PROBE_TIMEOUT,
             async || match host.loop_devices().await {
@@ -272,22 +276,22 @@ async fn remove(layout: Layout) -> Result<()> {
     }
     network::remove(layout).await?;
     try_join_all(names.iter().map(|name| cgroup::remove(name))).await?;
-    let folder = layout.folder();
-    if folder.exists() {
+    let directory = layout.directory();
+    if directory.exists() {
         run(
             "rm",
             &[
                 "--recursive",
                 "--force",
                 "--one-file-system",
-                &folder.to_string_lossy(),
+                &directory.to_string_lossy(),
             ],
         )
         .await?;
     }
-    for covered in COVERED {
+    for mount_point in MOUNT_POINTS {
         // Removes only empty directories: a non-empty one may belong to the test machine.
-        let _ = std::fs::remove_dir(covered);
+        let _ = std::fs::remove_dir(mount_point);
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::error::Result;
 pub const POD_BRIDGE: &str = "cni0";
 
 /// Creates the switch, the hosts' namespaces, and all links and routes.
-pub async fn make(layout: Layout) -> Result<()> {
+pub async fn create(layout: Layout) -> Result<()> {
     let switch = layout.switch();
     line(&format!("ip netns add {switch}")).await?;
     line(&format!("ip -n {switch} link set lo up")).await?;
@@ -38,7 +38,7 @@ pub async fn make(layout: Layout) -> Result<()> {
     .await?;
     line(&format!("ip link set {root} up")).await?;
     for host in HOSTS {
-        make_host(layout, host).await?;
+        create_host(layout, host).await?;
     }
     let services = layout.service_subnet();
     line(&format!(
@@ -56,7 +56,7 @@ pub async fn make(layout: Layout) -> Result<()> {
 
 /// Creates the network of a control plane without hosts. Its address and those of the simulated
 /// pods are local to the test machine, and are all removed with one link.
-pub async fn make_alone(layout: Layout) -> Result<()> {
+pub async fn create_standalone(layout: Layout) -> Result<()> {
     let root = layout.root_link();
     line(&format!("ip link add {root} type bridge")).await?;
     line(&format!(
@@ -71,7 +71,7 @@ pub async fn make_alone(layout: Layout) -> Result<()> {
         .map(drop)
 }
 
-async fn make_host(layout: Layout, host: HostName) -> Result<()> {
+async fn create_host(layout: Layout, host: HostName) -> Result<()> {
     let (name, switch, port) = (layout.node_name(host), layout.switch(), layout.port(host));
     line(&format!("ip netns add {name}")).await?;
     line(&format!("ip -n {name} link set lo up")).await?;
@@ -128,7 +128,7 @@ pub async fn set_link(layout: Layout, host: HostName, up: bool) -> Result<()> {
 
 /// Clears the state that a real kernel loses with power but a namespace keeps: the neighbor cache,
 /// the pod bridge and the nftables rules. Stale entries would misroute traffic to new pods.
-pub async fn forget(layout: Layout, host: HostName) -> Result<()> {
+pub async fn clear_kernel_state(layout: Layout, host: HostName) -> Result<()> {
     let name = layout.node_name(host);
     line(&format!("ip -n {name} neigh flush all")).await?;
     line(&format!("ip netns exec {name} nft flush ruleset")).await?;
@@ -139,7 +139,7 @@ pub async fn forget(layout: Layout, host: HostName) -> Result<()> {
     Ok(())
 }
 
-/// Removes what [`make`] created, even if it did not finish.
+/// Removes what [`create`] created, even if it did not finish.
 pub async fn remove(layout: Layout) -> Result<()> {
     let present = line("ip netns list").await?;
     let names = HOSTS.map(|host| layout.node_name(host));

@@ -17,14 +17,16 @@ impl PidFile {
     pub fn write(&self, process: u32) -> Result<()> {
         let stat = i32::try_from(process).ok().and_then(stat);
         let Some(stat) = stat else {
-            return Err(Error::Wrong(format!("process {process} exited immediately")));
+            return Err(Error::Unexpected(format!(
+                "process {process} exited immediately"
+            )));
         };
         let text = format!("{process} {}", stat.starttime);
         std::fs::write(&self.0, text).map_err(Error::file("write", &self.0))
     }
 
     /// The PID, if the process is still running.
-    pub fn living(&self) -> Option<i32> {
+    pub fn running(&self) -> Option<i32> {
         let text = std::fs::read_to_string(&self.0).ok()?;
         let (process, started) = text.trim().split_once(' ')?;
         let process = process.parse().ok()?;
@@ -45,10 +47,10 @@ mod tests {
     use super::PidFile;
 
     #[test]
-    fn a_process_lives_until_it_is_killed_and_no_other_is_taken_for_it() {
+    fn identifies_a_running_process_by_pid_and_start_time() {
         let path = std::env::temp_dir().join(format!("pid-file-{}", std::process::id()));
         let file = PidFile(path.clone());
-        assert_eq!(file.living(), None);
+        assert_eq!(file.running(), None);
         let mut child = Command::new("sleep")
             .arg("600")
             .stdin(Stdio::null())
@@ -56,13 +58,13 @@ mod tests {
             .expect("sleep starts");
         file.write(child.id()).expect("the PID file is writable");
         let process = i32::try_from(child.id()).expect("small");
-        assert_eq!(file.living(), Some(process));
+        assert_eq!(file.running(), Some(process));
         std::fs::write(&path, format!("{process} 1")).expect("the PID file is writable");
-        assert_eq!(file.living(), None, "the start time differs");
+        assert_eq!(file.running(), None, "the start time differs");
         file.write(child.id()).expect("the PID file is writable");
         child.kill().expect("sleep can be killed");
         child.wait().expect("sleep exits");
-        assert_eq!(file.living(), None);
+        assert_eq!(file.running(), None);
         assert!(
             file.write(child.id()).is_err(),
             "an exited process cannot be recorded"

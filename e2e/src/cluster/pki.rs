@@ -21,7 +21,7 @@ struct Authority {
 }
 
 /// The subject and SANs of a certificate.
-struct Holder<'a> {
+struct Subject<'a> {
     file: &'a str,
     name: &'a str,
     organization: Option<&'a str>,
@@ -29,17 +29,23 @@ struct Holder<'a> {
 }
 
 /// Generates all credentials of the cluster.
-pub fn make(layout: Layout) -> Result<()> {
-    let folder = layout.pki();
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let kube = Authority::new(&folder, "kube")?;
-    let etcd = Authority::new(&folder, "etcd")?;
-    let front = Authority::new(&folder, "front")?;
+pub fn create(layout: Layout) -> Result<()> {
+    let directory = layout.pki();
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    let kube = Authority::new(&directory, "kube")?;
+    let etcd = Authority::new(&directory, "etcd")?;
+    let front = Authority::new(&directory, "front")?;
 
     let control = layout.control_address();
-    etcd.issue(&folder, &Holder::new("etcd", "etcd").at([control.clone()]))?;
-    etcd.issue(&folder, &Holder::new("etcd-client", "kube-apiserver"))?;
-    front.issue(&folder, &Holder::new("front-client", "front-proxy-client"))?;
+    etcd.issue(
+        &directory,
+        &Subject::new("etcd", "etcd").at([control.clone()]),
+    )?;
+    etcd.issue(&directory, &Subject::new("etcd-client", "kube-apiserver"))?;
+    front.issue(
+        &directory,
+        &Subject::new("front-client", "front-proxy-client"),
+    )?;
     let names = [
         "kubernetes",
         "kubernetes.default",
@@ -52,13 +58,13 @@ pub fn make(layout: Layout) -> Result<()> {
         "127.0.0.1".to_owned(),
     ]);
     kube.issue(
-        &folder,
-        &Holder::new("apiserver", "kube-apiserver").at(addresses),
+        &directory,
+        &Subject::new("apiserver", "kube-apiserver").at(addresses),
     )?;
     let masters = "system:masters";
     kube.issue(
-        &folder,
-        &Holder::new("kubelet-client", "kube-apiserver").of(masters),
+        &directory,
+        &Subject::new("kubelet-client", "kube-apiserver").of(masters),
     )?;
     for (file, name, organization) in [
         ("admin", "admin", Some(masters)),
@@ -72,10 +78,10 @@ pub fn make(layout: Layout) -> Result<()> {
         ("kube-proxy", "system:kube-proxy", None),
     ] {
         kube.issue(
-            &folder,
-            &Holder {
+            &directory,
+            &Subject {
                 organization,
-                ..Holder::new(file, name)
+                ..Subject::new(file, name)
             },
         )?;
         kubeconfig(layout, file)?;
@@ -85,20 +91,25 @@ pub fn make(layout: Layout) -> Result<()> {
         let name = format!("system:node:{node}");
         let addresses = [node.clone(), layout.host_address(host)];
         kube.issue(
-            &folder,
-            &Holder::new(&node, &name).of("system:nodes").at(addresses),
+            &directory,
+            &Subject::new(&node, &name).of("system:nodes").at(addresses),
         )?;
         kubeconfig(layout, &node)?;
     }
-    let accounts = KeyPair::generate()?;
-    write(&folder.join("accounts.key"), &accounts.serialize_pem())?;
-    write(&folder.join("accounts.pub"), &accounts.public_key_pem())?;
-    let admin = folder.join("admin.kubeconfig");
+    create_service_account_keys(&directory)?;
+    let admin = directory.join("admin.kubeconfig");
     std::fs::copy(&admin, layout.kubeconfig()).map_err(Error::file("copy", &admin))?;
     Ok(())
 }
 
-impl<'a> Holder<'a> {
+/// Generates the key pair that signs service account tokens.
+fn create_service_account_keys(directory: &Path) -> Result<()> {
+    let accounts = KeyPair::generate()?;
+    write(&directory.join("accounts.key"), &accounts.serialize_pem())?;
+    write(&directory.join("accounts.pub"), &accounts.public_key_pem())
+}
+
+impl<'a> Subject<'a> {
     fn new(file: &'a str, name: &'a str) -> Self {
         Self {
             file,
@@ -129,7 +140,7 @@ fn named(name: &str, organization: Option<&str>) -> DistinguishedName {
 }
 
 impl Authority {
-    fn new(folder: &Path, name: &str) -> Result<Self> {
+    fn new(directory: &Path, name: &str) -> Result<Self> {
         let mut params = CertificateParams::default();
         params.distinguished_name = named(&format!("standby local {name}"), None);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -139,21 +150,21 @@ impl Authority {
         ];
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?.pem();
-        write(&folder.join(format!("ca-{name}.crt")), &certificate)?;
+        write(&directory.join(format!("ca-{name}.crt")), &certificate)?;
         Ok(Self {
             issuer: Issuer::new(params, key),
         })
     }
 
-    fn issue(&self, folder: &Path, holder: &Holder<'_>) -> Result<()> {
+    fn issue(&self, directory: &Path, subject: &Subject<'_>) -> Result<()> {
         let mut params = CertificateParams::default();
-        params.distinguished_name = named(holder.name, holder.organization);
+        params.distinguished_name = named(subject.name, subject.organization);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        for address in &holder.addresses {
+        for address in &subject.addresses {
             params
                 .subject_alt_names
                 .push(match address.parse::<IpAddr>() {
@@ -163,9 +174,12 @@ impl Authority {
         }
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
-        write(&folder.join(format!("{}.crt", holder.file)), &certificate)?;
         write(
-            &folder.join(format!("{}.key", holder.file)),
+            &directory.join(format!("{}.crt", subject.file)),
+            &certificate,
+        )?;
+        write(
+            &directory.join(format!("{}.key", subject.file)),
             &key.serialize_pem(),
         )
     }
@@ -173,9 +187,9 @@ impl Authority {
 
 /// Writes a self-contained kubeconfig for the certificate `<file>.crt`.
 fn kubeconfig(layout: Layout, file: &str) -> Result<()> {
-    let folder = layout.pki();
+    let directory = layout.pki();
     let data = |name: String| -> Result<String> {
-        let path = folder.join(name);
+        let path = directory.join(name);
         std::fs::read(&path)
             .map(|bytes| STANDARD.encode(bytes))
             .map_err(Error::file("read", path))
@@ -196,7 +210,7 @@ fn kubeconfig(layout: Layout, file: &str) -> Result<()> {
         "contexts": [{"name": name, "context": {"cluster": name, "user": file}}],
     });
     write(
-        &folder.join(format!("{file}.kubeconfig")),
+        &directory.join(format!("{file}.kubeconfig")),
         &serde_yaml::to_string(&document)?,
     )
 }

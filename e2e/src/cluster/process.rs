@@ -16,18 +16,21 @@ const ENTER: &str =
     r#"while [ "$1" != -- ]; do echo $$ > "$1" || exit 1; shift; done; shift; exec "$@""#;
 
 /// A program that outlives the harness.
-pub struct Detached {
+pub struct Daemon {
     /// The file that its output is appended to.
     pub log: PathBuf,
     /// The cgroup it starts in.
     pub cgroup: String,
 }
 
-impl Detached {
+impl Daemon {
     /// Starts the program and returns its PID.
     pub fn start<A: AsRef<OsStr>>(&self, program: &Path, arguments: &[A]) -> Result<u32> {
-        let folder = self.log.parent().expect("a log file has a parent directory");
-        std::fs::create_dir_all(folder).map_err(Error::file("make", folder))?;
+        let directory = self
+            .log
+            .parent()
+            .expect("a log file has a parent directory");
+        std::fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
         let log = OpenOptions::new()
             .create(true)
             .append(true)
@@ -37,7 +40,7 @@ impl Detached {
         let mut command = Command::new("setsid");
         command
             .args(["bash", "-c", ENTER, "enter"])
-            .args(cgroup::make(&self.cgroup)?);
+            .args(cgroup::create(&self.cgroup)?);
         command.arg("--").arg(program).args(arguments);
         let child = command
             .stdin(Stdio::null())
@@ -50,7 +53,7 @@ impl Detached {
                 source,
             })?;
         child.id().ok_or_else(|| {
-            Error::Wrong(format!(
+            Error::Unexpected(format!(
                 "{} exited immediately: see {}",
                 program.display(),
                 self.log.display()

@@ -12,13 +12,13 @@ use super::control_plane::Program;
 use super::layout::Layout;
 use super::{api_ready, network, pki, remove};
 use crate::error::{Error, Result};
+use crate::go_binaries::{self, Programs};
 use crate::kubernetes::Kubernetes;
-use crate::parts::{self, Programs};
 use crate::progress::Progress;
 
-/// The modules of [`parts::PARTS`] that it needs.
-const FOLDERS: [&str; 3] = ["etcd", "kube", "helm"];
-/// The lifetime of a ServiceAccount token, in seconds.
+/// The modules of [`go_binaries::MODULES`] that it needs.
+const REQUIRED_MODULES: [&str; 3] = ["etcd", "kube", "helm"];
+/// The lifetime of a service account token, in seconds.
 const TOKEN_SECONDS: i64 = 24 * 60 * 60;
 /// Logs request metadata without bodies, and omits the `RequestReceived` stage.
 const AUDIT_POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\n\
@@ -38,14 +38,14 @@ impl ControlPlane {
     /// Starts the control plane of cluster `number`, after removing any leftovers of an earlier
     /// run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
-        let programs = parts::build_some(&FOLDERS, progress)?;
+        let programs = go_binaries::build_some(&REQUIRED_MODULES, progress)?;
         let layout = Layout::new(number);
         let step = progress.step("starting etcd and an API server");
         remove(layout).await?;
         let control = layout.control();
-        std::fs::create_dir_all(&control).map_err(Error::file("make", &control))?;
-        pki::make(layout)?;
-        network::make_alone(layout).await?;
+        std::fs::create_dir_all(&control).map_err(Error::file("create", &control))?;
+        pki::create(layout)?;
+        network::create_standalone(layout).await?;
         let policy = control.join("audit-policy.yaml");
         std::fs::write(&policy, AUDIT_POLICY).map_err(Error::file("write", &policy))?;
         Program::Etcd.start(layout, &programs)?;
@@ -73,7 +73,7 @@ impl ControlPlane {
         audit_log(self.layout)
     }
 
-    /// Creates a ServiceAccount. Pods need one, and no controller is running to create it.
+    /// Creates a service account. Pods need one, and no controller is running to create it.
     pub async fn account(&self, namespace: &str, name: &str) -> Result<()> {
         let account = serde_json::from_value(json!({"metadata": {"name": name}}))?;
         let accounts: Api<ServiceAccount> = self.api.objects(namespace);
@@ -84,7 +84,7 @@ impl ControlPlane {
             .map_err(Error::from)
     }
 
-    /// Writes a kubeconfig that authenticates as the given ServiceAccount.
+    /// Writes a kubeconfig that authenticates as the given service account.
     pub async fn kubeconfig_of(&self, namespace: &str, account: &str) -> Result<PathBuf> {
         let accounts: Api<ServiceAccount> = self.api.objects(namespace);
         let request = TokenRequest {

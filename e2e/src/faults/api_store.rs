@@ -19,10 +19,10 @@ pub async fn back_up_store(cluster: &Cluster) -> Result<StoreBackup> {
     let copy = layout.control().join("etcd-backup");
     Program::Etcd.stop(layout).await?;
     let (from, to) = (data.to_string_lossy(), copy.to_string_lossy());
-    let gone = run("rm", &["-rf", to.as_ref()]).await;
+    let removed = run("rm", &["-rf", to.as_ref()]).await;
     let copied = run("cp", &["--archive", from.as_ref(), to.as_ref()]).await;
     Program::Etcd.start(layout, &cluster.programs)?;
-    gone?;
+    removed?;
     copied?;
     cluster.start_program(Program::ApiServer).await?;
     Ok(StoreBackup { copy })

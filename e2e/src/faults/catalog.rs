@@ -11,15 +11,14 @@ use standby_api::names::SWITCHOVER_ANY;
 use crate::cluster::Cluster;
 use crate::cluster::control_plane::Program;
 use crate::cluster::layout::HostName;
+use crate::database::{Database, NODE_CONTAINER};
 use crate::error::Result;
-use crate::faults::{self, Delay, Direction, Fault, host_of};
-use crate::product::{
-    NODE_CONTAINER, OPERATOR_CONTAINER, Product, leading_operator, operator_pods,
-};
+use crate::faults::{self, Delay, Direction, FaultGuard, host_of};
+use crate::operator::{OPERATOR_CONTAINER, operator_leader, operator_pods};
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Harm {
+pub enum FaultKind {
     /// SIGKILL to the primary.
     PrimaryKilled,
     /// SIGKILL to the synchronous standby.
@@ -39,13 +38,13 @@ pub enum Harm {
     /// The standby's volume hangs.
     StandbyFrozen,
     /// All packets from the primary's host are dropped.
-    PrimaryMute,
+    PrimaryEgressDropped,
     /// All packets to the primary's host are dropped.
-    PrimaryDeaf,
+    PrimaryIngressDropped,
     /// The primary and the standby are partitioned from each other.
-    PairParted,
+    StandbyPartitioned,
     /// The primary is partitioned from all operators.
-    OperatorsParted,
+    OperatorsPartitioned,
     /// SIGKILL to the operator leader.
     LeaderKilled,
     /// SIGSTOP to the operator leader.
@@ -69,85 +68,120 @@ pub enum Harm {
 }
 
 /// Every kind of fault.
-pub const ALL: [Harm; 23] = [
-    Harm::PrimaryKilled,
-    Harm::StandbyKilled,
-    Harm::ReplicaKilled,
-    Harm::PrimaryStopped,
-    Harm::StandbyStopped,
-    Harm::PrimaryHostGone,
-    Harm::StandbyHostGone,
-    Harm::PrimaryFrozen,
-    Harm::StandbyFrozen,
-    Harm::PrimaryMute,
-    Harm::PrimaryDeaf,
-    Harm::PairParted,
-    Harm::OperatorsParted,
-    Harm::LeaderKilled,
-    Harm::LeaderStopped,
-    Harm::ApiServerKilled,
-    Harm::PodDeleted,
-    Harm::Switchover,
-    Harm::ClockJumped,
-    Harm::Jitter,
-    Harm::PacketsLost,
-    Harm::Starved,
-    Harm::SlowDisk,
+pub const ALL: [FaultKind; 23] = [
+    FaultKind::PrimaryKilled,
+    FaultKind::StandbyKilled,
+    FaultKind::ReplicaKilled,
+    FaultKind::PrimaryStopped,
+    FaultKind::StandbyStopped,
+    FaultKind::PrimaryHostGone,
+    FaultKind::StandbyHostGone,
+    FaultKind::PrimaryFrozen,
+    FaultKind::StandbyFrozen,
+    FaultKind::PrimaryEgressDropped,
+    FaultKind::PrimaryIngressDropped,
+    FaultKind::StandbyPartitioned,
+    FaultKind::OperatorsPartitioned,
+    FaultKind::LeaderKilled,
+    FaultKind::LeaderStopped,
+    FaultKind::ApiServerKilled,
+    FaultKind::PodDeleted,
+    FaultKind::Switchover,
+    FaultKind::ClockJumped,
+    FaultKind::Jitter,
+    FaultKind::PacketsLost,
+    FaultKind::Starved,
+    FaultKind::SlowDisk,
 ];
 
 /// The maximum packet delay.
 const JITTER_MAX: Duration = Duration::from_millis(300);
 /// One in this many packets is dropped.
-const LOST_EACH: u32 = 10;
+const PACKET_LOSS_ONE_IN: u32 = 10;
 /// The CPU limit of a starved process, in millicores.
-const STARVED: u64 = 200;
+const STARVED_MILLICORES: u64 = 200;
 /// The write throughput of a slow disk, in bytes per second.
-const SLOW: u64 = 300_000;
+const SLOW_DISK_BYTES_PER_SECOND: u64 = 300_000;
 /// The size of a clock jump, in seconds.
-const JUMP: i32 = 5 * 3600;
+const CLOCK_JUMP_SECONDS: i32 = 5 * 3600;
 
-impl Harm {
+impl FaultKind {
     /// The name in reports. These are keys of the JSON output and must not change.
-    pub fn name(self) -> String {
-        format!("{self:?}")
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::PrimaryKilled => "PrimaryKilled",
+            Self::StandbyKilled => "StandbyKilled",
+            Self::ReplicaKilled => "ReplicaKilled",
+            Self::PrimaryStopped => "PrimaryStopped",
+            Self::StandbyStopped => "StandbyStopped",
+            Self::PrimaryHostGone => "PrimaryHostGone",
+            Self::StandbyHostGone => "StandbyHostGone",
+            Self::PrimaryFrozen => "PrimaryFrozen",
+            Self::StandbyFrozen => "StandbyFrozen",
+            Self::PrimaryEgressDropped => "PrimaryMute",
+            Self::PrimaryIngressDropped => "PrimaryDeaf",
+            Self::StandbyPartitioned => "PairParted",
+            Self::OperatorsPartitioned => "OperatorsParted",
+            Self::LeaderKilled => "LeaderKilled",
+            Self::LeaderStopped => "LeaderStopped",
+            Self::ApiServerKilled => "ApiServerKilled",
+            Self::PodDeleted => "PodDeleted",
+            Self::Switchover => "Switchover",
+            Self::ClockJumped => "ClockJumped",
+            Self::Jitter => "Jitter",
+            Self::PacketsLost => "PacketsLost",
+            Self::Starved => "Starved",
+            Self::SlowDisk => "SlowDisk",
+        }
     }
 
     /// Injects the fault. It lasts until the returned guards are dropped; `faults::heal` reverts
     /// faults that have no guard.
-    pub fn strike<'a>(self, product: &'a Product<'_>) -> BoxFuture<'a, Result<Vec<Fault>>> {
+    pub fn inject<'a>(self, db: &'a Database<'_>) -> BoxFuture<'a, Result<Vec<FaultGuard>>> {
         Box::pin(async move {
-            match self.to_node(product).await? {
+            match self.inject_into_node(db).await? {
                 Some(faults) => Ok(faults),
-                None => Box::pin(self.to_surroundings(product)).await,
+                None => Box::pin(self.inject_into_infrastructure(db)).await,
             }
         })
     }
 
     /// Injects a fault into a node's process or volume. Returns `None` for the other kinds.
-    async fn to_node(self, product: &Product<'_>) -> Result<Option<Vec<Fault>>> {
-        let cluster = product.cluster;
+    async fn inject_into_node(self, db: &Database<'_>) -> Result<Option<Vec<FaultGuard>>> {
+        let cluster = db.cluster;
         let fault = match self {
-            Self::PrimaryKilled => return kill(cluster, &product.primary().await?),
-            Self::StandbyKilled => return kill(cluster, &product.standby().await?),
-            Self::ReplicaKilled => return kill(cluster, &product.replica().await?),
+            Self::PrimaryKilled => return kill(cluster, &db.primary().await?),
+            Self::StandbyKilled => return kill(cluster, &db.standby().await?),
+            Self::ReplicaKilled => return kill(cluster, &db.replica().await?),
             Self::PrimaryStopped => {
-                faults::stop_container(cluster, &product.primary().await?, NODE_CONTAINER)?
+                faults::stop_container(cluster, &db.primary().await?, NODE_CONTAINER)?
             }
             Self::StandbyStopped => {
-                faults::stop_container(cluster, &product.standby().await?, NODE_CONTAINER)?
+                faults::stop_container(cluster, &db.standby().await?, NODE_CONTAINER)?
             }
-            Self::PrimaryFrozen => freeze(product, &product.primary().await?).await?,
-            Self::StandbyFrozen => freeze(product, &product.standby().await?).await?,
-            Self::ClockJumped => {
-                faults::jump_clock(cluster, &product.primary().await?, NODE_CONTAINER, JUMP)?
-            }
-            Self::Starved => {
-                faults::starve(cluster, &product.primary().await?, NODE_CONTAINER, STARVED)?
-            }
+            Self::PrimaryFrozen => freeze(db, &db.primary().await?).await?,
+            Self::StandbyFrozen => freeze(db, &db.standby().await?).await?,
+            Self::ClockJumped => faults::jump_clock(
+                cluster,
+                &db.primary().await?,
+                NODE_CONTAINER,
+                CLOCK_JUMP_SECONDS,
+            )?,
+            Self::Starved => faults::starve(
+                cluster,
+                &db.primary().await?,
+                NODE_CONTAINER,
+                STARVED_MILLICORES,
+            )?,
             Self::SlowDisk => {
-                let primary = product.primary().await?;
-                let claim = product.claim(&primary).await?;
-                faults::throttle(cluster, (&primary, NODE_CONTAINER), &claim, SLOW)?
+                let primary = db.primary().await?;
+                let pvc = db.pvc(&primary).await?;
+                faults::throttle(
+                    cluster,
+                    (&primary, NODE_CONTAINER),
+                    &pvc,
+                    SLOW_DISK_BYTES_PER_SECOND,
+                )?
             }
             _ => return Ok(None),
         };
@@ -155,55 +189,57 @@ impl Harm {
     }
 
     /// Injects a fault into a host, the network, the operator or Kubernetes.
-    async fn to_surroundings(self, product: &Product<'_>) -> Result<Vec<Fault>> {
-        let cluster = product.cluster;
+    async fn inject_into_infrastructure(self, db: &Database<'_>) -> Result<Vec<FaultGuard>> {
+        let cluster = db.cluster;
         let host =
-            async || -> Result<HostName> { Ok(host_of(cluster, &product.primary().await?)?.name) };
+            async || -> Result<HostName> { Ok(host_of(cluster, &db.primary().await?)?.name) };
         let fault = match self {
-            Self::PrimaryHostGone => return power_off(cluster, &product.primary().await?).await,
-            Self::StandbyHostGone => return power_off(cluster, &product.standby().await?).await,
-            Self::PrimaryMute => {
-                faults::one_way(cluster, host().await?, Direction::Outgoing).await?
+            Self::PrimaryHostGone => return power_off(cluster, &db.primary().await?).await,
+            Self::StandbyHostGone => return power_off(cluster, &db.standby().await?).await,
+            Self::PrimaryEgressDropped => {
+                faults::partition_one_way(cluster, host().await?, Direction::Outgoing).await?
             }
-            Self::PrimaryDeaf => {
-                faults::one_way(cluster, host().await?, Direction::Incoming).await?
+            Self::PrimaryIngressDropped => {
+                faults::partition_one_way(cluster, host().await?, Direction::Incoming).await?
             }
-            Self::PairParted => {
-                let (primary, standby) = (product.primary().await?, product.standby().await?);
-                let cuts = faults::part_pods_both(cluster, &primary, &standby).await?;
-                return Ok(cuts.into());
+            Self::StandbyPartitioned => {
+                let (primary, standby) = (db.primary().await?, db.standby().await?);
+                let partitions = faults::partition_pods(cluster, &primary, &standby).await?;
+                return Ok(partitions.into());
             }
-            Self::OperatorsParted => return part_operators(product).await,
+            Self::OperatorsPartitioned => return partition_operators(db).await,
             Self::LeaderStopped => {
-                let leader = leading_operator(cluster).await?;
+                let leader = operator_leader(cluster).await?;
                 faults::stop_container(cluster, &leader, OPERATOR_CONTAINER)?
             }
             Self::Jitter => {
                 let delay = Delay {
-                    least: Duration::ZERO,
-                    most: JITTER_MAX,
+                    min: Duration::ZERO,
+                    max: JITTER_MAX,
                 };
                 faults::delay_packets(cluster, host().await?, delay).await?
             }
-            Self::PacketsLost => faults::lose_packets(cluster, host().await?, LOST_EACH).await?,
-            _ => return self.by_order(product).await,
+            Self::PacketsLost => {
+                faults::lose_packets(cluster, host().await?, PACKET_LOSS_ONE_IN).await?
+            }
+            _ => return self.inject_one_shot(db).await,
         };
         Ok(vec![fault])
     }
 
     /// Injects a fault that needs no guard: a kill, a deletion or a request.
-    async fn by_order(self, product: &Product<'_>) -> Result<Vec<Fault>> {
-        let cluster = product.cluster;
+    async fn inject_one_shot(self, db: &Database<'_>) -> Result<Vec<FaultGuard>> {
+        let cluster = db.cluster;
         match self {
             Self::LeaderKilled => {
-                let leader = leading_operator(cluster).await?;
+                let leader = operator_leader(cluster).await?;
                 faults::kill_container(cluster, &leader, OPERATOR_CONTAINER)?;
             }
             Self::ApiServerKilled => Program::ApiServer.kill(cluster.layout).await?,
-            Self::PodDeleted => delete_primary(product).await?,
+            Self::PodDeleted => delete_primary(db).await?,
             Self::Switchover => {
-                let epoch = product.status().await?.epoch.unwrap_or(0);
-                product.order_switchover(SWITCHOVER_ANY, epoch).await?;
+                let epoch = db.status().await?.epoch.unwrap_or(0);
+                db.request_switchover(SWITCHOVER_ANY, epoch).await?;
             }
             other => unreachable!("{other:?} is a node or infrastructure fault"),
         }
@@ -211,36 +247,29 @@ impl Harm {
     }
 }
 
-fn kill(cluster: &Cluster, pod: &Pod) -> Result<Option<Vec<Fault>>> {
+fn kill(cluster: &Cluster, pod: &Pod) -> Result<Option<Vec<FaultGuard>>> {
     faults::kill_container(cluster, pod, NODE_CONTAINER)?;
     Ok(Some(Vec::new()))
 }
 
-async fn power_off(cluster: &Cluster, pod: &Pod) -> Result<Vec<Fault>> {
+async fn power_off(cluster: &Cluster, pod: &Pod) -> Result<Vec<FaultGuard>> {
     host_of(cluster, pod)?.power_off().await?;
     Ok(Vec::new())
 }
 
-async fn freeze(product: &Product<'_>, pod: &Pod) -> Result<Fault> {
-    let claim = product.claim(pod).await?;
-    faults::freeze(product.cluster, pod, &claim).await
+async fn freeze(db: &Database<'_>, pod: &Pod) -> Result<FaultGuard> {
+    let pvc = db.pvc(pod).await?;
+    faults::freeze(db.cluster, pod, &pvc).await
 }
 
-async fn part_operators(product: &Product<'_>) -> Result<Vec<Fault>> {
-    let primary = product.primary().await?;
-    let operators = operator_pods(product.cluster).await?;
-    faults::isolate(product.cluster, &primary, &operators).await
+async fn partition_operators(db: &Database<'_>) -> Result<Vec<FaultGuard>> {
+    let primary = db.primary().await?;
+    let operators = operator_pods(db.cluster).await?;
+    faults::isolate(db.cluster, &primary, &operators).await
 }
 
-async fn delete_primary(product: &Product<'_>) -> Result<()> {
-    let name = product.primary().await?.name_any();
-    let words = [
-        "delete",
-        "pod",
-        &name,
-        "--wait=false",
-        "-n",
-        &product.namespace,
-    ];
-    product.cluster.api.kubectl(&words).await.map(drop)
+async fn delete_primary(db: &Database<'_>) -> Result<()> {
+    let name = db.primary().await?.name_any();
+    let args = ["delete", "pod", &name, "--wait=false", "-n", &db.namespace];
+    db.cluster.api.kubectl(&args).await.map(drop)
 }

@@ -10,7 +10,8 @@ use object::read::elf::ElfFile64;
 use object::{Object, ObjectSymbol};
 use rustix::process::Signal;
 
-use super::{Fault, container_processes};
+use super::guard::FaultGuard;
+use super::locate::container_processes;
 use crate::cluster::{Cluster, cgroup};
 use crate::error::{Error, Result};
 
@@ -29,7 +30,12 @@ const BEFORE_SECONDS: [u8; 14] = [
 const AFTER_SECONDS: u8 = 0xc3;
 
 /// Shifts the wall clock of a container's processes by `seconds`, which may be negative.
-pub fn jump_clock(cluster: &Cluster, pod: &Pod, container: &str, seconds: i32) -> Result<Fault> {
+pub fn jump_clock(
+    cluster: &Cluster,
+    pod: &Pod,
+    container: &str,
+    seconds: i32,
+) -> Result<FaultGuard> {
     let mut code = BEFORE_SECONDS.to_vec();
     code.extend(seconds.to_le_bytes());
     code.push(AFTER_SECONDS);
@@ -48,7 +54,7 @@ pub fn jump_clock(cluster: &Cluster, pod: &Pod, container: &str, seconds: i32) -
         replace(process, &memory, vdso + offset, &code)?;
         undo.push((process, vdso + offset, before));
     }
-    Ok(Fault::new(move || {
+    Ok(FaultGuard::new(move || {
         for (process, at, before) in undo {
             // The process may have exited.
             if let Ok(memory) = memory_of(process) {
@@ -97,8 +103,8 @@ fn function_offset() -> Result<u64> {
     memory
         .read_exact_at(&mut image, begin)
         .map_err(Error::file("read", path))?;
-    let wrong = |error: object::Error| Error::Wrong(format!("the vDSO: {error}"));
-    let file: ElfFile64 = ElfFile64::parse(image.as_slice()).map_err(wrong)?;
+    let parse_error = |error: object::Error| Error::Unexpected(format!("the vDSO: {error}"));
+    let file: ElfFile64 = ElfFile64::parse(image.as_slice()).map_err(parse_error)?;
     file.dynamic_symbols()
         .find(|symbol| symbol.name() == Ok(CLOCK_FUNCTION))
         .map(|symbol| symbol.address())

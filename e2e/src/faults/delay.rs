@@ -12,7 +12,7 @@ use nfq::{Message, Queue, Verdict};
 use rand::Rng;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::Fault;
+use super::guard::FaultGuard;
 use crate::cluster::Cluster;
 use crate::cluster::layout::HostName;
 use crate::command::run;
@@ -27,25 +27,25 @@ const QUEUE_PACKETS: u32 = 65_536;
 const COPIED_BYTES: u16 = 64;
 /// The queue's poll interval, which adds at most this much delay. The `nfq` crate cannot wait for a
 /// packet with a timeout.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The range from which each packet's delay is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
     /// The minimum delay.
-    pub least: Duration,
+    pub min: Duration,
     /// The maximum delay.
-    pub most: Duration,
+    pub max: Duration,
 }
 
 /// Delays every packet that a host receives on its link.
-pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> Result<Fault> {
+pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> Result<FaultGuard> {
     let namespace = cluster.layout.node_name(name);
-    let (end, ended) = mpsc::channel();
-    let thread = start(&namespace, delay, ended)?;
+    let (stop_sender, stop) = mpsc::channel();
+    let thread = start(&namespace, delay, stop)?;
     let queue = QUEUE.to_string();
     let rule = |action: &str| -> Vec<String> {
-        let words = [
+        let args = [
             "ip",
             "netns",
             "exec",
@@ -64,47 +64,43 @@ pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> R
             &queue,
             "--queue-bypass",
         ];
-        words.into_iter().map(String::from).collect()
+        args.into_iter().map(String::from).collect()
     };
     let (add, remove) = (rule("-A"), rule("-D"));
-    let mut fault = Fault::new(move || {
+    let fault = FaultGuard::new(move || {
         // Stop queueing new packets before releasing the queued ones.
         let _ = std::process::Command::new(&remove[0])
             .args(&remove[1..])
             .output();
-        drop(end);
+        drop(stop_sender);
         let _ = thread.join();
     });
-    if let Err(error) = run(&add[0], &add[1..]).await {
-        if let Some(undo) = fault.undo.take() {
-            undo();
-        }
-        return Err(error);
-    }
+    run(&add[0], &add[1..]).await?;
     Ok(fault)
 }
 
 /// Starts the thread and waits until its queue is bound.
-fn start(namespace: &str, delay: Delay, ended: Receiver<()>) -> Result<JoinHandle<()>> {
+fn start(namespace: &str, delay: Delay, stop: Receiver<()>) -> Result<JoinHandle<()>> {
     let path = format!("/run/netns/{namespace}");
-    let place = File::open(&path).map_err(Error::file("open", &path))?;
-    let (tell, told) = mpsc::channel();
-    let thread = std::thread::spawn(move || match open(&place) {
+    let netns = File::open(&path).map_err(Error::file("open", &path))?;
+    let (ready_sender, ready) = mpsc::channel();
+    let thread = std::thread::spawn(move || match open(&netns) {
         Ok(queue) => {
-            let _ = tell.send(Ok(()));
-            serve(queue, delay, &ended);
+            let _ = ready_sender.send(Ok(()));
+            serve(queue, delay, &stop);
         }
-        Err(error) => drop(tell.send(Err(error))),
+        Err(error) => drop(ready_sender.send(Err(error))),
     });
-    told.recv_timeout(COMMAND_TIMEOUT)
-        .map_err(|_| Error::Wrong("the packet delay thread did not start".to_owned()))?
+    ready
+        .recv_timeout(COMMAND_TIMEOUT)
+        .map_err(|_| Error::Unexpected("the packet delay thread did not start".to_owned()))?
         .map_err(Error::file("open NFQUEUE in", path))?;
     Ok(thread)
 }
 
-fn open(place: &File) -> std::io::Result<Queue> {
+fn open(netns: &File) -> std::io::Result<Queue> {
     // Moves only this thread, which exits when the fault is reverted.
-    move_into_link_name_space(place.as_fd(), Some(LinkNameSpaceType::Network))?;
+    move_into_link_name_space(netns.as_fd(), Some(LinkNameSpaceType::Network))?;
     let mut queue = Queue::open()?;
     queue.bind(QUEUE)?;
     queue.set_copy_range(QUEUE, COPIED_BYTES)?;
@@ -114,26 +110,27 @@ fn open(place: &File) -> std::io::Result<Queue> {
     Ok(queue)
 }
 
-/// Delays packets until the sender of `ended` is dropped.
-fn serve(mut queue: Queue, delay: Delay, ended: &Receiver<()>) {
+/// Delays packets until the sender of `stop` is dropped.
+fn serve(mut queue: Queue, delay: Delay, stop: &Receiver<()>) {
     let mut waiting: VecDeque<(Instant, Message)> = VecDeque::new();
     let mut last = Instant::now();
-    let mut ending = false;
+    let mut stopping = false;
     loop {
         while let Ok(message) = queue.recv() {
-            let late = rand::rng().random_range(delay.least..=delay.most);
-            last = last.max(Instant::now() + late);
+            let jitter = rand::rng().random_range(delay.min..=delay.max);
+            last = last.max(Instant::now() + jitter);
             waiting.push_back((last, message));
         }
         let now = Instant::now();
-        while let Some((_, mut message)) = waiting.pop_front_if(|(due, _)| ending || *due <= now) {
+        while let Some((_, mut message)) = waiting.pop_front_if(|(due, _)| stopping || *due <= now)
+        {
             message.set_verdict(Verdict::Accept);
             // Fails if the host is down, in which case the packet is gone too.
             let _ = queue.verdict(message);
         }
-        if ending {
+        if stopping {
             return;
         }
-        ending = ended.recv_timeout(LOOK) != Err(RecvTimeoutError::Timeout);
+        stopping = stop.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout);
     }
 }

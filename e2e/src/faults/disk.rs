@@ -6,31 +6,35 @@ use std::path::{Path, PathBuf};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
-use super::{Fault, container_id, host_of, powered};
+use super::guard::FaultGuard;
+use super::locate::{container_id, host_of, init_pid};
 use crate::cluster::Cluster;
 use crate::cluster::cgroup;
 use crate::cluster::host::Host;
-use crate::cluster::layout::{HOSTS, Layout};
 use crate::command::{line, run};
 use crate::error::{Error, Result};
 
 /// Freezes a PVC's file system. Writes and syncs block, and the blocked processes cannot be killed.
-pub async fn freeze(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<Fault> {
+pub async fn freeze(
+    cluster: &Cluster,
+    pod: &Pod,
+    pvc: &PersistentVolumeClaim,
+) -> Result<FaultGuard> {
     let host = host_of(cluster, pod)?;
-    let path = volume_path(host, claim)?.to_string_lossy().into_owned();
-    let init = powered(host)?.to_string();
-    let words = ["nsenter", "--target", &init, "--mount", "fsfreeze"];
-    run(words[0], &[&words[1..], &["--freeze", &path]].concat()).await?;
-    let undo = [&words[..], &["--unfreeze", &path]].concat();
-    Ok(Fault::by_command(
+    let path = volume_path(host, pvc)?.to_string_lossy().into_owned();
+    let init = init_pid(host)?.to_string();
+    let args = ["nsenter", "--target", &init, "--mount", "fsfreeze"];
+    run(args[0], &[&args[1..], &["--freeze", &path]].concat()).await?;
+    let undo = [&args[..], &["--unfreeze", &path]].concat();
+    Ok(FaultGuard::by_command(
         undo.into_iter().map(String::from).collect(),
     ))
 }
 
 /// Makes every write and sync on a PVC's volume fail until its host is power-cycled.
-pub async fn fail_disk(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<()> {
+pub async fn fail_disk(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let (init, path) = (powered(host)?, volume_path(host, claim)?);
+    let (init, path) = (init_pid(host)?, volume_path(host, pvc)?);
     // ext4 does the same by itself on device errors (`abort` in ext4(5)).
     let abort = format!("mount -o remount,abort {}", path.display());
     line(&format!("nsenter -t {init} -m -p {abort}"))
@@ -42,22 +46,22 @@ pub async fn fail_disk(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeCla
 pub fn throttle(
     cluster: &Cluster,
     (pod, container): (&Pod, &str),
-    claim: &PersistentVolumeClaim,
+    pvc: &PersistentVolumeClaim,
     bytes_per_second: u64,
-) -> Result<Fault> {
+) -> Result<FaultGuard> {
     let host = host_of(cluster, pod)?;
     let id = container_id(pod, container)?;
-    let seen = seen_from_here(host, claim)?;
-    let device = std::fs::metadata(&seen)
-        .map_err(Error::file("stat", &seen))?
+    let path = mounted_path(host, pvc)?;
+    let device = std::fs::metadata(&path)
+        .map_err(Error::file("stat", &path))?
         .dev();
     let device = format!(
         "{}:{}",
         rustix::fs::major(device),
         rustix::fs::minor(device)
     );
-    let folder = cgroup::of_container(&host.node(), "blkio", &id)
-        .ok_or_else(|| Error::Wrong(format!("{} has no blkio cgroup", pod.name_any())))?;
+    let directory = cgroup::of_container(&host.node(), "blkio", &id)
+        .ok_or_else(|| Error::Unexpected(format!("{} has no blkio cgroup", pod.name_any())))?;
     let (file, on, off) = if cgroup::is_unified() {
         (
             "io.max",
@@ -72,9 +76,9 @@ pub fn throttle(
             format!("{device} 0"),
         )
     };
-    let file = folder.join(file);
+    let file = directory.join(file);
     std::fs::write(&file, on).map_err(Error::file("write", &file))?;
-    Ok(Fault::new(move || {
+    Ok(FaultGuard::new(move || {
         // The container may be gone, and its cgroup with it.
         let _ = std::fs::write(&file, off);
     }))
@@ -84,75 +88,75 @@ pub fn throttle(
 const FILLER: &str = "filler";
 
 /// The smallest allocation to attempt: one block.
-const LEAST_PIECE_BYTES: u64 = 4096;
+const MIN_CHUNK_BYTES: u64 = 4096;
 
 /// Allocates all free space on a PVC's volume, while its node keeps writing.
-pub fn fill(cluster: &Cluster, pod: &Pod, claim: &PersistentVolumeClaim) -> Result<Fault> {
-    let folder = seen_from_here(host_of(cluster, pod)?, claim)?;
-    let room = rustix::fs::statvfs(&folder)
-        .map_err(|error| Error::file("stat", &folder)(error.into()))?;
-    let path = folder.join(FILLER);
-    let filler = std::fs::File::create(&path).map_err(Error::file("make", &path))?;
-    let (mut taken, mut piece) = (0, room.f_bavail * room.f_frsize);
-    while piece >= LEAST_PIECE_BYTES {
-        let whole = rustix::fs::FallocateFlags::empty();
-        match rustix::fs::fallocate(&filler, whole, taken, piece) {
-            Ok(()) => taken += piece,
-            Err(rustix::io::Errno::NOSPC) => piece /= 2,
+pub fn fill_disk(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<FaultGuard> {
+    let directory = mounted_path(host_of(cluster, pod)?, pvc)?;
+    let stats = rustix::fs::statvfs(&directory)
+        .map_err(|error| Error::file("stat", &directory)(error.into()))?;
+    let path = directory.join(FILLER);
+    let filler = std::fs::File::create(&path).map_err(Error::file("create", &path))?;
+    let (mut allocated, mut chunk) = (0, stats.f_bavail * stats.f_frsize);
+    while chunk >= MIN_CHUNK_BYTES {
+        let flags = rustix::fs::FallocateFlags::empty();
+        match rustix::fs::fallocate(&filler, flags, allocated, chunk) {
+            Ok(()) => allocated += chunk,
+            Err(rustix::io::Errno::NOSPC) => chunk /= 2,
             Err(error) => return Err(Error::file("fill", &path)(error.into())),
         }
     }
-    Ok(Fault::new(move || {
+    Ok(FaultGuard::new(move || {
         // The host may be powered off, or the volume may be gone.
         let _ = std::fs::remove_file(path);
     }))
 }
 
 /// A point-in-time copy of a volume.
-pub struct Copied {
+pub struct VolumeSnapshot {
     host: Host,
     image: PathBuf,
     copy: PathBuf,
 }
 
 /// Copies a PVC's volume, like a storage snapshot.
-pub async fn copy_volume(
+pub async fn snapshot_volume(
     cluster: &Cluster,
     pod: &Pod,
-    claim: &PersistentVolumeClaim,
-) -> Result<Copied> {
+    pvc: &PersistentVolumeClaim,
+) -> Result<VolumeSnapshot> {
     let host = host_of(cluster, pod)?;
-    let image = volume_path(host, claim)?.with_extension("img");
+    let image = volume_path(host, pvc)?.with_extension("img");
     let copy = image.with_extension("copy");
-    let frozen = freeze(cluster, pod, claim).await?;
-    let copied = run("cp", &copy_words(&image, &copy)).await;
+    let frozen = freeze(cluster, pod, pvc).await?;
+    let copied = run("cp", &cp_args(&image, &copy)).await;
     frozen.undo();
     copied?;
-    Ok(Copied { host, image, copy })
+    Ok(VolumeSnapshot { host, image, copy })
 }
 
-fn copy_words(from: &Path, to: &Path) -> [String; 3] {
+fn cp_args(from: &Path, to: &Path) -> [String; 3] {
     let text = |path: &Path| path.to_string_lossy().into_owned();
     ["--sparse=always".to_owned(), text(from), text(to)]
 }
 
-impl Copied {
+impl VolumeSnapshot {
     /// Rolls the volume back to the copy. Power-cycles the host.
-    pub async fn put_back(self) -> Result<()> {
+    pub async fn roll_back(self) -> Result<()> {
         self.host.power_off().await?;
         std::fs::rename(&self.copy, &self.image).map_err(Error::file("roll back", &self.image))?;
         self.host.power_on().await
     }
 
     /// Replaces another node's volume with the copy. Power-cycles that node's host.
-    pub async fn put_into(
+    pub async fn clone_onto(
         self,
         cluster: &Cluster,
         pod: &Pod,
-        claim: &PersistentVolumeClaim,
+        pvc: &PersistentVolumeClaim,
     ) -> Result<()> {
         let host = host_of(cluster, pod)?;
-        let image = volume_path(host, claim)?.with_extension("img");
+        let image = volume_path(host, pvc)?.with_extension("img");
         host.power_off().await?;
         std::fs::rename(&self.copy, &image).map_err(Error::file("replace", &image))?;
         host.power_on().await
@@ -160,13 +164,9 @@ impl Copied {
 }
 
 /// Reformats a PVC's volume. Power-cycles the host.
-pub async fn lose_volume(
-    cluster: &Cluster,
-    pod: &Pod,
-    claim: &PersistentVolumeClaim,
-) -> Result<()> {
+pub async fn wipe_volume(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let image = volume_path(host, claim)?.with_extension("img");
+    let image = volume_path(host, pvc)?.with_extension("img");
     host.power_off().await?;
     let shown = image.to_string_lossy();
     run("mkfs.ext4", &["-q", "-F", "-m", "0", &shown]).await?;
@@ -175,14 +175,14 @@ pub async fn lose_volume(
 
 /// Expands a PVC's volume like a storage driver that supports only offline expansion. Power-cycles
 /// the host.
-pub async fn grow_volume(
+pub async fn expand_volume(
     cluster: &Cluster,
     pod: &Pod,
-    claim: &PersistentVolumeClaim,
+    pvc: &PersistentVolumeClaim,
     size: &str,
 ) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let image = volume_path(host, claim)?.with_extension("img");
+    let image = volume_path(host, pvc)?.with_extension("img");
     host.power_off().await?;
     let shown = image.display();
     line(&format!(
@@ -191,9 +191,9 @@ pub async fn grow_volume(
     ))
     .await?;
     host.power_on().await?;
-    let grown = serde_json::json!({"status": {"capacity": {"storage": size}}}).to_string();
-    let (name, namespace) = (claim.name_any(), claim.namespace().unwrap_or_default());
-    let words = [
+    let capacity = serde_json::json!({"status": {"capacity": {"storage": size}}}).to_string();
+    let (name, namespace) = (pvc.name_any(), pvc.namespace().unwrap_or_default());
+    let args = [
         "patch",
         "pvc",
         &name,
@@ -201,50 +201,46 @@ pub async fn grow_volume(
         &namespace,
         "--subresource=status",
         "-p",
-        &grown,
+        &capacity,
     ];
-    cluster.api.kubectl(&words).await.map(drop)
+    cluster.api.kubectl(&args).await.map(drop)
 }
 
 /// Deletes all files on a PVC's volume while its node is running.
-pub async fn remove_files(
-    cluster: &Cluster,
-    pod: &Pod,
-    claim: &PersistentVolumeClaim,
-) -> Result<()> {
-    let folder = seen_from_here(host_of(cluster, pod)?, claim)?;
-    line(&format!("find {} -mindepth 1 -delete", folder.display()))
+pub async fn remove_files(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<()> {
+    let directory = mounted_path(host_of(cluster, pod)?, pvc)?;
+    line(&format!("find {} -mindepth 1 -delete", directory.display()))
         .await
         .map(drop)
 }
 
 /// Deletes a volume without Kubernetes' knowledge, as when a host is reinstalled under the same
 /// name. Power-cycles the host.
-pub async fn forget_volume(
+pub async fn delete_volume(
     cluster: &Cluster,
     pod: &Pod,
-    claim: &PersistentVolumeClaim,
+    pvc: &PersistentVolumeClaim,
 ) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let folder = volume_path(host, claim)?;
-    let image = folder.with_extension("img");
+    let directory = volume_path(host, pvc)?;
+    let image = directory.with_extension("img");
     host.power_off().await?;
     std::fs::remove_file(&image).map_err(Error::file("remove", &image))?;
-    std::fs::remove_dir(&folder).map_err(Error::file("remove", &folder))?;
+    std::fs::remove_dir(&directory).map_err(Error::file("remove", &directory))?;
     host.power_on().await
 }
 
 /// A file on a node's volume that can be corrupted.
 #[derive(Clone, Copy, Debug)]
-pub enum Part {
+pub enum VolumeFile {
     /// The oldest segment of the commit log.
     Log,
     /// The storage engine's file that points to its current set of data files.
     State,
 }
 
-impl Part {
-    fn has(self, file: &Path) -> bool {
+impl VolumeFile {
+    fn matches(self, file: &Path) -> bool {
         match self {
             Self::Log => file.extension().is_some_and(|end| end == "segment"),
             Self::State => file.ends_with("keyspaces/1/current"),
@@ -256,40 +252,36 @@ impl Part {
 pub async fn flip_bits(
     cluster: &Cluster,
     pod: &Pod,
-    claim: &PersistentVolumeClaim,
-    part: Part,
+    pvc: &PersistentVolumeClaim,
+    target: VolumeFile,
 ) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let image = volume_path(host, claim)?.with_extension("img");
-    let folder = image.with_extension("looked-at");
+    let image = volume_path(host, pvc)?.with_extension("img");
+    let directory = image.with_extension("looked-at");
     host.power_off().await?;
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let (image, shown) = (image.to_string_lossy(), folder.to_string_lossy());
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    let (image, shown) = (image.to_string_lossy(), directory.to_string_lossy());
     run("mount", &["-o", "loop", &image, &shown]).await?;
-    let flipped = flip_in(&folder, part);
+    let flipped = corrupt(&directory, target);
     run("umount", &[shown.as_ref()]).await?;
-    std::fs::remove_dir(&folder).map_err(Error::file("remove", &folder))?;
+    std::fs::remove_dir(&directory).map_err(Error::file("remove", &directory))?;
     flipped?;
     host.power_on().await
 }
 
 /// All files on a PVC's volume, sorted by path.
-pub fn files_on(
-    cluster: &Cluster,
-    pod: &Pod,
-    claim: &PersistentVolumeClaim,
-) -> Result<Vec<PathBuf>> {
-    files_below(&seen_from_here(host_of(cluster, pod)?, claim)?)
+pub fn files_on(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<Vec<PathBuf>> {
+    files_under(&mounted_path(host_of(cluster, pod)?, pvc)?)
 }
 
-fn files_below(volume: &Path) -> Result<Vec<PathBuf>> {
+fn files_under(volume: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let mut open = vec![volume.to_owned()];
-    while let Some(folder) = open.pop() {
-        let entries = std::fs::read_dir(&folder).map_err(Error::file("read", &folder))?;
+    let mut pending = vec![volume.to_owned()];
+    while let Some(directory) = pending.pop() {
+        let entries = std::fs::read_dir(&directory).map_err(Error::file("read", &directory))?;
         for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
             if path.is_dir() {
-                open.push(path);
+                pending.push(path);
             } else {
                 files.push(path);
             }
@@ -299,16 +291,17 @@ fn files_below(volume: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn flip_in(volume: &Path, part: Part) -> Result<()> {
-    let files = files_below(volume)?;
-    let file = files.iter().find(|file| part.has(file));
-    let file =
-        file.ok_or_else(|| Error::Wrong(format!("no {part:?} file under {}", volume.display())))?;
+fn corrupt(volume: &Path, target: VolumeFile) -> Result<()> {
+    let files = files_under(volume)?;
+    let file = files.iter().find(|file| target.matches(file));
+    let file = file.ok_or_else(|| {
+        Error::Unexpected(format!("no {target:?} file under {}", volume.display()))
+    })?;
     let mut bytes = std::fs::read(file).map_err(Error::file("read", file))?;
-    let from = match part {
+    let from = match target {
         // The middle of the used part: segments are preallocated with zeros.
-        Part::Log => bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2,
-        Part::State => 0,
+        VolumeFile::Log => bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2,
+        VolumeFile::State => 0,
     };
     for byte in bytes.iter_mut().skip(from).take(FLIPPED_BYTES) {
         *byte = !*byte;
@@ -320,51 +313,18 @@ fn flip_in(volume: &Path, part: Part) -> Result<()> {
 const FLIPPED_BYTES: usize = 16;
 
 /// The path of a PVC's volume from the test machine's mount namespace.
-fn seen_from_here(host: Host, claim: &PersistentVolumeClaim) -> Result<PathBuf> {
-    let inside = volume_path(host, claim)?;
+fn mounted_path(host: Host, pvc: &PersistentVolumeClaim) -> Result<PathBuf> {
+    let inside = volume_path(host, pvc)?;
     let inside = inside.strip_prefix("/").unwrap_or(&inside);
-    Ok(PathBuf::from(format!("/proc/{}/root", powered(host)?)).join(inside))
+    Ok(PathBuf::from(format!("/proc/{}/root", init_pid(host)?)).join(inside))
 }
 
-/// Thaws the volumes of all running hosts. Processes blocked on a frozen volume cannot be killed.
-pub async fn thaw_all(layout: Layout) -> Result<()> {
-    for name in HOSTS {
-        thaw(Host { layout, name }).await?;
-    }
-    Ok(())
-}
-
-/// Thaws all of the host's volumes.
-pub async fn thaw(host: Host) -> Result<()> {
-    let Some(init) = host.init() else {
-        return Ok(());
-    };
-    let folder = host.folder().join("volumes");
-    let Ok(entries) = std::fs::read_dir(&folder) else {
-        return Ok(());
-    };
-    for entry in entries.filter_map(std::result::Result::ok) {
-        let path = entry.path();
-        if path.is_dir() {
-            let init = init.to_string();
-            let path = path.to_string_lossy();
-            // Fails harmlessly if the volume is not frozen.
-            let _ = run(
-                "nsenter",
-                &["-t", &init, "-m", "fsfreeze", "--unfreeze", &path],
-            )
-            .await;
-        }
-    }
-    Ok(())
-}
-
-fn volume_path(host: Host, claim: &PersistentVolumeClaim) -> Result<PathBuf> {
-    let volume = claim
+fn volume_path(host: Host, pvc: &PersistentVolumeClaim) -> Result<PathBuf> {
+    let volume = pvc
         .spec
         .as_ref()
         .and_then(|spec| spec.volume_name.as_deref());
     let volume =
-        volume.ok_or_else(|| Error::Wrong(format!("{} has no volume", claim.name_any())))?;
-    Ok(host.folder().join("volumes").join(volume))
+        volume.ok_or_else(|| Error::Unexpected(format!("{} has no volume", pvc.name_any())))?;
+    Ok(host.directory().join("volumes").join(volume))
 }

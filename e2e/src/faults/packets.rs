@@ -1,17 +1,19 @@
-//! Network faults: partitions between hosts or pods, in one or both directions, and packet loss.
+//! Network faults: partitions of hosts or pods, in one or both directions, and packet loss.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Fault, host_of, pod_address, powered};
+use super::guard::FaultGuard;
+use super::locate::{host_of, init_pid};
+use crate::cluster::Cluster;
 use crate::cluster::host::Host;
 use crate::cluster::layout::HostName;
-use crate::cluster::{Cluster, network};
 use crate::command::{line, run};
+use crate::database::CLIENT_PORT;
 use crate::error::{Error, Result};
-use crate::product::CLIENT_PORT;
+use crate::kubernetes::pod_address;
 
 /// The name prefix of the nftables tables that faults create.
 const TABLE: &str = "fault";
@@ -19,16 +21,6 @@ const TABLE: &str = "fault";
 const HOOK_PRIORITY: &str = "-400";
 
 static NEXT_TABLE: AtomicU32 = AtomicU32::new(1);
-
-/// Pulls the cable of a host.
-pub async fn unplug(cluster: &Cluster, name: HostName) -> Result<Fault> {
-    network::set_link(cluster.layout, name, false).await?;
-    let switch = cluster.layout.switch();
-    let plug = format!("ip -n {switch} link set {} up", cluster.layout.port(name));
-    Ok(Fault::by_command(
-        plug.split(' ').map(String::from).collect(),
-    ))
-}
 
 /// A direction of traffic on a host's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +32,11 @@ pub enum Direction {
 }
 
 /// Drops all packets on a host's link in one direction.
-pub async fn one_way(cluster: &Cluster, name: HostName, direction: Direction) -> Result<Fault> {
+pub async fn partition_one_way(
+    cluster: &Cluster,
+    name: HostName,
+    direction: Direction,
+) -> Result<FaultGuard> {
     let (hook, rule) = match direction {
         Direction::Incoming => ("prerouting", "iifname eth0 drop"),
         Direction::Outgoing => ("postrouting", "oifname eth0 drop"),
@@ -48,20 +44,8 @@ pub async fn one_way(cluster: &Cluster, name: HostName, direction: Direction) ->
     drop_packets(cluster, name, hook, &[rule.to_owned()]).await
 }
 
-/// Cuts the way between two hosts, in both directions, at the first one. Others reach both.
-pub async fn part_hosts(cluster: &Cluster, name: HostName, from: HostName) -> Result<Fault> {
-    let layout = cluster.layout;
-    let addresses = format!(
-        "{{ {}, {} }}",
-        layout.host_address(from),
-        layout.pod_subnet(from)
-    );
-    let rules = ["saddr", "daddr"].map(|side| format!("ip {side} {addresses} drop"));
-    drop_packets(cluster, name, "prerouting", &rules).await
-}
-
 /// Drops packets from one pod to another, at the receiver's host. The reverse direction stays open.
-pub async fn part_pods(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<Fault> {
+pub async fn drop_pod_traffic(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<FaultGuard> {
     let host = host_of(cluster, to)?;
     let rule = format!(
         "ip saddr {} ip daddr {} drop",
@@ -72,32 +56,32 @@ pub async fn part_pods(cluster: &Cluster, from: &Pod, to: &Pod) -> Result<Fault>
 }
 
 /// Partitions two pods from each other in both directions. Both stay reachable for other pods.
-pub async fn part_pods_both(cluster: &Cluster, one: &Pod, other: &Pod) -> Result<[Fault; 2]> {
+pub async fn partition_pods(cluster: &Cluster, one: &Pod, other: &Pod) -> Result<[FaultGuard; 2]> {
     Ok([
-        part_pods(cluster, one, other).await?,
-        part_pods(cluster, other, one).await?,
+        drop_pod_traffic(cluster, one, other).await?,
+        drop_pod_traffic(cluster, other, one).await?,
     ])
 }
 
 /// Partitions one pod from each of `others`.
-pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec<Fault>> {
-    let mut cuts = Vec::new();
+pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec<FaultGuard>> {
+    let mut partitions = Vec::new();
     for other in others {
-        cuts.extend(part_pods_both(cluster, one, other).await?);
+        partitions.extend(partition_pods(cluster, one, other).await?);
     }
-    Ok(cuts)
+    Ok(partitions)
 }
 
 /// Drops packets from other hosts to a node's client port.
-pub async fn part_clients(cluster: &Cluster, node: &Pod) -> Result<Fault> {
+pub async fn partition_clients(cluster: &Cluster, node: &Pod) -> Result<FaultGuard> {
     let (host, address) = (host_of(cluster, node)?, pod_address(node)?);
     let rule = format!("iifname eth0 ip daddr {address} tcp dport {CLIENT_PORT} drop");
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 
-/// Drops one in `each` of the packets that a host receives on its link.
-pub async fn lose_packets(cluster: &Cluster, name: HostName, each: u32) -> Result<Fault> {
-    let rule = format!("iifname eth0 numgen random mod {each} 0 drop");
+/// Drops one in `one_in` of the packets that a host receives on its link.
+pub async fn lose_packets(cluster: &Cluster, name: HostName, one_in: u32) -> Result<FaultGuard> {
+    let rule = format!("iifname eth0 numgen random mod {one_in} 0 drop");
     drop_packets(cluster, name, "prerouting", &[rule]).await
 }
 
@@ -106,7 +90,7 @@ async fn drop_packets(
     name: HostName,
     hook: &str,
     rules: &[String],
-) -> Result<Fault> {
+) -> Result<FaultGuard> {
     let namespace = cluster.layout.node_name(name);
     let table = format!("{TABLE}{}", NEXT_TABLE.fetch_add(1, Ordering::Relaxed));
     let chain = format!("type filter hook {hook} priority {HOOK_PRIORITY}");
@@ -114,20 +98,20 @@ async fn drop_packets(
     let text = format!("table inet {table} {{\nchain drops {{\n{chain};\n{rules}\n}}\n}}\n");
     run("ip", &["netns", "exec", &namespace, "nft", &text]).await?;
     let undo = format!("ip netns exec {namespace} nft delete table inet {table}");
-    Ok(Fault::by_command(
+    Ok(FaultGuard::by_command(
         undo.split(' ').map(String::from).collect(),
     ))
 }
 
 /// Makes a host assign `address` to its next pod. The address must be free by then.
 pub fn next_address(host: Host, address: &str) -> Result<()> {
-    let wrong = || Error::Wrong(format!("{address} is not a pod IP"));
-    let wanted: Ipv4Addr = address.parse().map_err(|_| wrong())?;
-    let before = Ipv4Addr::from(u32::from(wanted).checked_sub(1).ok_or_else(wrong)?);
+    let invalid = || Error::Unexpected(format!("{address} is not a pod IP"));
+    let wanted: Ipv4Addr = address.parse().map_err(|_| invalid())?;
+    let before = Ipv4Addr::from(u32::from(wanted).checked_sub(1).ok_or_else(invalid)?);
     // The host-local IPAM plugin records the last assigned address here.
     let file = format!(
         "/proc/{}/root/run/cni-ipam/pods/last_reserved_ip.0",
-        powered(host)?
+        init_pid(host)?
     );
     std::fs::write(&file, before.to_string()).map_err(Error::file("write", file))
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use serde_json::json;
 
-use super::Fault;
+use super::guard::FaultGuard;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 
@@ -16,8 +16,8 @@ pub async fn delay_api_writes(
     cluster: &Cluster,
     namespaces: &[&str],
     seconds: u8,
-) -> Result<Fault> {
-    let no_port = |error| Error::Wrong(format!("no port for a webhook: {error}"));
+) -> Result<FaultGuard> {
+    let no_port = |error| Error::Unexpected(format!("no port for a webhook: {error}"));
     // Connections to this listener are never accepted.
     let listener = TcpListener::bind("127.0.0.1:0").map_err(no_port)?;
     let address = listener.local_addr().map_err(no_port)?;
@@ -42,12 +42,12 @@ pub async fn delay_api_writes(
         }],
     });
     cluster.api.apply_text(&webhook.to_string()).await?;
-    let removal = Fault::by_command(vec![
+    let removal = FaultGuard::by_command(vec![
         cluster.programs.text("kubectl"),
         format!("--kubeconfig={}", cluster.layout.kubeconfig().display()),
         "--request-timeout=30s".to_owned(),
         "delete".to_owned(),
         format!("validatingwebhookconfiguration/{NAME}"),
     ]);
-    Ok(Fault::new(move || drop((removal, listener))))
+    Ok(FaultGuard::new(move || drop((removal, listener))))
 }

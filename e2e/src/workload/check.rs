@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::client::Target;
 use super::history::History;
 use super::writer;
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::Result;
 use crate::limits::{CHECK_TIMEOUT, READ_PAGE_KEYS};
 
@@ -71,7 +71,7 @@ impl Verdict {
 
 /// Reads every key under a prefix with paginated linearizable reads at a single revision.
 pub async fn read_back(target: &Target, prefix: &str) -> Result<BTreeMap<String, Stored>> {
-    until("all keys to be read back", CHECK_TIMEOUT, async || {
+    poll_until("all keys to be read back", CHECK_TIMEOUT, async || {
         let mut client = target
             .quick_client()
             .await
@@ -161,10 +161,10 @@ pub fn compare(history: &History, stored: &BTreeMap<String, Stored>) -> Verdict 
 }
 
 fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: &mut Verdict) {
-    let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut deliveries: BTreeMap<&str, usize> = BTreeMap::new();
     let mut last = 0;
     for seen in &history.seen {
-        *shown.entry(&seen.key).or_default() += 1;
+        *deliveries.entry(&seen.key).or_default() += 1;
         if seen.revision < last {
             verdict.watch_events_late += 1;
             verdict.example(format!(
@@ -184,14 +184,14 @@ fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: 
             ));
         }
     }
-    for (key, times) in &shown {
+    for (key, times) in &deliveries {
         if *times > 1 {
             verdict.watch_events_doubled += times - 1;
             verdict.example(format!("{key} was delivered {times} times"));
         }
     }
     for (key, found) in stored {
-        if !shown.contains_key(key.as_str()) {
+        if !deliveries.contains_key(key.as_str()) {
             verdict.watch_events_missed += 1;
             verdict.example(format!("{key} at {} was never delivered", found.revision));
         }
@@ -199,5 +199,4 @@ fn compare_watch(history: &History, stored: &BTreeMap<String, Stored>, verdict: 
 }
 
 #[cfg(test)]
-#[path = "check_tests.rs"]
 mod tests;

@@ -3,10 +3,10 @@
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
 use serde::{Deserialize, Serialize};
 
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::{Error, Result};
 use crate::limits::{
-    CONNECT_TIMEOUT, FAILOVER_TIMEOUT, PATIENT_PUT_TIMEOUT, PUT_TIMEOUT, WATCH_KEEP_ALIVE,
+    CONNECT_TIMEOUT, FAILOVER_TIMEOUT, LONG_PUT_TIMEOUT, PUT_TIMEOUT, WATCH_KEEP_ALIVE,
     WATCH_KEEP_ALIVE_TIMEOUT,
 };
 
@@ -48,8 +48,8 @@ impl Target {
     }
 
     /// Creates a client with a connect timeout of several seconds and no request timeout.
-    pub async fn patient_client(&self) -> Result<Client> {
-        self.client_with(ConnectOptions::new().with_connect_timeout(PATIENT_PUT_TIMEOUT))
+    pub async fn long_timeout_client(&self) -> Result<Client> {
+        self.client_with(ConnectOptions::new().with_connect_timeout(LONG_PUT_TIMEOUT))
             .await
     }
 
@@ -85,7 +85,7 @@ impl Target {
 
 /// Reads the store's current revision, retrying until the cluster responds.
 pub async fn revision(target: &Target) -> Result<i64> {
-    until("a linearizable read", FAILOVER_TIMEOUT, async || {
+    poll_until("a linearizable read", FAILOVER_TIMEOUT, async || {
         let mut client = target
             .quick_client()
             .await

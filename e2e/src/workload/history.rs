@@ -18,12 +18,13 @@ pub struct Put {
     /// The revision, if it was acknowledged.
     pub revision: Option<i64>,
     /// The error, if the put was not acknowledged. It may still have taken effect.
-    pub doubt: Option<String>,
+    #[serde(rename = "doubt")]
+    pub error_message: Option<String>,
 }
 
 /// An event delivered by the watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct WatchEvent {
     /// The key that was put.
     pub key: String,
     /// The revision of the event.
@@ -38,7 +39,7 @@ pub struct History {
     /// All puts.
     pub puts: Vec<Put>,
     /// All watch events.
-    pub seen: Vec<Seen>,
+    pub seen: Vec<WatchEvent>,
     /// How many times the watch was reopened.
     pub watch_reopened: u64,
 }
@@ -101,19 +102,14 @@ pub(super) struct Shared(Mutex<History>);
 
 impl Shared {
     fn change<T>(&self, change: impl FnOnce(&mut History) -> T) -> T {
-        change(
-            &mut self
-                .0
-                .lock()
-                .expect("the history lock is not poisoned"),
-        )
+        change(&mut self.0.lock().expect("the history lock is not poisoned"))
     }
 
     pub(super) fn put(&self, put: Put) {
         self.change(|history| history.puts.push(put));
     }
 
-    pub(super) fn seen(&self, seen: impl IntoIterator<Item = Seen>) {
+    pub(super) fn seen(&self, seen: impl IntoIterator<Item = WatchEvent>) {
         self.change(|history| history.seen.extend(seen));
     }
 

@@ -3,59 +3,28 @@
 
 mod check;
 mod client;
-mod helper;
 mod history;
+mod plan;
 pub mod reader;
+mod remote;
 mod watch;
 mod writer;
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::check::{Stored, Verdict, compare, read_back, read_back_locally};
 pub use self::client::{Target, Tls};
-pub use self::helper::{Helper, Place, Said};
-pub use self::history::{Gap, History, Put, Seen, now_us};
+pub use self::history::{Gap, History, Put, WatchEvent, now_us};
+pub use self::plan::Plan;
+pub use self::remote::{Message, RemoteWorkload};
 
-use crate::command::until;
+use crate::command::poll_until;
 use crate::error::{Error, Result};
 use crate::limits::{CHECK_TIMEOUT, FAILOVER_TIMEOUT, WATCH_SETTLE};
-
-/// The parameters of a workload.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Plan {
-    /// The cluster to write to.
-    pub target: Target,
-    /// The number of writers, each with its own connection.
-    pub writers: usize,
-    /// Each writer's delay between puts, in milliseconds; 0 for none.
-    pub pause_ms: u64,
-    /// Whether writers use long connect and request timeouts. On a slow network no put completes
-    /// within the default.
-    pub patient: bool,
-    /// The length of each value in bytes.
-    pub value_bytes: usize,
-    /// The prefix of every key. No other client may write under it.
-    pub prefix: String,
-}
-
-impl Plan {
-    /// The default parameters, used by the demo and most tests.
-    pub fn new(target: Target, prefix: &str) -> Self {
-        Self {
-            target,
-            writers: 4,
-            pause_ms: 2,
-            patient: false,
-            value_bytes: 64,
-            prefix: format!("{prefix}/"),
-        }
-    }
-}
 
 /// The progress of a running load.
 pub trait Load {
@@ -70,18 +39,18 @@ pub trait Load {
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
 
     /// Prints the longest write gap that ends after `since_us`, and returns it in milliseconds.
-    fn tell_gap(&self, title: &str, since_us: i64) -> Result<f64> {
+    fn report_gap(&self, title: &str, since_us: i64) -> Result<f64> {
         let gap = self.longest_gap(since_us);
-        let gap = gap.ok_or_else(|| Error::Wrong("nothing was written".to_owned()))?;
+        let gap = gap.ok_or_else(|| Error::Unexpected("nothing was written".to_owned()))?;
         eprintln!("       {title}: writes paused for {:.0} ms", gap.millis());
         Ok(gap.millis())
     }
 
     /// Waits for `count` more acknowledged writes.
-    fn more(&self, count: usize) -> impl Future<Output = Result<()>> {
+    fn wait_for_acks(&self, count: usize) -> impl Future<Output = Result<()>> {
         let wanted = self.acknowledged() + count;
         async move {
-            until(
+            poll_until(
                 &format!("{count} more acknowledged writes"),
                 FAILOVER_TIMEOUT,
                 async || match self.acknowledged() {
@@ -170,14 +139,12 @@ impl Workload {
         })??;
         let last = stored.values().map(|one| one.revision).max().unwrap_or(0);
         // Events that are still missing after the timeout count as missed.
-        let _ = until(
-            "the watch to catch up",
-            WATCH_SETTLE,
-            async || match self.history.last_seen() {
+        let _ = poll_until("the watch to catch up", WATCH_SETTLE, async || {
+            match self.history.last_seen() {
                 seen if seen >= last => Ok(()),
                 seen => Err(format!("at revision {seen} of {last}")),
-            },
-        )
+            }
+        })
         .await;
         self.stop_watch.send_replace(true);
         while self.watch.join_next().await.is_some() {}

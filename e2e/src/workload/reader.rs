@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{GetOptions, ResponseHeader};
 
-use super::Target;
+use super::client::Target;
 use crate::error::{Result, ensure};
 use crate::limits::POLL_INTERVAL;
 
@@ -20,11 +20,11 @@ pub async fn revision(target: &Target) -> Result<i64> {
     Ok(answer.header().map_or(0, ResponseHeader::revision))
 }
 
-/// Reads repeatedly while `act` runs. Fails if no read succeeds for longer than `gap_max`.
-pub async fn beside(
+/// Reads repeatedly while `action` runs. Fails if no read succeeds for longer than `gap_max`.
+pub async fn read_during(
     target: &Target,
     gap_max: Duration,
-    act: impl Future<Output = Result<()>>,
+    action: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let (mut answered, mut longest) = (Instant::now(), Duration::ZERO);
     let read = async {
@@ -37,7 +37,7 @@ pub async fn beside(
         }
     };
     tokio::select! {
-        played = Box::pin(act) => played?,
+        result = Box::pin(action) => result?,
         () = Box::pin(read) => {}
     }
     let longest = longest.max(answered.elapsed());

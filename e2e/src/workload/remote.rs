@@ -8,25 +8,18 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-use super::{History, Plan, Verdict};
+use super::check::Verdict;
+use super::history::History;
+use super::plan::Plan;
 use crate::error::{Error, Result};
 use crate::limits::{CHECK_TIMEOUT, FAILOVER_TIMEOUT};
 
 const BINARY: &str = "standby-workload";
 
-/// Where load comes from.
-#[derive(Clone, Debug)]
-pub enum Place {
-    /// The network namespace of that name.
-    Namespace(String),
-    /// The machine itself.
-    Machine,
-}
-
 /// A message from the load generator process, as one line of JSON.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Said {
+pub enum Message {
     /// The number of writes acknowledged so far.
     Acknowledged(usize),
     /// The final result.
@@ -39,28 +32,22 @@ pub enum Said {
 }
 
 /// A workload in a child process. Closing its standard input stops it.
-pub struct Helper {
+pub struct RemoteWorkload {
     child: Child,
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
 }
 
-impl Helper {
+impl RemoteWorkload {
     /// Starts the process in the given network namespace.
     ///
     /// # Panics
     /// Never: its standard input and output are piped.
-    pub async fn start(plan: &Plan, place: &Place) -> Result<Self> {
+    pub async fn start(plan: &Plan, namespace: &str) -> Result<Self> {
         let binary = binary()?;
-        let mut command = match place {
-            Place::Machine => Command::new(&binary),
-            Place::Namespace(name) => {
-                let mut command = Command::new("nsenter");
-                command.arg(format!("--net=/run/netns/{name}")).arg(&binary);
-                command
-            }
-        };
-        let mut child = command
+        let mut child = Command::new("nsenter")
+            .arg(format!("--net=/run/netns/{namespace}"))
+            .arg(&binary)
             .arg("--interactive")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -89,7 +76,7 @@ impl Helper {
     pub async fn acknowledged(&mut self, count: usize) -> Result<()> {
         let wait = async {
             loop {
-                if let Said::Acknowledged(so_far) = read(&mut self.output).await?
+                if let Message::Acknowledged(so_far) = read(&mut self.output).await?
                     && so_far >= count
                 {
                     return Ok(());
@@ -115,7 +102,7 @@ impl Helper {
         drop(input);
         let wait = async {
             loop {
-                if let Said::Finished { history, verdict } = read(&mut output).await? {
+                if let Message::Finished { history, verdict } = read(&mut output).await? {
                     return Ok((history, verdict));
                 }
             }
@@ -133,12 +120,12 @@ impl Helper {
     }
 }
 
-async fn read(output: &mut Lines<BufReader<ChildStdout>>) -> Result<Said> {
+async fn read(output: &mut Lines<BufReader<ChildStdout>>) -> Result<Message> {
     let line = output
         .next_line()
         .await
         .map_err(Error::file("read from", BINARY))?;
-    let line = line.ok_or_else(|| Error::Wrong("the load generator exited".to_owned()))?;
+    let line = line.ok_or_else(|| Error::Unexpected("the load generator exited".to_owned()))?;
     serde_json::from_str(&line).map_err(Error::from)
 }
 
@@ -148,7 +135,9 @@ fn binary() -> Result<PathBuf> {
     own.ancestors()
         .skip(1)
         .take(2)
-        .map(|folder| folder.join(BINARY))
+        .map(|directory| directory.join(BINARY))
         .find(|path| path.exists())
-        .ok_or_else(|| Error::Wrong(format!("{BINARY} is not built next to {}", own.display())))
+        .ok_or_else(|| {
+            Error::Unexpected(format!("{BINARY} is not built next to {}", own.display()))
+        })
 }

@@ -6,8 +6,8 @@ use etcd_client::{EventType, WatchOptions, WatchResponse};
 use tokio::sync::watch as signal;
 use tokio::time::sleep;
 
-use super::Plan;
-use super::history::{Seen, Shared, now_us};
+use super::history::{Shared, WatchEvent, now_us};
+use super::plan::Plan;
 use crate::error::{Error, Result};
 use crate::limits::RECONNECT_PAUSE;
 
@@ -39,7 +39,7 @@ async fn follow(plan: &Plan, next: &mut i64, history: &Shared) -> Result<()> {
     let mut stream = client.watch(plan.prefix.as_str(), Some(from)).await?;
     while let Some(answer) = stream.message().await? {
         if answer.canceled() {
-            return Err(Error::Wrong(format!(
+            return Err(Error::Unexpected(format!(
                 "watch canceled: {}",
                 answer.cancel_reason()
             )));
@@ -53,16 +53,18 @@ async fn follow(plan: &Plan, next: &mut i64, history: &Shared) -> Result<()> {
     Ok(())
 }
 
-fn events(answer: &WatchResponse) -> Result<Vec<Seen>> {
+fn events(answer: &WatchResponse) -> Result<Vec<WatchEvent>> {
     let at_us = now_us();
     answer
         .events()
         .iter()
         .map(|event| {
             let pair = event.kv().filter(|_| event.event_type() == EventType::Put);
-            let pair = pair.ok_or_else(|| Error::Wrong("the watch delivered an event that is not a put".to_owned()))?;
+            let pair = pair.ok_or_else(|| {
+                Error::Unexpected("the watch delivered an event that is not a put".to_owned())
+            })?;
             let key = String::from_utf8_lossy(pair.key()).into_owned();
-            Ok(Seen {
+            Ok(WatchEvent {
                 key,
                 revision: pair.mod_revision(),
                 at_us,

@@ -7,9 +7,9 @@ use etcd_client::Client;
 use tokio::sync::watch as signal;
 use tokio::time::{sleep, timeout};
 
-use super::Plan;
 use super::history::{Put, Shared, now_us};
-use crate::limits::{PATIENT_PUT_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE};
+use super::plan::Plan;
+use crate::limits::{LONG_PUT_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE};
 
 /// Writes until stopped.
 pub(super) async fn run(
@@ -20,8 +20,8 @@ pub(super) async fn run(
 ) {
     let mut client: Option<Client> = None;
     let mut sequence = 0_u64;
-    let limit = if plan.patient {
-        PATIENT_PUT_TIMEOUT
+    let limit = if plan.long_timeouts {
+        LONG_PUT_TIMEOUT
     } else {
         PUT_TIMEOUT
     };
@@ -34,16 +34,16 @@ pub(super) async fn run(
             Err(_) => Err("timed out".to_owned()),
         };
         let failed = outcome.is_err();
-        let (revision, doubt) = match outcome {
+        let (revision, error_message) = match outcome {
             Ok(revision) => (Some(revision), None),
-            Err(doubt) => (None, Some(doubt)),
+            Err(error_message) => (None, Some(error_message)),
         };
         history.put(Put {
             key,
             begun_us,
             ended_us: now_us(),
             revision,
-            doubt,
+            error_message,
         });
         if failed {
             client = None;
@@ -60,8 +60,8 @@ async fn attempt(
     key: &str,
 ) -> std::result::Result<i64, String> {
     if kept.is_none() {
-        let made = if plan.patient {
-            plan.target.patient_client().await
+        let made = if plan.long_timeouts {
+            plan.target.long_timeout_client().await
         } else {
             plan.target.quick_client().await
         };

@@ -2,26 +2,18 @@
 //! given and the expected value. `INSTA_UPDATE=always` updates the snapshot.
 
 use serde_json::{Value, json};
-use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::parts::repository;
+use standby_e2e::error::{Error, Result};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
+pub async fn run(env: &TestEnv) -> Result<()> {
     let mut texts = Vec::new();
     for (title, name, spec) in mistakes() {
-        let text = refusal(stage, name, &spec).await?;
+        let text = rejection(env, name, &spec).await?;
         texts.push(format!("# {title}\n{text}\n"));
     }
-    let found = texts.join("\n");
-    let golden = repository().join("e2e/tests/golden/bad_resources.txt");
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        return std::fs::write(&golden, found).map_err(Error::file("write", golden));
-    }
-    let wanted = std::fs::read_to_string(&golden).map_err(Error::file("read", golden))?;
-    ensure(found == wanted, || {
-        format!("the texts changed; they are now:\n{found}")
-    })
+    insta::assert_snapshot!("rejections", texts.join("\n"));
+    Ok(())
 }
 
 fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
@@ -79,15 +71,18 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-async fn refusal(stage: &Stage, name: &str, spec: &Value) -> Result<String> {
+/// Applies the spec and returns the API server's error message.
+async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
     let document = json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",
-        "metadata": {"name": name, "namespace": stage.namespace},
+        "metadata": {"name": name, "namespace": env.namespace},
         "spec": spec,
     });
-    match stage.cluster.api.apply_text(&document.to_string()).await {
-        Ok(_) => Err(Error::Wrong(format!("the API server accepted {document}"))),
+    match env.cluster.api.apply_text(&document.to_string()).await {
+        Ok(_) => Err(Error::Unexpected(format!(
+            "the API server accepted {document}"
+        ))),
         Err(Error::Failed { stderr, .. }) => Ok(stderr.trim().to_owned()),
         Err(other) => Err(other),
     }

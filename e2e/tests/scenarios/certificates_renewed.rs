@@ -2,20 +2,22 @@
 //! with the new certificates.
 
 use k8s_openapi::api::core::v1::Secret;
-use standby_e2e::command::{self, until};
+use standby_e2e::command::{self, poll_until};
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::kubernetes::pod_address;
 use standby_e2e::limits::POD_REPLACED_TIMEOUT;
-use standby_e2e::product::{NODE_CONTAINER, scale_operator};
-use standby_e2e::scene::Scene;
+use standby_e2e::operator::scale_operator;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let (api, namespace) = (&cluster.api, stage.namespace.as_str());
-    let nodes: Vec<_> = scene
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let (api, namespace) = (&cluster.api, env.namespace.as_str());
+    let nodes: Vec<_> = fixture
         .before
         .nodes
         .iter()
@@ -29,37 +31,42 @@ pub async fn run(stage: &Stage) -> Result<()> {
     scale_operator(cluster, 0).await?;
     scale_operator(cluster, 2).await?;
     for node in &nodes {
-        let look = async || {
-            shows_its_secret(&scene, node)
+        let check = async || {
+            serves_current_certificate(&fixture, node)
                 .await
                 .map_err(|error| error.to_string())
         };
-        until("the node to serve its new certificate", POD_REPLACED_TIMEOUT, look).await?;
+        poll_until(
+            "the node to serve its new certificate",
+            POD_REPLACED_TIMEOUT,
+            check,
+        )
+        .await?;
     }
-    scene.writes_go("certificates renewed").await?;
-    scene.same_primary().await?;
-    scene.strike();
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("primary killed").await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("certificates renewed").await?;
+    fixture.expect_same_primary().await?;
+    fixture.mark_fault();
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_writes("primary killed").await?;
+    fixture.finish().await.map(drop)
 }
 
 /// Checks that the node serves the certificate that is currently in its Secret.
-async fn shows_its_secret(scene: &Scene<'_>, node: &str) -> Result<()> {
-    let product = &scene.product;
-    let secrets = product.cluster.api.objects::<Secret>(&product.namespace);
+async fn serves_current_certificate(fixture: &Fixture<'_>, node: &str) -> Result<()> {
+    let db = &fixture.db;
+    let secrets = db.cluster.api.objects::<Secret>(&db.namespace);
     let data = secrets
         .get(&format!("{node}-tls"))
         .await?
         .data
         .unwrap_or_default();
     let wanted = String::from_utf8_lossy(&data["tls.crt"].0);
-    let pod = product.pod(node).await?;
-    let address = faults::pod_address(&pod)?;
+    let pod = db.pod(node).await?;
+    let address = pod_address(&pod)?;
     // The handshake fails for lack of a client certificate, but only after the node has sent its
     // own.
-    let ask = format!("openssl s_client -showcerts -connect {address}:2379 </dev/null || true");
-    let shown = command::run("bash", &["-c", &ask]).await?;
+    let connect = format!("openssl s_client -showcerts -connect {address}:2379 </dev/null || true");
+    let shown = command::run("bash", &["-c", &connect]).await?;
     ensure(shown.contains(wanted.trim()), || {
         format!("{node} serves a different certificate")
     })

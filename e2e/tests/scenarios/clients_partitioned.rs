@@ -3,18 +3,20 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::{SILENCE_US, Scene};
+use standby_e2e::fixture::{Fixture, STALL_US};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    scene.strike();
-    let cut = faults::part_clients(cluster, &scene.primary).await?;
-    scene.writes_wait(SILENCE_US).await?;
-    cut.undo();
-    scene.writes_go("clients partitioned for five seconds").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    fixture.mark_fault();
+    let partition = faults::partition_clients(cluster, &fixture.primary).await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    partition.undo();
+    fixture
+        .wait_for_writes("clients partitioned for five seconds")
+        .await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

@@ -3,46 +3,51 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::product::{NODE_CONTAINER, OPERATOR_CONTAINER, leading_operator};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::{OPERATOR_CONTAINER, operator_leader};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const HOURS: i32 = 3_600;
-const FOR_US: i64 = 8_000_000;
+const DURATION_US: i64 = 8_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let leader = leading_operator(cluster).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let leader = operator_leader(cluster).await?;
     let jumps = [
-        faults::jump_clock(cluster, &scene.primary, NODE_CONTAINER, 5 * HOURS)?,
-        faults::jump_clock(cluster, &scene.standby, NODE_CONTAINER, -7 * HOURS)?,
+        faults::jump_clock(cluster, &fixture.primary, NODE_CONTAINER, 5 * HOURS)?,
+        faults::jump_clock(cluster, &fixture.standby, NODE_CONTAINER, -7 * HOURS)?,
         faults::jump_clock(cluster, &leader, OPERATOR_CONTAINER, 3 * HOURS)?,
     ];
-    scene.strike();
+    fixture.mark_fault();
     let title = "clock jumps";
-    scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
-    scene.same_primary().await?;
+    fixture
+        .expect_steady_writes(title, DURATION_US, GAP_MAX_MS)
+        .await?;
+    fixture.expect_same_primary().await?;
 
-    scene.strike();
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("failover with skewed clocks").await?;
-    logs_in_the_past(&scene).await?;
+    fixture.mark_fault();
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture
+        .wait_for_writes("failover with skewed clocks")
+        .await?;
+    expect_skewed_log_timestamps(&fixture).await?;
     drop(jumps);
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }
 
 /// Checks that the fault took effect: the newly promoted standby logs timestamps from hours ago.
-async fn logs_in_the_past(scene: &Scene<'_>) -> Result<()> {
-    let (product, pod) = (&scene.product, scene.standby.name_any());
-    let last = ["logs", &pod, "--tail=1", "-n", &product.namespace];
-    let line = product.cluster.api.kubectl(&last).await?;
-    let said: Option<serde_json::Value> = serde_json::from_str(&line).ok();
-    let at = said.and_then(|said| said["timestamp"].as_str()?.parse::<Timestamp>().ok());
+async fn expect_skewed_log_timestamps(fixture: &Fixture<'_>) -> Result<()> {
+    let (db, pod) = (&fixture.db, fixture.standby.name_any());
+    let last = ["logs", &pod, "--tail=1", "-n", &db.namespace];
+    let line = db.cluster.api.kubectl(&last).await?;
+    let entry: Option<serde_json::Value> = serde_json::from_str(&line).ok();
+    let at = entry.and_then(|entry| entry["timestamp"].as_str()?.parse::<Timestamp>().ok());
     let behind = at.map(|at| Timestamp::now().duration_since(at).as_hours());
     ensure(behind == Some(7), || {
         format!("{pod} is not seven hours behind: {line}")

@@ -8,63 +8,73 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use standby_api::StandbyView;
-use standby_e2e::command::until;
-use standby_e2e::error::{Result, ensure};
+use standby_e2e::command::poll_until;
+use standby_e2e::database::{Database, manifest};
+use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::limits::NAMESPACE_GONE_TIMEOUT;
-use standby_e2e::product::{Product, sample};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    Product::create(&stage.cluster, &stage.namespace, "goes").await?;
-    remove(stage, "goes").await?;
-    let claims = names::<PersistentVolumeClaim>(stage).await.map_err(wrong)?;
-    ensure(claims.is_empty(), || format!("PVCs left: {claims:?}"))?;
-    until("the volumes to be deleted", NAMESPACE_GONE_TIMEOUT, async || {
-        let left = stage.cluster.api.volumes_of(&stage.namespace).await;
-        let left = left.map_err(|error| error.to_string())?;
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{} volumes", left.len()))
-        }
-    })
+pub async fn run(env: &TestEnv) -> Result<()> {
+    Database::create(&env.cluster, &env.namespace, "goes").await?;
+    remove(env, "goes").await?;
+    let pvcs = names::<PersistentVolumeClaim>(env)
+        .await
+        .map_err(Error::Unexpected)?;
+    ensure(pvcs.is_empty(), || format!("PVCs left: {pvcs:?}"))?;
+    poll_until(
+        "the volumes to be deleted",
+        NAMESPACE_GONE_TIMEOUT,
+        async || {
+            let left = env.cluster.api.volumes_of(&env.namespace).await;
+            let left = left.map_err(|error| error.to_string())?;
+            if left.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{} volumes", left.len()))
+            }
+        },
+    )
     .await?;
 
-    let text = sample("stays") + "    deletionPolicy: Retain\n";
-    Product::apply(&stage.cluster, &stage.namespace, &text).await?;
-    let before = names::<PersistentVolumeClaim>(stage).await.map_err(wrong)?;
-    remove(stage, "stays").await?;
-    let after = names::<PersistentVolumeClaim>(stage).await.map_err(wrong)?;
+    let text = manifest("stays") + "    deletionPolicy: Retain\n";
+    Database::apply(&env.cluster, &env.namespace, &text).await?;
+    let before = names::<PersistentVolumeClaim>(env)
+        .await
+        .map_err(Error::Unexpected)?;
+    remove(env, "stays").await?;
+    let after = names::<PersistentVolumeClaim>(env)
+        .await
+        .map_err(Error::Unexpected)?;
     ensure(after == before && after.len() == 3, || {
         format!("PVCs before: {before:?}, after: {after:?}")
     })
 }
 
 /// Deletes a `StandbyCluster` and waits until its objects, except retained PVCs, are gone.
-async fn remove(stage: &Stage, name: &str) -> Result<()> {
-    let api = &stage.cluster.api;
+async fn remove(env: &TestEnv, name: &str) -> Result<()> {
+    let api = &env.cluster.api;
     let limit = format!("--timeout={}s", NAMESPACE_GONE_TIMEOUT.as_secs());
     api.kubectl(&[
         "delete",
         "standbycluster",
         name,
         "-n",
-        &stage.namespace,
+        &env.namespace,
         &limit,
     ])
     .await?;
-    until(
+    poll_until(
         &format!("the objects of {name} to be deleted"),
         NAMESPACE_GONE_TIMEOUT,
         async || {
-            let mut left = names::<Pod>(stage).await?;
-            left.extend(names::<Service>(stage).await?);
-            left.extend(names::<Secret>(stage).await?);
-            left.extend(names::<StandbyView>(stage).await?);
-            left.extend(names::<PodDisruptionBudget>(stage).await?);
+            let mut left = names::<Pod>(env).await?;
+            left.extend(names::<Service>(env).await?);
+            left.extend(names::<Secret>(env).await?);
+            left.extend(names::<StandbyView>(env).await?);
+            left.extend(names::<PodDisruptionBudget>(env).await?);
             if name == "goes" {
-                left.extend(names::<PersistentVolumeClaim>(stage).await?);
+                left.extend(names::<PersistentVolumeClaim>(env).await?);
             }
             if left.is_empty() {
                 Ok(())
@@ -76,19 +86,15 @@ async fn remove(stage: &Stage, name: &str) -> Result<()> {
     .await
 }
 
-async fn names<K>(stage: &Stage) -> std::result::Result<Vec<String>, String>
+async fn names<K>(env: &TestEnv) -> std::result::Result<Vec<String>, String>
 where
     K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + std::fmt::Debug,
     K::DynamicType: Default,
 {
-    let api = stage.cluster.api.objects::<K>(&stage.namespace);
+    let api = env.cluster.api.objects::<K>(&env.namespace);
     let list = api
         .list(&ListParams::default())
         .await
         .map_err(|error| error.to_string())?;
     Ok(list.items.iter().map(ResourceExt::name_any).collect())
-}
-
-fn wrong(text: String) -> standby_e2e::error::Error {
-    standby_e2e::error::Error::Wrong(text)
 }

@@ -3,19 +3,19 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let claim = scene.product.claim(&scene.primary).await?;
-    scene.strike();
-    faults::fail_disk(cluster, &scene.primary, &claim).await?;
-    scene.failed_over().await?;
-    scene.writes_go("primary's disk failed").await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let pvc = fixture.db.pvc(&fixture.primary).await?;
+    fixture.mark_fault();
+    faults::fail_disk(cluster, &fixture.primary, &pvc).await?;
+    fixture.wait_for_failover().await?;
+    fixture.wait_for_writes("primary's disk failed").await?;
     // The volume is remounted when the host restarts.
-    host_of(cluster, &scene.primary)?.power_off().await?;
-    scene.close().await.map(drop)
+    host_of(cluster, &fixture.primary)?.power_off().await?;
+    fixture.finish().await.map(drop)
 }

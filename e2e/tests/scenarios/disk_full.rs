@@ -1,26 +1,26 @@
 //! The primary's volume is full. Writes are rejected without a failover, and resume once space is
 //! freed.
 
+use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::sample;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// A write gap that machine load cannot explain.
-const SILENCE_US: i64 = 2_000_000;
+const STALL_US: i64 = 2_000_000;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let text = sample("db");
-    let mut scene = Scene::open_with(&stage.cluster, &stage.namespace, &text).await?;
-    let claim = scene.product.claim(&scene.primary).await?;
-    scene.strike();
-    let full = faults::fill(&stage.cluster, &scene.primary, &claim)?;
-    scene.writes_wait(SILENCE_US).await?;
-    scene.same_primary().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let text = manifest("db");
+    let mut fixture = Fixture::start_with(&env.cluster, &env.namespace, &text).await?;
+    let pvc = fixture.db.pvc(&fixture.primary).await?;
+    fixture.mark_fault();
+    let full = faults::fill_disk(&env.cluster, &fixture.primary, &pvc)?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    fixture.expect_same_primary().await?;
     full.undo();
-    scene.writes_go("primary's disk full").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("primary's disk full").await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

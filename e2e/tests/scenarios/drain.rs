@@ -4,28 +4,28 @@
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const GAP_MAX_MS: f64 = 5_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.primary.name_any();
-    let node = host_of(&stage.cluster, &scene.primary)?.node();
-    scene.strike();
-    let drained = scene.product.drain(&node, CLUSTER_READY_TIMEOUT).await;
-    let gap_ms = scene.writes_go("primary's host drained").await;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let name = fixture.primary.name_any();
+    let node = host_of(&env.cluster, &fixture.primary)?.node();
+    fixture.mark_fault();
+    let drained = fixture.db.drain(&node, CLUSTER_READY_TIMEOUT).await;
+    let gap_ms = fixture.wait_for_writes("primary's host drained").await;
     api.kubectl(&["uncordon", &node]).await?;
     drained?;
     let gap_ms = gap_ms?;
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writes paused for {gap_ms:.0} ms")
     })?;
-    scene.switched_over().await?;
-    scene.product.healthy(&name).await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_switchover().await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    fixture.finish().await.map(drop)
 }

@@ -3,28 +3,32 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
-use standby_e2e::command::until;
+use standby_api::reasons::ConditionReason;
+use standby_e2e::command::poll_until;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let replica = scene.product.replica().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let replica = fixture.db.replica().await?;
     // The local volume keeps the pod from being scheduled elsewhere.
     let host = host_of(cluster, &replica)?.node();
     cluster.api.kubectl(&["cordon", &host]).await?;
-    until("the first eviction", FAILOVER_TIMEOUT, async || {
-        evict(stage, &replica).await
+    poll_until("the first eviction", FAILOVER_TIMEOUT, async || {
+        evict(env, &replica).await
     })
     .await?;
-    scene.product.says("Ready", "NodesNotHealthy").await?;
-    for needed in [&scene.primary, &scene.standby] {
-        let answer = evict(stage, needed).await;
+    fixture
+        .db
+        .wait_for_condition("Ready", ConditionReason::NodesNotHealthy)
+        .await?;
+    for needed in [&fixture.primary, &fixture.standby] {
+        let answer = evict(env, needed).await;
         let refused = answer
             .as_ref()
             .is_err_and(|why| why.contains("disruption budget"));
@@ -33,34 +37,30 @@ pub async fn run(stage: &Stage) -> Result<()> {
         })?;
     }
     cluster.api.kubectl(&["uncordon", &host]).await?;
-    scene.product.replaced(&replica).await?;
-    scene.look_again().await?;
-    until("the next eviction", FAILOVER_TIMEOUT, async || {
-        evict(stage, &scene.primary).await
+    fixture.db.wait_for_replacement(&replica).await?;
+    fixture.reset_baseline().await?;
+    poll_until("the next eviction", FAILOVER_TIMEOUT, async || {
+        evict(env, &fixture.primary).await
     })
     .await?;
-    scene.product.replaced(&scene.primary).await?;
-    scene.writes_go("primary evicted").await?;
-    scene.close().await.map(drop)
+    fixture.db.wait_for_replacement(&fixture.primary).await?;
+    fixture.wait_for_writes("primary evicted").await?;
+    fixture.finish().await.map(drop)
 }
 
 /// Requests an eviction once. Uses kubectl, because the client library retries a refusal for
 /// minutes.
-async fn evict(stage: &Stage, pod: &Pod) -> std::result::Result<String, String> {
+async fn evict(env: &TestEnv, pod: &Pod) -> std::result::Result<String, String> {
     let name = pod.name_any();
     let eviction =
         json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
-    let file = stage.cluster.layout.folder().join("eviction.json");
+    let file = env.cluster.layout.directory().join("eviction.json");
     std::fs::write(&file, eviction.to_string()).map_err(|error| error.to_string())?;
-    let path = format!(
-        "/api/v1/namespaces/{}/pods/{name}/eviction",
-        stage.namespace
-    );
-    let words = ["create", "--raw", &path, "-f", &file.to_string_lossy()];
-    stage
-        .cluster
+    let path = format!("/api/v1/namespaces/{}/pods/{name}/eviction", env.namespace);
+    let args = ["create", "--raw", &path, "-f", &file.to_string_lossy()];
+    env.cluster
         .api
-        .kubectl(&words)
+        .kubectl(&args)
         .await
         .map_err(|error| error.to_string())
 }

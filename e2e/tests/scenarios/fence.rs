@@ -3,31 +3,37 @@
 
 use kube::ResourceExt;
 use standby_api::names::ANNOTATION_FENCE;
+use standby_api::reasons::Phase;
 use standby_e2e::error::Result;
-use standby_e2e::scene::{SILENCE_US, Scene};
+use standby_e2e::fixture::{Fixture, STALL_US};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    fence_one(&scene, scene.primary_name(), "primary fenced").await?;
-    scene.look_again().await?;
-    fence_one(&scene, scene.standby.name_any(), "standby fenced").await?;
-    scene.look_again().await?;
-    scene
-        .product
-        .order(ANNOTATION_FENCE, "db-1,db-2,db-3")
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    fence_one(&fixture, fixture.primary_name(), "primary fenced").await?;
+    fixture.reset_baseline().await?;
+    fence_one(&fixture, fixture.standby.name_any(), "standby fenced").await?;
+    fixture.reset_baseline().await?;
+    fixture
+        .db
+        .annotate(ANNOTATION_FENCE, "db-1,db-2,db-3")
         .await?;
-    scene.product.says("Stalled", "GaveUp").await?;
-    scene.writes_wait(SILENCE_US).await?;
-    scene.product.order(ANNOTATION_FENCE, "").await?;
-    scene.writes_go("all nodes fenced for five seconds").await?;
-    scene.close().await.map(drop)
+    fixture
+        .db
+        .wait_for_condition("Stalled", Phase::PrimaryFenced)
+        .await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    fixture.db.annotate(ANNOTATION_FENCE, "").await?;
+    fixture
+        .wait_for_writes("all nodes fenced for five seconds")
+        .await?;
+    fixture.finish().await.map(drop)
 }
 
-async fn fence_one(scene: &Scene<'_>, name: String, title: &str) -> Result<()> {
-    scene.product.order(ANNOTATION_FENCE, &name).await?;
-    scene.product.relieved(&[name]).await?;
-    scene.writes_go(title).await?;
-    scene.product.order(ANNOTATION_FENCE, "").await
+async fn fence_one(fixture: &Fixture<'_>, name: String, title: &str) -> Result<()> {
+    fixture.db.annotate(ANNOTATION_FENCE, &name).await?;
+    fixture.db.wait_for_demotion(&[name]).await?;
+    fixture.wait_for_writes(title).await?;
+    fixture.db.annotate(ANNOTATION_FENCE, "").await
 }

@@ -2,34 +2,42 @@
 //! and a longer one causes a failover. The next failover is throttled for a while and then proceeds
 //! automatically.
 
+use standby_api::reasons::Phase;
+use standby_e2e::database::{NODE_CONTAINER, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::{NODE_CONTAINER, sample};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const SETTINGS: &str = "  failover: {detection: {silenceMinMs: 4000}, limit: {count: 1}}\n";
 /// Twice the default silence threshold.
-const BORNE_US: i64 = 2_000_000;
+const TOLERATED_PAUSE_US: i64 = 2_000_000;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open_with(cluster, &stage.namespace, &(sample("db") + SETTINGS)).await?;
-    let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_wait(BORNE_US).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture =
+        Fixture::start_with(cluster, &env.namespace, &(manifest("db") + SETTINGS)).await?;
+    let stopped = faults::stop_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_write_stall(TOLERATED_PAUSE_US).await?;
     stopped.undo();
-    scene.writes_go("pause below the threshold").await?;
-    scene.same_primary().await?;
-    for (title, held_back) in [("pause above the threshold", false), ("throttled failover", true)] {
-        scene.look_again().await?;
-        let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
-        if held_back {
-            scene.product.says("Available", "HeldBack").await?;
+    fixture.wait_for_writes("pause below the threshold").await?;
+    fixture.expect_same_primary().await?;
+    for (title, throttled) in [
+        ("pause above the threshold", false),
+        ("throttled failover", true),
+    ] {
+        fixture.reset_baseline().await?;
+        let stopped = faults::stop_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+        if throttled {
+            fixture
+                .db
+                .wait_for_condition("Available", Phase::FailoverThrottled)
+                .await?;
         }
-        scene.failed_over().await?;
-        scene.writes_go(title).await?;
+        fixture.wait_for_failover().await?;
+        fixture.wait_for_writes(title).await?;
         stopped.undo();
     }
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

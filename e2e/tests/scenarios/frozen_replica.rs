@@ -1,25 +1,27 @@
 //! A replica's disk hangs while its process stays responsive. Writes are unaffected, the status
 //! reports it, and reads are routed away from the stale replica.
 
-use standby_e2e::command::until;
+use standby_api::reasons::ConditionReason;
+use standby_e2e::command::poll_until;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::scene::Scene;
 use standby_e2e::workload::reader;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const GAP_MAX_MS: f64 = 1_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let product = &scene.product;
-    let (replica, readers) = (product.replica().await?, product.target_of("ro").await?);
-    let frozen = faults::freeze(&stage.cluster, &replica, &product.claim(&replica).await?).await?;
-    product.says("Ready", "NodesNotHealthy").await?;
-    let newest = reader::revision(&product.target().await?).await?;
-    until(
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let db = &fixture.db;
+    let (replica, readers) = (db.replica().await?, db.target_of("ro").await?);
+    let frozen = faults::freeze(&env.cluster, &replica, &db.pvc(&replica).await?).await?;
+    db.wait_for_condition("Ready", ConditionReason::NodesNotHealthy)
+        .await?;
+    let newest = reader::revision(&db.target().await?).await?;
+    poll_until(
         "reads to return the latest revision",
         FAILOVER_TIMEOUT,
         async || match reader::revision(&readers).await {
@@ -28,9 +30,9 @@ pub async fn run(stage: &Stage) -> Result<()> {
         },
     )
     .await?;
-    scene
-        .writes_go_on("replica's volume frozen", 0, GAP_MAX_MS)
+    fixture
+        .expect_steady_writes("replica's volume frozen", 0, GAP_MAX_MS)
         .await?;
     frozen.undo();
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -3,17 +3,17 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let claim = scene.product.claim(&scene.primary).await?;
-    scene.strike();
-    let frozen = faults::freeze(&stage.cluster, &scene.primary, &claim).await?;
-    scene.writes_go("primary's volume frozen").await?;
-    scene.failed_over().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let pvc = fixture.db.pvc(&fixture.primary).await?;
+    fixture.mark_fault();
+    let frozen = faults::freeze(&env.cluster, &fixture.primary, &pvc).await?;
+    fixture.wait_for_writes("primary's volume frozen").await?;
+    fixture.wait_for_failover().await?;
     frozen.undo();
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -5,20 +5,20 @@ use standby_e2e::cluster::control_plane::ALL;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    scene.strike();
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    fixture.mark_fault();
     for name in HOSTS {
-        stage.cluster.host(name).power_off().await?;
+        env.cluster.host(name).power_off().await?;
     }
     for program in ALL.into_iter().rev() {
-        program.kill(stage.cluster.layout).await?;
+        program.kill(env.cluster.layout).await?;
     }
-    faults::heal(&stage.cluster).await?;
-    scene.writes_go("full power loss").await?;
-    scene.close().await.map(drop)
+    faults::heal(&env.cluster).await?;
+    fixture.wait_for_writes("full power loss").await?;
+    fixture.finish().await.map(drop)
 }

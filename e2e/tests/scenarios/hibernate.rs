@@ -4,28 +4,32 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use serde_json::json;
-use standby_e2e::command::until;
+use standby_e2e::command::poll_until;
 use standby_e2e::error::Result;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    scene.strike();
-    scene.product.change(&json!({"hibernated": true})).await?;
-    let pods: Api<Pod> = stage.cluster.api.objects(&stage.namespace);
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    fixture.mark_fault();
+    fixture.db.patch_spec(&json!({"hibernated": true})).await?;
+    let pods: Api<Pod> = env.cluster.api.objects(&env.namespace);
     let of = ListParams::default().labels("standby.dev/cluster=db");
-    until("all pods to be deleted", CLUSTER_READY_TIMEOUT, async || {
-        let left = pods.list(&of).await.map_err(|error| error.to_string())?;
-        match left.items.len() {
-            0 => Ok(()),
-            count => Err(format!("{count} pods")),
-        }
-    })
+    poll_until(
+        "all pods to be deleted",
+        CLUSTER_READY_TIMEOUT,
+        async || {
+            let left = pods.list(&of).await.map_err(|error| error.to_string())?;
+            match left.items.len() {
+                0 => Ok(()),
+                count => Err(format!("{count} pods")),
+            }
+        },
+    )
     .await?;
-    scene.product.change(&json!({"hibernated": false})).await?;
-    scene.writes_go("hibernated and resumed").await?;
-    scene.close().await.map(drop)
+    fixture.db.patch_spec(&json!({"hibernated": false})).await?;
+    fixture.wait_for_writes("hibernated and resumed").await?;
+    fixture.finish().await.map(drop)
 }

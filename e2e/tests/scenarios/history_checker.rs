@@ -3,31 +3,31 @@
 
 use std::collections::BTreeMap;
 
-use standby_e2e::audit::{Audit, Kind, Record, judge};
+use standby_e2e::checked_load::{CheckedLoad, Kind, Record, check_history};
 use standby_e2e::command;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::etcd;
 use standby_e2e::limits::BUILD_TIMEOUT;
-use standby_e2e::parts::repository;
+use standby_e2e::paths::repository;
 use standby_e2e::workload::{Load, Target, now_us};
 
 use tokio::process::Command;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const WRITES: usize = 200;
 
-type Spoil = fn(&mut Record) -> Option<()>;
+type Corruption = fn(&mut Record) -> Option<()>;
 
 /// Each corruption, with a word that the checker's report must contain.
-const SPOILT: &[(&str, Spoil, &str)] = &[
+const CORRUPTIONS: &[(&str, Corruption, &str)] = &[
     ("a lost write", lose_a_write, "lost"),
-    ("a stale read", age_a_read, "linearization"),
-    ("a duplicated event", double_an_event, "Unique"),
+    ("a stale read", make_a_read_stale, "linearization"),
+    ("a duplicated event", duplicate_an_event, "Unique"),
     ("a dropped event", drop_an_event, "Reliable"),
 ];
 
-pub async fn run(stage: &Stage) -> Result<()> {
+pub async fn run(env: &TestEnv) -> Result<()> {
     // First run the checker's own unit tests.
     let mut tests = Command::new("go");
     tests
@@ -35,29 +35,29 @@ pub async fn run(stage: &Stage) -> Result<()> {
         .current_dir(repository().join("e2e/go/judge"));
     command::output(tests, BUILD_TIMEOUT).await?;
 
-    let folder = stage.cluster.layout.folder();
-    let folder = folder.join(format!("etcd-judged-{}", now_us()));
-    std::fs::create_dir_all(&folder).map_err(Error::file("make", &folder))?;
-    let mut members = etcd::start(&stage.cluster.programs, &folder, 1).await?;
+    let directory = env.cluster.layout.directory();
+    let directory = directory.join(format!("etcd-checked-{}", now_us()));
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    let mut members = etcd::start(&env.cluster.programs, &directory, 1).await?;
     let member = &mut members[0];
 
     let server = Target::plain(&member.url);
     let servers = BTreeMap::from([("etcd".to_owned(), server.clone())]);
-    let load = Audit::start_on(server, servers).await?;
-    load.more(WRITES).await?;
+    let load = CheckedLoad::start_on(server, servers).await?;
+    load.wait_for_acks(WRITES).await?;
     member.kill().await?;
     member.start()?;
-    load.more(WRITES).await?;
+    load.wait_for_acks(WRITES).await?;
     let record = load.finish().await?;
-    let verdict = judge(&record, "etcd").await?;
+    let verdict = check_history(&record, "etcd").await?;
     eprintln!("       {verdict}");
     verdict.must_be_clean()?;
 
-    for (title, spoil, word) in SPOILT {
-        let mut spoilt = record.clone();
-        spoil(&mut spoilt)
-            .ok_or_else(|| Error::Wrong(format!("cannot inject {title} into this history")))?;
-        let verdict = judge(&spoilt, "spoilt").await?;
+    for (title, corrupt, word) in CORRUPTIONS {
+        let mut corrupted = record.clone();
+        corrupt(&mut corrupted)
+            .ok_or_else(|| Error::Unexpected(format!("cannot inject {title} into this history")))?;
+        let verdict = check_history(&corrupted, "corrupted").await?;
         let problems = verdict.problems.unwrap_or_default().join("; ");
         ensure(!verdict.clean && problems.contains(word), || {
             format!("the checker missed {title}: {problems}")
@@ -74,7 +74,7 @@ fn lose_a_write(record: &mut Record) -> Option<()> {
 }
 
 /// Gives a late read the response of an early read of the same key.
-fn age_a_read(record: &mut Record) -> Option<()> {
+fn make_a_read_stale(record: &mut Record) -> Option<()> {
     let one_key = |kind: Kind, end: &str, revision: i64| {
         kind == Kind::Read && end.is_empty() && revision == 0
     };
@@ -93,7 +93,7 @@ fn age_a_read(record: &mut Record) -> Option<()> {
     Some(())
 }
 
-fn double_an_event(record: &mut Record) -> Option<()> {
+fn duplicate_an_event(record: &mut Record) -> Option<()> {
     let watch = record
         .watches
         .iter_mut()

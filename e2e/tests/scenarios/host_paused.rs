@@ -1,26 +1,26 @@
 //! The primary's whole host is paused, and resumes after a failover. With `reads: Confirmed` no
 //! read depends on a clock, so requests queued in its sockets get no stale response.
 
+use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::product::sample;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// Writes to wait for while the old primary answers its queued requests.
 const WRITES_AFTER: usize = 300;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let text = sample("db") + "  reads: Confirmed\n";
-    let mut scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
-    scene.strike();
-    let paused = faults::stop_host(host_of(cluster, &scene.primary)?);
-    scene.failed_over().await?;
-    scene.writes_go("primary's host paused").await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let text = manifest("db") + "  reads: Confirmed\n";
+    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    fixture.mark_fault();
+    let paused = faults::stop_host(host_of(cluster, &fixture.primary)?);
+    fixture.wait_for_failover().await?;
+    fixture.wait_for_writes("primary's host paused").await?;
     paused.undo();
-    scene.load.more(WRITES_AFTER).await?;
-    scene.close().await.map(drop)
+    fixture.load.wait_for_acks(WRITES_AFTER).await?;
+    fixture.finish().await.map(drop)
 }

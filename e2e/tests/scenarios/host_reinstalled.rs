@@ -6,31 +6,36 @@ use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::NODE_READY_TIMEOUT;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.standby.name_any();
-    let claim = scene.product.claim(&scene.standby).await?;
-    scene.strike();
-    faults::forget_volume(&stage.cluster, &scene.standby, &claim).await?;
-    scene
-        .writes_go("standby's host reinstalled")
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let name = fixture.standby.name_any();
+    let pvc = fixture.db.pvc(&fixture.standby).await?;
+    fixture.mark_fault();
+    faults::delete_volume(&env.cluster, &fixture.standby, &pvc).await?;
+    fixture
+        .wait_for_writes("standby's host reinstalled")
         .await?;
-    let (api, place) = (&stage.cluster.api, (&*stage.namespace, &*name));
-    api.wait_for("the kubelet to report the stuck pod", place, NODE_READY_TIMEOUT, unprepared)
-        .await?;
-    let claims: Api<PersistentVolumeClaim> = stage.cluster.api.objects(&stage.namespace);
-    claims.delete(&name, &DeleteParams::default()).await?;
-    scene.product.replaced(&scene.standby).await?;
-    scene.close().await.map(drop)
+    let (api, key) = (&env.cluster.api, (&*env.namespace, &*name));
+    api.wait_for(
+        "the kubelet to report the stuck pod",
+        key,
+        NODE_READY_TIMEOUT,
+        sandbox_not_ready,
+    )
+    .await?;
+    let pvcs: Api<PersistentVolumeClaim> = env.cluster.api.objects(&env.namespace);
+    pvcs.delete(&name, &DeleteParams::default()).await?;
+    fixture.db.wait_for_replacement(&fixture.standby).await?;
+    fixture.finish().await.map(drop)
 }
 
 /// Checks for the pod condition that the Event `PodDoesNotStart` is based on.
-fn unprepared(pod: &Pod) -> std::result::Result<(), String> {
+fn sandbox_not_ready(pod: &Pod) -> std::result::Result<(), String> {
     let status = pod.status.clone().unwrap_or_default();
     let mut conditions = status.conditions.iter().flatten();
     match conditions.find(|one| one.type_ == "PodReadyToStartContainers") {

@@ -2,22 +2,27 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const TAINT: &str = "karpenter.sh/disrupted:NoSchedule";
 const GAP_MAX_MS: f64 = 5_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
-    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let host = host_of(&stage.cluster, &scene.primary)?.node();
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let host = host_of(&env.cluster, &fixture.primary)?.node();
     api.kubectl(&["taint", "node", &host, TAINT]).await?;
-    let left = scene.product.relieved(&[scene.primary_name()]).await;
+    let left = fixture
+        .db
+        .wait_for_demotion(&[fixture.primary_name()])
+        .await;
     api.kubectl(&["taint", "node", &host, &format!("{TAINT}-")])
         .await?;
     left?;
-    scene.writes_go_on("primary's host tainted", 0, GAP_MAX_MS).await?;
-    scene.close().await.map(drop)
+    fixture
+        .expect_steady_writes("primary's host tainted", 0, GAP_MAX_MS)
+        .await?;
+    fixture.finish().await.map(drop)
 }

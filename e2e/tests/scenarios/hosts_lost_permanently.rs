@@ -3,29 +3,29 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::product::one_operator_on;
-use standby_e2e::scene::{SILENCE_US, Scene};
+use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::operator::pin_operator_to;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    one_operator_on(cluster, host_of(cluster, &scene.primary)?.name).await?;
-    scene.look_again().await?;
-    let gone = [scene.product.replica().await?, scene.standby.clone()];
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    pin_operator_to(cluster, host_of(cluster, &fixture.primary)?.name).await?;
+    fixture.reset_baseline().await?;
+    let gone = [fixture.db.replica().await?, fixture.standby.clone()];
     for pod in &gone {
         host_of(cluster, pod)?.power_off().await?;
     }
-    scene.writes_wait(SILENCE_US).await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
     for pod in &gone {
         let host = host_of(cluster, pod)?.node();
         cluster.api.kubectl(&["delete", "node", &host]).await?;
     }
     for pod in &gone {
-        scene.product.replaced(pod).await?;
+        fixture.db.wait_for_replacement(pod).await?;
     }
-    scene.writes_go("all other hosts lost").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("all other hosts lost").await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

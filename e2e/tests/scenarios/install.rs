@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::product::Product;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
-    api.kubectl(&["label", "namespace", &stage.namespace, restricted])
+    api.kubectl(&["label", "namespace", &env.namespace, restricted])
         .await?;
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
 
     let resource = "standbycluster/db";
     let wait = [
@@ -23,12 +23,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
         "--for=condition=Ready",
         resource,
         "-n",
-        &stage.namespace,
+        &env.namespace,
     ];
     api.kubectl(&[&wait[..], &["--timeout=10s"]].concat())
         .await?;
 
-    let status = product.status().await?;
+    let status = db.status().await?;
     ensure(status.nodes.len() == 3, || {
         format!("{} nodes, not 3", status.nodes.len())
     })?;
@@ -51,14 +51,14 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })?;
 
     for kind in ["rw", "ro", "r"] {
-        api.objects::<Service>(&stage.namespace)
+        api.objects::<Service>(&env.namespace)
             .get(&format!("db-{kind}"))
             .await?;
     }
-    api.objects::<PodDisruptionBudget>(&stage.namespace)
+    api.objects::<PodDisruptionBudget>(&env.namespace)
         .get("db")
         .await?;
-    let table = api.kubectl(&["get", "sbc", "-n", &stage.namespace]).await?;
+    let table = api.kubectl(&["get", "sbc", "-n", &env.namespace]).await?;
     let header: Vec<&str> = table
         .lines()
         .next()

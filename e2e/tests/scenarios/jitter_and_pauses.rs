@@ -3,55 +3,60 @@
 
 use std::time::Duration;
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, Delay, host_of};
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-const FOR_US: i64 = 10_000_000;
+const DURATION_US: i64 = 10_000_000;
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSES: usize = 5;
-const FIFTH: u64 = 200;
+const CPU_LIMIT_MILLICORES: u64 = 200;
 /// Allows for one pause or a few throttled CPU periods.
 const GAP_MAX_MS: f64 = 3_000.0;
 /// A put is delayed four times, by 600 ms on average, and times out after 500 ms, so most puts
 /// fail.
 const JITTER_GAP_MAX_MS: f64 = 15_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let host = host_of(cluster, &scene.primary)?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let host = host_of(cluster, &fixture.primary)?;
     let delay = Delay {
-        least: Duration::ZERO,
-        most: Duration::from_millis(300),
+        min: Duration::ZERO,
+        max: Duration::from_millis(300),
     };
     let jitter = faults::delay_packets(cluster, host.name, delay).await?;
-    scene
-        .writes_go_on("jitter", FOR_US, JITTER_GAP_MAX_MS)
+    fixture
+        .expect_steady_writes("jitter", DURATION_US, JITTER_GAP_MAX_MS)
         .await?;
-    scene.same_primary().await?;
+    fixture.expect_same_primary().await?;
     jitter.undo();
 
-    scene.look_again().await?;
+    fixture.reset_baseline().await?;
     for _ in 0..PAUSES {
-        let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
+        let stopped = faults::stop_container(cluster, &fixture.primary, NODE_CONTAINER)?;
         tokio::time::sleep(PAUSE).await;
         stopped.undo();
-        scene.load.more(50).await?;
+        fixture.load.wait_for_acks(50).await?;
     }
-    scene.writes_go("pauses of 500 ms").await?;
-    scene.same_primary().await?;
+    fixture.wait_for_writes("pauses of 500 ms").await?;
+    fixture.expect_same_primary().await?;
 
-    scene.look_again().await?;
-    let starved = faults::starve(cluster, &scene.primary, NODE_CONTAINER, FIFTH)?;
-    scene
-        .writes_go_on("20% of a CPU", FOR_US, GAP_MAX_MS)
+    fixture.reset_baseline().await?;
+    let starved = faults::starve(
+        cluster,
+        &fixture.primary,
+        NODE_CONTAINER,
+        CPU_LIMIT_MILLICORES,
+    )?;
+    fixture
+        .expect_steady_writes("20% of a CPU", DURATION_US, GAP_MAX_MS)
         .await?;
-    scene.same_primary().await?;
+    fixture.expect_same_primary().await?;
     starved.undo();
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -1,23 +1,24 @@
 //! The host that runs both the primary and the operator leader loses power. The other operator
 //! becomes leader and performs the failover.
 
-use standby_e2e::audit::Audit;
+use standby_e2e::checked_load::CheckedLoad;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
-use standby_e2e::product::{Product, leading_operator};
+use standby_e2e::operator::operator_leader;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
-    let workload = Audit::start(&product).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let workload = CheckedLoad::start(&db).await?;
     let fault = Fault::LeaderAndPrimaryGone;
-    failover::arrange(&product, fault).await?;
+    failover::arrange(&db, fault).await?;
 
-    let leader = leading_operator(&stage.cluster).await?;
-    let (figures, _) = failover::measure(&product, &workload, fault).await?;
-    eprintln!("{}", failover::timeline(&figures));
-    let now = leading_operator(&stage.cluster).await?;
+    let leader = operator_leader(&env.cluster).await?;
+    let (measurement, _) = failover::measure(&db, &workload, fault).await?;
+    eprintln!("{}", failover::timeline(&measurement));
+    let now = operator_leader(&env.cluster).await?;
     ensure(now.metadata.name != leader.metadata.name, || {
         format!(
             "{:?} is still the leader on a powered-off host",
@@ -25,6 +26,6 @@ pub async fn run(stage: &Stage) -> Result<()> {
         )
     })?;
 
-    failover::heal(&product, &figures).await?;
-    workload.finish_clean(&stage.namespace).await.map(drop)
+    failover::heal(&db, &measurement).await?;
+    workload.finish_clean(&env.namespace).await.map(drop)
 }

@@ -6,32 +6,32 @@ use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
 use standby_e2e::faults;
-use standby_e2e::product::{leading_operator, operator_pods};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::{operator_leader, operator_pods};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    failover::arrange(&scene.product, Fault::LeaderAndPrimaryGone).await?;
-    scene.look_again().await?;
-    let leader = leading_operator(cluster).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    failover::arrange(&fixture.db, Fault::LeaderAndPrimaryGone).await?;
+    fixture.reset_baseline().await?;
+    let leader = operator_leader(cluster).await?;
     let mut others = operator_pods(cluster).await?;
     others.retain(|pod| pod.name_any() != leader.name_any());
-    others.push(scene.standby.clone());
-    others.push(scene.product.replica().await?);
-    scene.strike();
-    let mut cuts = faults::isolate(cluster, &scene.primary, &others).await?;
-    cuts.extend(faults::isolate(cluster, &leader, &others).await?);
-    scene.failed_over().await?;
-    scene
-        .writes_go("primary and operator leader partitioned")
+    others.push(fixture.standby.clone());
+    others.push(fixture.db.replica().await?);
+    fixture.mark_fault();
+    let mut partitions = faults::isolate(cluster, &fixture.primary, &others).await?;
+    partitions.extend(faults::isolate(cluster, &leader, &others).await?);
+    fixture.wait_for_failover().await?;
+    fixture
+        .wait_for_writes("primary and operator leader partitioned")
         .await?;
-    let now = leading_operator(cluster).await?;
+    let now = operator_leader(cluster).await?;
     ensure(now.name_any() != leader.name_any(), || {
         format!("{} is still the leader", leader.name_any())
     })?;
-    drop(cuts);
-    scene.close().await.map(drop)
+    drop(partitions);
+    fixture.finish().await.map(drop)
 }

@@ -1,16 +1,17 @@
 //! The leader election Lease is deleted just as the primary stops. An operator becomes leader again
 //! and performs the failover.
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::{NODE_CONTAINER, OPERATOR_NAMESPACE, leading_operator};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::{OPERATOR_NAMESPACE, operator_leader};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let scene = Scene::open(cluster, &stage.namespace).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let fixture = Fixture::start(cluster, &env.namespace).await?;
     let delete = [
         "-n",
         OPERATOR_NAMESPACE,
@@ -22,10 +23,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     cluster.api.kubectl(&delete).await?;
     // SIGSTOP instead of SIGKILL, so that the failure is not detected before the next lease renewal
     // fails.
-    let stopped = faults::stop_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.failed_over().await?;
-    scene.writes_go("Lease deleted, primary stopped").await?;
+    let stopped = faults::stop_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_failover().await?;
+    fixture
+        .wait_for_writes("Lease deleted, primary stopped")
+        .await?;
     stopped.undo();
-    scene.close().await?;
-    leading_operator(cluster).await.map(drop)
+    fixture.finish().await?;
+    operator_leader(cluster).await.map(drop)
 }

@@ -3,28 +3,24 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::cluster::layout::HOSTS;
-use standby_e2e::command::until;
+use standby_e2e::command::poll_until;
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::kubernetes::is_ready;
 use standby_e2e::limits::NODE_READY_TIMEOUT;
-use standby_e2e::product::is_ready;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
-    let host = stage.cluster.host(HOSTS[1]);
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let host = env.cluster.host(HOSTS[1]);
     // A reused local Kubernetes may have volumes from other runs.
     let others = host.loop_devices().await?.len();
     for host in HOSTS {
-        let node = stage.cluster.layout.node_name(host);
-        api.apply_text(&pod(&stage.namespace, &node)).await?;
+        let node = env.cluster.layout.node_name(host);
+        api.apply_text(&pod(&env.namespace, &node)).await?;
     }
     for host in HOSTS {
-        ready(
-            stage,
-            &format!("on-{}", stage.cluster.layout.node_name(host)),
-        )
-        .await?;
+        ready(env, &format!("on-{}", env.cluster.layout.node_name(host))).await?;
     }
 
     let devices = host.loop_devices().await?;
@@ -32,19 +28,21 @@ pub async fn run(stage: &Stage) -> Result<()> {
         format!("expected one new loop device: {devices:?}")
     })?;
     host.power_off().await?;
-    ensure(host.init().is_none(), || "the host is still running".to_owned())?;
+    ensure(host.init().is_none(), || {
+        "the host is still running".to_owned()
+    })?;
     let devices = host.loop_devices().await?;
     ensure(devices.is_empty(), || {
         format!("a powered-off host has loop devices: {devices:?}")
     })?;
 
     host.power_on().await?;
-    until(
+    poll_until(
         "the host's container to restart",
         NODE_READY_TIMEOUT,
         async || {
             let pod: Pod = api
-                .objects::<Pod>(&stage.namespace)
+                .objects::<Pod>(&env.namespace)
                 .get(&format!("on-{}", host.node()))
                 .await
                 .map_err(|error| error.to_string())?;
@@ -71,13 +69,12 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })
 }
 
-async fn ready(stage: &Stage, name: &str) -> Result<()> {
-    let place = (stage.namespace.as_str(), name);
+async fn ready(env: &TestEnv, name: &str) -> Result<()> {
+    let key = (env.namespace.as_str(), name);
     let what = format!("pod {name} to be Ready");
-    stage
-        .cluster
+    env.cluster
         .api
-        .wait_for::<Pod, ()>(&what, place, NODE_READY_TIMEOUT, |pod| {
+        .wait_for::<Pod, ()>(&what, key, NODE_READY_TIMEOUT, |pod| {
             let phase = pod.status.as_ref().and_then(|status| status.phase.clone());
             if is_ready(pod) {
                 Ok(())

@@ -2,27 +2,27 @@
 //! become primary, and is resynced. A subsequent failover loses nothing.
 
 use kube::ResourceExt;
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let name = scene.standby.name_any();
-    let claim = scene.product.claim(&scene.standby).await?;
-    scene.strike();
-    faults::flip_bits(cluster, &scene.standby, &claim, faults::Part::Log).await?;
-    scene.writes_go("standby's log corrupted").await?;
-    scene.product.healthy(&name).await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    scene.look_again().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let name = fixture.standby.name_any();
+    let pvc = fixture.db.pvc(&fixture.standby).await?;
+    fixture.mark_fault();
+    faults::flip_bits(cluster, &fixture.standby, &pvc, faults::VolumeFile::Log).await?;
+    fixture.wait_for_writes("standby's log corrupted").await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    fixture.reset_baseline().await?;
 
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("primary killed").await?;
-    scene.close().await.map(drop)
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_writes("primary killed").await?;
+    fixture.finish().await.map(drop)
 }

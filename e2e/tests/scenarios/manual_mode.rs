@@ -2,65 +2,69 @@
 //! alarm, the status lists the recovery options, and the chosen option works.
 
 use kube::ResourceExt;
+use standby_api::reasons::{EventReason, Phase};
+use standby_e2e::database::manifest;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
+use standby_e2e::fixture::{Fixture, STALL_US};
 use standby_e2e::plugin::Plugin;
-use standby_e2e::product::sample;
-use standby_e2e::scene::{SILENCE_US, Scene};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let text = sample("db") + "  failover:\n    mode: Manual\n";
-    let mut scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
-    let claim = scene.product.claim(&scene.primary).await?;
-    let frozen = faults::freeze(cluster, &scene.primary, &claim).await?;
-    asks_a_person(&scene).await?;
-    let options = scene.product.status().await?.options;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let text = manifest("db") + "  failover:\n    mode: Manual\n";
+    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let pvc = fixture.db.pvc(&fixture.primary).await?;
+    let frozen = faults::freeze(cluster, &fixture.primary, &pvc).await?;
+    expect_manual_intervention(&fixture).await?;
+    let options = fixture.db.status().await?.options;
     let restart = options.into_iter().find(|one| one.action == "restart");
     let restart = restart.and_then(|one| one.command).unwrap_or_default();
     cluster
         .api
-        .shell(&stage.namespace, &format!("{restart} --wait=false"))
+        .shell(&env.namespace, &format!("{restart} --wait=false"))
         .await?;
     // A process cannot exit while it is blocked on its disk.
     frozen.undo();
-    scene.product.replaced(&scene.primary).await?;
-    scene.writes_go("primary restarted manually").await?;
+    fixture.db.wait_for_replacement(&fixture.primary).await?;
+    fixture
+        .wait_for_writes("primary restarted manually")
+        .await?;
 
-    scene.look_again().await?;
-    host_of(cluster, &scene.primary)?.power_off().await?;
-    asks_a_person(&scene).await?;
+    fixture.reset_baseline().await?;
+    host_of(cluster, &fixture.primary)?.power_off().await?;
+    expect_manual_intervention(&fixture).await?;
     let promote = [
         "promote",
         "db",
-        &scene.standby.name_any(),
+        &fixture.standby.name_any(),
         "-n",
-        &stage.namespace,
+        &env.namespace,
     ];
     Plugin::of(cluster)?.text(&promote).await?;
-    scene.writes_go("standby promoted manually").await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("standby promoted manually").await?;
+    fixture.finish().await.map(drop)
 }
 
-async fn asks_a_person(scene: &Scene<'_>) -> Result<()> {
-    let product = &scene.product;
-    product.says("Stalled", "AwaitingPerson").await?;
-    product.says("Available", "AwaitingPerson").await?;
-    product.tells("ActionNeeded").await?;
-    product
-        .counts(r#"standby_operator_clusters{condition="Stalled",status="True"}"#)
+async fn expect_manual_intervention(fixture: &Fixture<'_>) -> Result<()> {
+    let db = &fixture.db;
+    db.wait_for_condition("Stalled", Phase::AwaitingManualFailover)
         .await?;
-    scene.writes_wait(SILENCE_US).await?;
-    scene.same_primary().await?;
-    let options = product.status().await?.options;
+    db.wait_for_condition("Available", Phase::AwaitingManualFailover)
+        .await?;
+    db.wait_for_event(EventReason::ActionNeeded).await?;
+    db.wait_for_metric(r#"standby_operator_clusters{condition="Stalled",status="True"}"#)
+        .await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    fixture.expect_same_primary().await?;
+    let options = db.status().await?.options;
     let actions: Vec<&str> = options.iter().map(|one| one.action.as_str()).collect();
-    let priced = options.iter().all(|one| {
+    let costs_stated = options.iter().all(|one| {
         !one.cost.is_empty() && one.loses_up_to.is_some() == (one.action == "acceptDataLoss")
     });
     ensure(
-        priced && actions == ["promote", "restart", "acceptDataLoss"],
+        costs_stated && actions == ["promote", "restart", "acceptDataLoss"],
         || format!("unexpected recovery options: {options:?}"),
     )
 }

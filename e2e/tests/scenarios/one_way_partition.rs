@@ -3,23 +3,23 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, Direction, host_of};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
     for (title, direction) in [
         ("outgoing packets dropped", Direction::Outgoing),
         ("incoming packets dropped", Direction::Incoming),
     ] {
-        let host = host_of(&stage.cluster, &scene.primary)?;
-        scene.strike();
-        let cut = faults::one_way(&stage.cluster, host.name, direction).await?;
-        scene.writes_go(title).await?;
-        scene.failed_over().await?;
-        cut.undo();
-        scene.look_again().await?;
+        let host = host_of(&env.cluster, &fixture.primary)?;
+        fixture.mark_fault();
+        let partition = faults::partition_one_way(&env.cluster, host.name, direction).await?;
+        fixture.wait_for_writes(title).await?;
+        fixture.wait_for_failover().await?;
+        partition.undo();
+        fixture.reset_baseline().await?;
     }
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -3,37 +3,45 @@
 
 use std::time::Duration;
 
+use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::operator_pods;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::operator_pods;
 use standby_e2e::workload::reader;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-const FOR_US: i64 = 20_000_000;
+const DURATION_US: i64 = 20_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 /// The nodes become unreachable one by one, and kube-proxy applies a second endpoint change a
 /// second later.
 const READ_GAP_MAX: Duration = Duration::from_secs(3);
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let scene = Scene::open(cluster, &stage.namespace).await?;
-    let readers = scene.product.target_of("ro").await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let readers = fixture.db.target_of("ro").await?;
     let operators = operator_pods(cluster).await?;
-    let mut cuts = Vec::new();
+    let mut partitions = Vec::new();
     for node in [
-        &scene.product.replica().await?,
-        &scene.standby,
-        &scene.primary,
+        &fixture.db.replica().await?,
+        &fixture.standby,
+        &fixture.primary,
     ] {
-        cuts.extend(faults::isolate(cluster, node, &operators).await?);
+        partitions.extend(faults::isolate(cluster, node, &operators).await?);
     }
-    scene.product.says("Available", "PrimaryOutOfSight").await?;
-    let writes = scene.writes_go_on("operators partitioned from all nodes", FOR_US, GAP_MAX_MS);
-    reader::beside(&readers, READ_GAP_MAX, writes).await?;
-    drop(cuts);
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture
+        .db
+        .wait_for_condition("Available", ConditionReason::PrimaryStateUnknown)
+        .await?;
+    let writes = fixture.expect_steady_writes(
+        "operators partitioned from all nodes",
+        DURATION_US,
+        GAP_MAX_MS,
+    );
+    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    drop(partitions);
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

@@ -1,30 +1,39 @@
 //! The operators are partitioned from the primary and the standby, which still reach each other.
 //! The status reports the primary as unreachable, no failover happens, and writes continue.
 
+use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::operator_pods;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::operator_pods;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// Long enough for a leader that reaches only one host to resign, so that its successor is tested
 /// too.
-const FOR_US: i64 = 20_000_000;
+const DURATION_US: i64 = 20_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
     let operators = operator_pods(cluster).await?;
-    let mut cuts = faults::isolate(cluster, &scene.primary, &operators).await?;
-    cuts.extend(faults::isolate(cluster, &scene.standby, &operators).await?);
-    scene.strike();
-    scene.product.says("Available", "PrimaryOutOfSight").await?;
+    let mut partitions = faults::isolate(cluster, &fixture.primary, &operators).await?;
+    partitions.extend(faults::isolate(cluster, &fixture.standby, &operators).await?);
+    fixture.mark_fault();
+    fixture
+        .db
+        .wait_for_condition("Available", ConditionReason::PrimaryStateUnknown)
+        .await?;
     let title = "operators partitioned from primary and standby";
-    scene.writes_go_on(title, FOR_US, GAP_MAX_MS).await?;
-    drop(cuts);
-    scene.product.says("Available", "AcceptsWrites").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture
+        .expect_steady_writes(title, DURATION_US, GAP_MAX_MS)
+        .await?;
+    drop(partitions);
+    fixture
+        .db
+        .wait_for_condition("Available", ConditionReason::AcceptsWrites)
+        .await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

@@ -3,18 +3,18 @@
 
 use serde_json::Value;
 use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::plugin::{Ended, Plugin};
-use standby_e2e::scene::Scene;
+use standby_e2e::plugin::{Output, Plugin};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let plugin = Plugin::of(&stage.cluster)?;
-    let here = ["-n", stage.namespace.as_str()];
-    let in_namespace = |words: &[&'static str]| [words, &here].concat();
-    let primary = scene.primary_name();
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let plugin = Plugin::of(&env.cluster)?;
+    let namespace_args = ["-n", env.namespace.as_str()];
+    let in_namespace = |args: &[&'static str]| [args, &namespace_args].concat();
+    let primary = fixture.primary_name();
 
     // The name may be omitted if the namespace has only one cluster.
     let status: Value = plugin.json(&in_namespace(&["status"])).await?;
@@ -31,58 +31,69 @@ pub async fn run(stage: &Stage) -> Result<()> {
     plugin.text(&in_namespace(&["plan"])).await?;
 
     let absent = ["switchover", "--to", "db-99"];
-    refused(&plugin.run(&in_namespace(&absent)).await?, 3, "db-99")?;
-    let working = [&["promote", "db", primary.as_str()][..], &here].concat();
-    let ended = plugin.run(&working).await?;
-    ensure(ended.code == 0 && ended.printed.contains("already"), || {
-        format!("promoting the current primary is not a no-op: {ended:?}")
-    })?;
+    expect_rejection(&plugin.run(&in_namespace(&absent)).await?, 3, "db-99")?;
+    let promote_primary = [&["promote", "db", primary.as_str()][..], &namespace_args].concat();
+    let output = plugin.run(&promote_primary).await?;
+    ensure(
+        output.code == 0 && output.stdout.contains("already"),
+        || format!("promoting the current primary is not a no-op: {output:?}"),
+    )?;
 
-    scene.strike();
-    let order = ["switchover", "--wait"];
-    let change: Value = plugin.json(&in_namespace(&order)).await?;
+    fixture.mark_fault();
+    let switchover = ["switchover", "--wait"];
+    let change: Value = plugin.json(&in_namespace(&switchover)).await?;
     ensure(change["outcome"]["outcome"] == "Done", || {
         format!("the switchover did not complete: {change}")
     })?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    let now = scene.product.status().await?.primary;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    let now = fixture.db.status().await?.primary;
     ensure(now.as_ref() != Some(&primary), || {
         format!("{primary} is still primary")
     })?;
-    scene.writes_go("switchover by the plugin").await?;
+    fixture.wait_for_writes("switchover by the plugin").await?;
 
-    let standby = scene.product.status().await?.synchronous;
+    let standby = fixture.db.status().await?.synchronous;
     let standby = standby
         .first()
-        .ok_or_else(|| Error::Wrong("there is no synchronous standby".to_owned()))?;
-    for words in [
+        .ok_or_else(|| Error::Unexpected("there is no synchronous standby".to_owned()))?;
+    for args in [
         &["fence", standby.as_str(), "--wait"][..],
         &["unfence", "--all"],
     ] {
-        plugin.text(&[words, &here].concat()).await?;
+        plugin.text(&[args, &namespace_args].concat()).await?;
     }
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     let restart = ["restart", standby.as_str(), "--wait", "--timeout", "3m"];
-    plugin.text(&[&restart[..], &here].concat()).await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
+    plugin
+        .text(&[&restart[..], &namespace_args].concat())
+        .await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
-    let file = stage.cluster.layout.kubeconfig();
+    expect_complete_report(env, &plugin).await?;
+    fixture.finish().await.map(drop)
+}
+
+async fn expect_complete_report(env: &TestEnv, plugin: &Plugin) -> Result<()> {
+    let file = env.cluster.layout.kubeconfig();
     let file = file.with_file_name(format!("report-{}.zip", std::process::id()));
-    let shown = file.to_string_lossy();
-    let report = [&["report", "--file", shown.as_ref()][..], &here].concat();
+    let path = file.to_string_lossy();
+    let report = ["report", "--file", &path, "-n", &env.namespace];
     let report: Value = plugin.json(&report).await?;
     std::fs::remove_file(&file).map_err(Error::file("remove", &file))?;
     let files = report["files"].to_string();
     for part in ["cluster.yaml", "view.yaml", "logs/nodes/", "logs/operator/"] {
         ensure(files.contains(part), || {
-            format!("the report is missing {part}: {files}; {}", report["leftOut"])
+            format!(
+                "the report is missing {part}: {files}; {}",
+                report["leftOut"]
+            )
         })?;
     }
-    scene.close().await.map(drop)
+    Ok(())
 }
 
-fn refused(ended: &Ended, code: i32, about: &str) -> Result<()> {
-    ensure(ended.code == code && ended.said.contains(about), || {
-        format!("expected exit code {code} and a message about {about}: {ended:?}")
+fn expect_rejection(output: &Output, code: i32, about: &str) -> Result<()> {
+    ensure(output.code == code && output.stderr.contains(about), || {
+        format!("expected exit code {code} and a message about {about}: {output:?}")
     })
 }

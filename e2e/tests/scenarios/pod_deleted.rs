@@ -3,28 +3,21 @@
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.primary.name_any();
-    scene.strike();
-    let delete = [
-        "delete",
-        "pod",
-        &name,
-        "-n",
-        &stage.namespace,
-        "--wait=false",
-    ];
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let name = fixture.primary.name_any();
+    fixture.mark_fault();
+    let delete = ["delete", "pod", &name, "-n", &env.namespace, "--wait=false"];
     api.kubectl(&delete).await?;
-    scene.writes_go("primary's pod deleted").await?;
-    scene.switched_over().await?;
-    scene.product.healthy(&name).await?;
-    scene.look_again().await?;
+    fixture.wait_for_writes("primary's pod deleted").await?;
+    fixture.wait_for_switchover().await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    fixture.reset_baseline().await?;
 
     let of = "standby.dev/cluster=db";
     let delete = [
@@ -33,10 +26,10 @@ pub async fn run(stage: &Stage) -> Result<()> {
         "-l",
         of,
         "-n",
-        &stage.namespace,
+        &env.namespace,
         "--wait=false",
     ];
     api.kubectl(&delete).await?;
-    scene.writes_go("all pods deleted").await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("all pods deleted").await?;
+    fixture.finish().await.map(drop)
 }

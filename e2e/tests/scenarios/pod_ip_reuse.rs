@@ -2,38 +2,44 @@
 //! keeps peers with the stale address from mistaking it for the old node.
 
 use kube::ResourceExt;
-use standby_e2e::command::until;
+use standby_e2e::command::poll_until;
+use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::faults::{self, host_of, pod_address};
+use standby_e2e::faults::{self, host_of};
+use standby_e2e::fixture::Fixture;
+use standby_e2e::kubernetes::pod_address;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::product::{Product, sample};
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let other = Product::apply(cluster, &stage.namespace, &sample("other")).await?;
-    let host = host_of(cluster, &scene.primary)?;
-    let address = pod_address(&scene.primary)?.to_owned();
-    let neighbour = neighbour(&other, &host.node()).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let other = Database::apply(cluster, &env.namespace, &manifest("other")).await?;
+    let host = host_of(cluster, &fixture.primary)?;
+    let address = pod_address(&fixture.primary)?.to_owned();
+    let neighbor = neighbor(&other, &host.node()).await?;
 
-    scene.strike();
-    delete(stage, &scene.primary.name_any()).await?;
-    scene.writes_go("primary's pod force-deleted").await?;
-    scene.product.healthy(&scene.primary_name()).await?;
-    scene.look_again().await?;
+    fixture.mark_fault();
+    delete(env, &fixture.primary.name_any()).await?;
+    fixture
+        .wait_for_writes("primary's pod force-deleted")
+        .await?;
+    fixture
+        .db
+        .wait_until_healthy(&fixture.primary_name())
+        .await?;
+    fixture.reset_baseline().await?;
 
     // Make the host reassign the old IP.
     faults::next_address(host, &address)?;
-    scene.strike();
-    let before = other.pod(&neighbour).await?.uid();
-    delete(stage, &neighbour).await?;
+    fixture.mark_fault();
+    let before = other.pod(&neighbor).await?.uid();
+    delete(env, &neighbor).await?;
     // The old pod may still be visible for a moment.
-    let what = format!("a new pod {neighbour} with an IP");
-    let reborn = until(&what, CLUSTER_READY_TIMEOUT, async || {
-        let pod = other.pod(&neighbour).await.map_err(|e| e.to_string())?;
+    let what = format!("a new pod {neighbor} with an IP");
+    let recreated = poll_until(&what, CLUSTER_READY_TIMEOUT, async || {
+        let pod = other.pod(&neighbor).await.map_err(|e| e.to_string())?;
         match pod_address(&pod) {
             Ok(_) if pod.uid() != before => Ok(pod),
             Ok(_) => Err("the old pod still exists".to_owned()),
@@ -41,31 +47,31 @@ pub async fn run(stage: &Stage) -> Result<()> {
         }
     })
     .await?;
-    ensure(pod_address(&reborn)? == address, || {
+    ensure(pod_address(&recreated)? == address, || {
         format!(
-            "{neighbour} did not get {address}: {:?}",
-            pod_address(&reborn)
+            "{neighbor} did not get {address}: {:?}",
+            pod_address(&recreated)
         )
     })?;
-    scene.writes_go("primary's old IP reused").await?;
-    scene.same_primary().await?;
-    other.ready(CLUSTER_READY_TIMEOUT).await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("primary's old IP reused").await?;
+    fixture.expect_same_primary().await?;
+    other.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    fixture.finish().await.map(drop)
 }
 
-async fn neighbour(other: &Product<'_>, node: &str) -> Result<String> {
+async fn neighbor(other: &Database<'_>, node: &str) -> Result<String> {
     let status = other.status().await?;
     let row = status
         .nodes
         .iter()
         .find(|row| row.host.as_deref() == Some(node));
     row.map(|row| row.name.clone())
-        .ok_or_else(|| Error::Wrong(format!("{} has no node on {node}", other.name)))
+        .ok_or_else(|| Error::Unexpected(format!("{} has no node on {node}", other.name)))
 }
 
-async fn delete(stage: &Stage, pod: &str) -> Result<()> {
-    let words = ["delete", "pod", pod, "-n", &stage.namespace];
+async fn delete(env: &TestEnv, pod: &str) -> Result<()> {
+    let args = ["delete", "pod", pod, "-n", &env.namespace];
     let at_once = ["--grace-period=0", "--force"];
-    let words = [&words[..], &at_once].concat();
-    stage.cluster.api.kubectl(&words).await.map(drop)
+    let args = [&args[..], &at_once].concat();
+    env.cluster.api.kubectl(&args).await.map(drop)
 }

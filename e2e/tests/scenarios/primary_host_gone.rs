@@ -1,39 +1,39 @@
 //! The primary's host loses power without closing any connection. The standby takes over, and the
 //! old primary rejoins as a follower when its host returns.
 
-use standby_e2e::audit::Audit;
+use standby_e2e::checked_load::CheckedLoad;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
-use standby_e2e::product::Product;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// A few seconds' worth of writes.
 const WRITES_MEANWHILE: usize = 600;
 /// Allows for a few real status changes.
 const STATUS_WRITES_MAX: u64 = 12;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
-    let workload = Audit::start(&product).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let workload = CheckedLoad::start(&db).await?;
 
-    failover::arrange(&product, Fault::PrimaryHostGone).await?;
-    let (figures, _) = failover::measure(&product, &workload, Fault::PrimaryHostGone).await?;
-    eprintln!("{}", failover::timeline(&figures));
-    ensure(figures.from != figures.to, || {
-        format!("{} is still primary", figures.from)
+    failover::arrange(&db, Fault::PrimaryHostGone).await?;
+    let (measurement, _) = failover::measure(&db, &workload, Fault::PrimaryHostGone).await?;
+    eprintln!("{}", failover::timeline(&measurement));
+    ensure(measurement.from != measurement.to, || {
+        format!("{} is still primary", measurement.from)
     })?;
 
     // The details about the unreachable host change on every reconcile. That must not cause status
     // writes.
-    let before = stage.cluster.api.status_writes().await?;
-    workload.more(WRITES_MEANWHILE).await?;
-    let written = stage.cluster.api.status_writes().await? - before;
+    let before = env.cluster.api.status_writes().await?;
+    workload.wait_for_acks(WRITES_MEANWHILE).await?;
+    let written = env.cluster.api.status_writes().await? - before;
     ensure(before > 0 && written <= STATUS_WRITES_MAX, || {
         format!("the status was written {written} times during {WRITES_MEANWHILE} client writes")
     })?;
 
-    failover::heal(&product, &figures).await?;
-    workload.finish_clean(&stage.namespace).await.map(drop)
+    failover::heal(&db, &measurement).await?;
+    workload.finish_clean(&env.namespace).await.map(drop)
 }

@@ -4,27 +4,27 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::operator_pods;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::operator_pods;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// Writes in the new epoch while the old primary is still unaware of it.
 const WRITES_MEANWHILE: usize = 1_000;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
     let mut others = operator_pods(cluster).await?;
-    others.push(scene.standby.clone());
-    others.push(scene.product.replica().await?);
-    scene.strike();
-    let cuts = faults::isolate(cluster, &scene.primary, &others).await?;
-    scene.load.more(1).await?;
-    scene.failed_over().await?;
-    scene.writes_go("primary isolated").await?;
-    scene.load.more(WRITES_MEANWHILE).await?;
-    drop(cuts);
-    scene.close().await.map(drop)
+    others.push(fixture.standby.clone());
+    others.push(fixture.db.replica().await?);
+    fixture.mark_fault();
+    let partitions = faults::isolate(cluster, &fixture.primary, &others).await?;
+    fixture.load.wait_for_acks(1).await?;
+    fixture.wait_for_failover().await?;
+    fixture.wait_for_writes("primary isolated").await?;
+    fixture.load.wait_for_acks(WRITES_MEANWHILE).await?;
+    drop(partitions);
+    fixture.finish().await.map(drop)
 }

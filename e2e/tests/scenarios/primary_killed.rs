@@ -2,23 +2,24 @@
 //! lost, and the old primary rejoins as a follower.
 
 use standby_api::NodeRole;
-use standby_e2e::audit::Audit;
+use standby_api::reasons::EventReason;
+use standby_e2e::checked_load::CheckedLoad;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
-use standby_e2e::product::Product;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
-    let workload = Audit::start(&product).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let workload = CheckedLoad::start(&db).await?;
 
-    let (figures, _) = failover::measure(&product, &workload, Fault::PrimaryKilled).await?;
-    eprintln!("{}", failover::timeline(&figures));
-    ensure(figures.from != figures.to, || {
-        format!("{} is still primary", figures.from)
+    let (measurement, _) = failover::measure(&db, &workload, Fault::PrimaryKilled).await?;
+    eprintln!("{}", failover::timeline(&measurement));
+    ensure(measurement.from != measurement.to, || {
+        format!("{} is still primary", measurement.from)
     })?;
-    product.tells("Failover").await?;
+    db.wait_for_event(EventReason::Failover).await?;
     for step in [
         "detected",
         "recorded",
@@ -27,16 +28,19 @@ pub async fn run(stage: &Stage) -> Result<()> {
         "synchronous",
     ] {
         let series = format!("standby_operator_failover_step_seconds_count{{step=\"{step}\"}}");
-        product.counts(&series).await?;
+        db.wait_for_metric(&series).await?;
     }
 
-    failover::heal(&product, &figures).await?;
-    let status = product.status().await?;
-    let old = status.nodes.iter().find(|node| node.name == figures.from);
+    failover::heal(&db, &measurement).await?;
+    let status = db.status().await?;
+    let old = status
+        .nodes
+        .iter()
+        .find(|node| node.name == measurement.from);
     ensure(
         old.is_some_and(|node| node.role != NodeRole::Primary),
         || format!("the old primary is {old:?}"),
     )?;
 
-    workload.finish_clean(&stage.namespace).await.map(drop)
+    workload.finish_clean(&env.namespace).await.map(drop)
 }

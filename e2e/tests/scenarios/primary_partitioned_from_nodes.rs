@@ -3,22 +3,22 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let others = [scene.standby.clone(), scene.product.replica().await?];
-    scene.strike();
-    let cuts = faults::isolate(cluster, &scene.primary, &others).await?;
-    scene.load.more(1).await?;
-    scene.failed_over().await?;
-    scene
-        .writes_go("primary partitioned from the other nodes")
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let others = [fixture.standby.clone(), fixture.db.replica().await?];
+    fixture.mark_fault();
+    let partitions = faults::isolate(cluster, &fixture.primary, &others).await?;
+    fixture.load.wait_for_acks(1).await?;
+    fixture.wait_for_failover().await?;
+    fixture
+        .wait_for_writes("primary partitioned from the other nodes")
         .await?;
-    drop(cuts);
-    scene.close().await.map(drop)
+    drop(partitions);
+    fixture.finish().await.map(drop)
 }

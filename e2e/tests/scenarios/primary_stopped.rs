@@ -2,25 +2,25 @@
 //! queued in its sockets get neither a stale read nor an acknowledgment. The pinned clients wait
 //! long enough to observe this.
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// Writes in the new epoch, before and after the old primary resumes.
 const WRITES_MEANWHILE: usize = 300;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    scene.strike();
-    let stopped = faults::stop_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("primary stopped").await?;
-    scene.failed_over().await?;
-    scene.load.more(WRITES_MEANWHILE).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    fixture.mark_fault();
+    let stopped = faults::stop_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_writes("primary stopped").await?;
+    fixture.wait_for_failover().await?;
+    fixture.load.wait_for_acks(WRITES_MEANWHILE).await?;
     stopped.undo();
-    scene.load.more(WRITES_MEANWHILE).await?;
-    scene.close().await.map(drop)
+    fixture.load.wait_for_acks(WRITES_MEANWHILE).await?;
+    fixture.finish().await.map(drop)
 }

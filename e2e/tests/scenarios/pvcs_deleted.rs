@@ -3,33 +3,33 @@
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const GAP_MAX_MS: f64 = 5_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let replica = scene.product.replica().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let replica = fixture.db.replica().await?;
     let delete = [
         "-n",
-        &stage.namespace,
+        &env.namespace,
         "delete",
         "pvc",
         "--all",
         "--wait=false",
     ];
-    stage.cluster.api.kubectl(&delete).await?;
-    for pod in [&replica, &scene.standby, &scene.primary] {
-        scene.product.replaced(pod).await?;
-        let claim = scene.product.claim(pod).await?;
-        ensure(claim.metadata.deletion_timestamp.is_none(), || {
+    env.cluster.api.kubectl(&delete).await?;
+    for pod in [&replica, &fixture.standby, &fixture.primary] {
+        fixture.db.wait_for_replacement(pod).await?;
+        let pvc = fixture.db.pvc(pod).await?;
+        ensure(pvc.metadata.deletion_timestamp.is_none(), || {
             format!("{} still has its old PVC", pod.name_any())
         })?;
     }
-    scene
-        .writes_go_on("all PVCs deleted", 0, GAP_MAX_MS)
+    fixture
+        .expect_steady_writes("all PVCs deleted", 0, GAP_MAX_MS)
         .await?;
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -3,34 +3,34 @@
 
 use std::collections::BTreeSet;
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// An upper bound; three nodes rotate much sooner.
 const KILLS: usize = 8;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let mut led = BTreeSet::from([scene.primary_name()]);
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut led = BTreeSet::from([fixture.primary_name()]);
     for _ in 0..KILLS {
-        faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-        scene.writes_go("primary killed").await?;
-        scene.failed_over().await?;
-        for node in &scene.before.nodes {
-            scene.product.healthy(&node.name).await?;
+        faults::kill_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;
+        fixture.wait_for_writes("primary killed").await?;
+        fixture.wait_for_failover().await?;
+        for node in &fixture.before.nodes {
+            fixture.db.wait_until_healthy(&node.name).await?;
         }
-        scene.look_again().await?;
-        led.insert(scene.primary_name());
-        if led.len() == scene.before.nodes.len() {
+        fixture.reset_baseline().await?;
+        led.insert(fixture.primary_name());
+        if led.len() == fixture.before.nodes.len() {
             break;
         }
     }
-    ensure(led.len() == scene.before.nodes.len(), || {
+    ensure(led.len() == fixture.before.nodes.len(), || {
         format!("only {led:?} became primary")
     })?;
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

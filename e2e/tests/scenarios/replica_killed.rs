@@ -3,47 +3,47 @@
 
 use std::time::Duration;
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::reader;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-const FOR_US: i64 = 12_000_000;
+const DURATION_US: i64 = 12_000_000;
 /// Allows for a leader election, since the host may also run the operator leader.
 const READ_GAP_MAX: Duration = Duration::from_secs(9);
 const GAP_MAX_MS: f64 = 1_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let readers = scene.product.target_of("ro").await?;
-    let replica = scene.product.replica().await?;
-    scene.strike();
-    faults::kill_container(&stage.cluster, &replica, NODE_CONTAINER)?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let readers = fixture.db.target_of("ro").await?;
+    let replica = fixture.db.replica().await?;
+    fixture.mark_fault();
+    faults::kill_container(&env.cluster, &replica, NODE_CONTAINER)?;
     let title = "replica killed";
-    let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
-    reader::beside(&readers, READ_GAP_MAX, writes).await?;
-    let volumes = |scene: &Scene<'_>| -> Vec<_> {
-        scene
+    let writes = fixture.expect_steady_writes(title, DURATION_US, GAP_MAX_MS);
+    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    let volumes = |fixture: &Fixture<'_>| -> Vec<_> {
+        fixture
             .before
             .nodes
             .iter()
             .map(|row| row.volume.clone())
             .collect()
     };
-    let before = volumes(&scene);
-    scene.look_again().await?;
-    ensure(volumes(&scene) == before, || {
+    let before = volumes(&fixture);
+    fixture.reset_baseline().await?;
+    ensure(volumes(&fixture) == before, || {
         "the replica got a new volume ID instead of resuming".to_owned()
     })?;
-    let replica = scene.product.replica().await?;
-    scene.strike();
-    host_of(&stage.cluster, &replica)?.power_off().await?;
+    let replica = fixture.db.replica().await?;
+    fixture.mark_fault();
+    host_of(&env.cluster, &replica)?.power_off().await?;
     let title = "replica's host down";
-    let writes = scene.writes_go_on(title, FOR_US, GAP_MAX_MS);
-    reader::beside(&readers, READ_GAP_MAX, writes).await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    let writes = fixture.expect_steady_writes(title, DURATION_US, GAP_MAX_MS);
+    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

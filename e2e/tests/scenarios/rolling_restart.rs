@@ -3,26 +3,26 @@
 
 use serde_json::json;
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::scene::Scene;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// Allows for one switchover and one standby replacement.
 const GAP_MAX_MS: f64 = 5_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let replica = scene.product.replica().await?;
-    scene.strike();
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let replica = fixture.db.replica().await?;
+    fixture.mark_fault();
     let memory = json!({"resources": {"requests": {"memory": "65Mi"}}});
-    scene.product.change(&memory).await?;
-    scene.rolled(&replica).await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    let gap_ms = scene.writes_go("rolling update").await?;
+    fixture.db.patch_spec(&memory).await?;
+    fixture.wait_for_rollout(&replica).await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    let gap_ms = fixture.wait_for_writes("rolling update").await?;
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writes paused for {gap_ms:.0} ms")
     })?;
-    scene.switched_over().await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_switchover().await?;
+    fixture.finish().await.map(drop)
 }

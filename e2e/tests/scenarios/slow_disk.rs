@@ -1,52 +1,92 @@
 //! The standby's disk and then the primary's are throttled. Writes slow down but continue, and no
 //! failover happens.
 
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use k8s_openapi::api::core::v1::Pod;
+use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::faults;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
-use standby_e2e::workload::{Load, now_us};
+use standby_e2e::faults::{self, FaultGuard};
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-/// A disk that was already slow twenty years ago.
 const BYTES_PER_SECOND: u64 = 300_000;
-const FOR_US: i64 = 10_000_000;
+const DURATION_US: i64 = 10_000_000;
 /// Below the threshold at which writes count as stuck.
 const GAP_MAX_MS: f64 = 3_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    for who in ["standby", "primary"] {
-        let pod = if who == "primary" {
-            &scene.primary
-        } else {
-            &scene.standby
-        };
-        let claim = scene.product.claim(pod).await?;
-        let before = writes_a_second(&scene).await?;
-        let slow = faults::throttle(
-            &stage.cluster,
-            (pod, NODE_CONTAINER),
-            &claim,
-            BYTES_PER_SECOND,
-        )?;
-        let title = format!("{who}'s disk throttled");
-        scene.writes_go_on(&title, FOR_US, GAP_MAX_MS).await?;
-        let slowed = writes_a_second(&scene).await?;
-        ensure(slowed < before, || {
-            format!("{slowed} writes a second on the slow disk, {before} before")
-        })?;
-        scene.same_primary().await?;
+const PROBE_PUTS: u64 = 15;
+const PROBE_VALUE_BYTES: u64 = 30_000;
+/// Acknowledged writes are durable on both the primary and the standby (V1), so the probe needs at
+/// least its size divided by the throttled rate. Half of that allows for the throttle's bursts.
+const THROTTLED_PROBE_MIN: Duration =
+    Duration::from_millis(PROBE_PUTS * PROBE_VALUE_BYTES * 1_000 / BYTES_PER_SECOND / 2);
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    for role in ["standby", "primary"] {
+        let slow = throttle(&fixture.db, &pod_with_role(&fixture.db, role).await?).await?;
+        let title = format!("{role}'s disk throttled");
+        fixture
+            .expect_steady_writes(&title, DURATION_US, GAP_MAX_MS)
+            .await?;
+        fixture.expect_same_primary().await?;
         slow.undo();
-        scene.look_again().await?;
+        fixture.reset_baseline().await?;
     }
-    scene.close().await.map(drop)
+    // The probe runs last, because the history checker allows no other writers.
+    let db = fixture.db.clone();
+    fixture.finish().await?;
+    for role in ["standby", "primary"] {
+        expect_throttle_limits_writes(&db, role).await?;
+    }
+    Ok(())
 }
 
-async fn writes_a_second(scene: &Scene<'_>) -> Result<i64> {
-    const WRITES: u16 = 200;
-    let begun = now_us();
-    scene.load.more(WRITES.into()).await?;
-    Ok(i64::from(WRITES) * 1_000_000 / (now_us() - begun))
+/// Checks that the probe is slower than [`THROTTLED_PROBE_MIN`] with the throttle, and only then.
+async fn expect_throttle_limits_writes(db: &Database<'_>, role: &str) -> Result<()> {
+    let mut client = db.target().await?.long_timeout_client().await?;
+    // The best of three, so that one hiccup of a busy machine does not fail the control.
+    let mut unthrottled = Duration::MAX;
+    for _ in 0..3 {
+        unthrottled = unthrottled.min(probe(&mut client).await?);
+        if unthrottled < THROTTLED_PROBE_MIN {
+            break;
+        }
+    }
+    let slow = throttle(db, &pod_with_role(db, role).await?).await?;
+    let throttled = probe(&mut client).await?;
+    slow.undo();
+    let times = format!("{throttled:?} with the {role}'s disk throttled, {unthrottled:?} without");
+    eprintln!("       the probe took {times}");
+    ensure(
+        unthrottled < THROTTLED_PROBE_MIN && throttled >= THROTTLED_PROBE_MIN,
+        || format!("the probe took {times}; only the first should exceed {THROTTLED_PROBE_MIN:?}"),
+    )
+}
+
+/// Times sequential puts of incompressible values.
+async fn probe(client: &mut Client) -> Result<Duration> {
+    let values: Vec<Vec<u8>> = (0..PROBE_PUTS)
+        .map(|_| (0..PROBE_VALUE_BYTES).map(|_| rand::random()).collect())
+        .collect();
+    let start = Instant::now();
+    for value in values {
+        client.put("probe", value, None).await?;
+    }
+    Ok(start.elapsed())
+}
+
+async fn pod_with_role(db: &Database<'_>, role: &str) -> Result<Pod> {
+    match role {
+        "primary" => db.primary().await,
+        _ => db.standby().await,
+    }
+}
+
+async fn throttle(db: &Database<'_>, pod: &Pod) -> Result<FaultGuard> {
+    let pvc = db.pvc(pod).await?;
+    faults::throttle(db.cluster, (pod, NODE_CONTAINER), &pvc, BYTES_PER_SECOND)
 }

@@ -3,39 +3,44 @@
 //! failover must work.
 
 use kube::ResourceExt;
-use standby_e2e::command::until;
+use standby_e2e::command::poll_until;
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::product::{NODE_CONTAINER, OPERATOR_CONTAINER, leading_operator};
-use standby_e2e::scene::Scene;
+use standby_e2e::operator::{OPERATOR_CONTAINER, operator_leader};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let leader = leading_operator(cluster).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let leader = operator_leader(cluster).await?;
     let stopped = faults::stop_container(cluster, &leader, OPERATOR_CONTAINER)?;
-    until(
+    poll_until(
         "a new operator leader",
         FAILOVER_TIMEOUT,
-        async || match leading_operator(cluster).await {
+        async || match operator_leader(cluster).await {
             Ok(now) if now.name_any() != leader.name_any() => Ok(()),
             Ok(now) => Err(now.name_any()),
             Err(error) => Err(error.to_string()),
         },
     )
     .await?;
-    scene.strike();
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("failover with the old leader stopped").await?;
-    scene.failed_over().await?;
+    fixture.mark_fault();
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture
+        .wait_for_writes("failover with the old leader stopped")
+        .await?;
+    fixture.wait_for_failover().await?;
     stopped.undo();
-    scene.look_again().await?;
+    fixture.reset_baseline().await?;
 
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("failover after the old leader resumed").await?;
-    scene.failed_over().await?;
-    scene.close().await.map(drop)
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture
+        .wait_for_writes("failover after the old leader resumed")
+        .await?;
+    fixture.wait_for_failover().await?;
+    fixture.finish().await.map(drop)
 }

@@ -4,17 +4,20 @@
 use kube::ResourceExt;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let claim = scene.product.claim(&scene.standby).await?;
-    let full = faults::fill(&stage.cluster, &scene.standby, &claim)?;
-    scene.product.relieved(&[scene.standby.name_any()]).await?;
-    scene.writes_go("standby's disk full").await?;
-    scene.same_primary().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let pvc = fixture.db.pvc(&fixture.standby).await?;
+    let full = faults::fill_disk(&env.cluster, &fixture.standby, &pvc)?;
+    fixture
+        .db
+        .wait_for_demotion(&[fixture.standby.name_any()])
+        .await?;
+    fixture.wait_for_writes("standby's disk full").await?;
+    fixture.expect_same_primary().await?;
     full.undo();
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

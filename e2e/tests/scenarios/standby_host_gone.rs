@@ -2,15 +2,15 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    scene.strike();
-    host_of(&stage.cluster, &scene.standby)?.power_off().await?;
-    scene.writes_go("standby's host down").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    fixture.mark_fault();
+    host_of(&env.cluster, &fixture.standby)?.power_off().await?;
+    fixture.wait_for_writes("standby's host down").await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

@@ -1,24 +1,24 @@
 //! The synchronous standby is killed under load. Writes pause only until a replica has replaced it.
 
 use kube::ResourceExt;
-use standby_e2e::audit::Audit;
+use standby_e2e::checked_load::CheckedLoad;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
-use standby_e2e::product::Product;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
-    let primary = product.primary().await?.name_any();
-    let workload = Audit::start(&product).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let primary = db.primary().await?.name_any();
+    let workload = CheckedLoad::start(&db).await?;
 
-    let (figures, _) = failover::measure(&product, &workload, Fault::StandbyKilled).await?;
-    eprintln!("{}", failover::timeline(&figures));
-    ensure(figures.to == primary, || {
-        format!("{} became primary", figures.to)
+    let (measurement, _) = failover::measure(&db, &workload, Fault::StandbyKilled).await?;
+    eprintln!("{}", failover::timeline(&measurement));
+    ensure(measurement.to == primary, || {
+        format!("{} became primary", measurement.to)
     })?;
 
-    failover::heal(&product, &figures).await?;
-    workload.finish_clean(&stage.namespace).await.map(drop)
+    failover::heal(&db, &measurement).await?;
+    workload.finish_clean(&env.namespace).await.map(drop)
 }

@@ -3,31 +3,36 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
 
-    let both = faults::part_pods_both(cluster, &scene.primary, &scene.standby).await?;
-    scene.writes_go("standby partitioned from the primary").await?;
-    scene.same_primary().await?;
-    drop(both);
-    scene.look_again().await?;
-
-    let acknowledgements = faults::part_pods(cluster, &scene.standby, &scene.primary).await?;
-    scene
-        .writes_go("standby-to-primary packets dropped")
+    let both = faults::partition_pods(cluster, &fixture.primary, &fixture.standby).await?;
+    fixture
+        .wait_for_writes("standby partitioned from the primary")
         .await?;
-    scene.same_primary().await?;
-    acknowledgements.undo();
-    scene.look_again().await?;
+    fixture.expect_same_primary().await?;
+    drop(both);
+    fixture.reset_baseline().await?;
 
-    let entries = faults::part_pods(cluster, &scene.primary, &scene.standby).await?;
-    scene.writes_go("primary-to-standby packets dropped").await?;
-    scene.same_primary().await?;
+    let acknowledgements =
+        faults::drop_pod_traffic(cluster, &fixture.standby, &fixture.primary).await?;
+    fixture
+        .wait_for_writes("standby-to-primary packets dropped")
+        .await?;
+    fixture.expect_same_primary().await?;
+    acknowledgements.undo();
+    fixture.reset_baseline().await?;
+
+    let entries = faults::drop_pod_traffic(cluster, &fixture.primary, &fixture.standby).await?;
+    fixture
+        .wait_for_writes("primary-to-standby packets dropped")
+        .await?;
+    fixture.expect_same_primary().await?;
     entries.undo();
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

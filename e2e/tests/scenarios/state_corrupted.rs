@@ -2,23 +2,21 @@
 //! engine's files, rebuilds its state, and serves the same revisions as the others.
 
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::faults::{self, Part};
-use standby_e2e::scene::Scene;
+use standby_e2e::faults::{self, VolumeFile};
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let damaged = scene.standby.clone();
-    let claim = scene.product.claim(&damaged).await?;
-    scene.strike();
-    faults::flip_bits(cluster, &damaged, &claim, Part::State).await?;
-    scene
-        .writes_go("standby's state corrupted")
-        .await?;
-    scene.close().await?;
-    let files = faults::files_on(cluster, &damaged, &claim)?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let damaged = fixture.standby.clone();
+    let pvc = fixture.db.pvc(&damaged).await?;
+    fixture.mark_fault();
+    faults::flip_bits(cluster, &damaged, &pvc, VolumeFile::State).await?;
+    fixture.wait_for_writes("standby's state corrupted").await?;
+    fixture.finish().await?;
+    let files = faults::files_on(cluster, &damaged, &pvc)?;
     let mut names = files.iter().flat_map(|file| file.iter());
     ensure(names.any(|name| name == "engine.damaged"), || {
         format!("the corrupted state was not quarantined: {files:?}")

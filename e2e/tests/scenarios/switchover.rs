@@ -4,43 +4,41 @@
 use kube::ResourceExt;
 use standby_api::names::SWITCHOVER_ANY;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 /// A generous bound; `bench failover` measures the real gap.
 const GAP_MAX_MS: f64 = 2_000.0;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let first = scene.epoch();
-    scene.strike();
-    scene
-        .product
-        .order_switchover(SWITCHOVER_ANY, first)
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let first = fixture.epoch();
+    fixture.mark_fault();
+    fixture.db.request_switchover(SWITCHOVER_ANY, first).await?;
+    fixture.wait_for_primary(None).await?;
+    let gap_ms = fixture
+        .wait_for_writes("switchover to the best node")
         .await?;
-    scene.led_by(None).await?;
-    let gap_ms = scene.writes_go("switchover to the best node").await?;
     ensure(gap_ms < GAP_MAX_MS, || {
         format!("writes paused for {gap_ms:.0} ms")
     })?;
 
-    scene.look_again().await?;
-    let target = scene.standby.name_any();
-    scene
-        .product
-        .order_switchover(&target, scene.epoch())
+    fixture.reset_baseline().await?;
+    let target = fixture.standby.name_any();
+    fixture
+        .db
+        .request_switchover(&target, fixture.epoch())
         .await?;
-    scene.led_by(Some(&target)).await?;
-    scene.writes_go("switchover to a named node").await?;
+    fixture.wait_for_primary(Some(&target)).await?;
+    fixture
+        .wait_for_writes("switchover to a named node")
+        .await?;
 
-    scene.look_again().await?;
-    scene
-        .product
-        .order_switchover(SWITCHOVER_ANY, first)
-        .await?;
-    scene.load.more(400).await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture.reset_baseline().await?;
+    fixture.db.request_switchover(SWITCHOVER_ANY, first).await?;
+    fixture.load.wait_for_acks(400).await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }

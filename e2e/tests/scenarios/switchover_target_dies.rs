@@ -1,26 +1,26 @@
 //! The switchover target stops after the primary has stepped down. The old primary resumes, and the
 //! request is not revived when the target comes back.
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let old = scene.primary_name();
-    scene.strike();
-    let slow = scene.begin_switchover().await?;
-    let stopped = faults::stop_container(cluster, &scene.standby, NODE_CONTAINER)?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let old = fixture.primary_name();
+    fixture.mark_fault();
+    let slow = fixture.begin_switchover().await?;
+    let stopped = faults::stop_container(cluster, &fixture.standby, NODE_CONTAINER)?;
     slow.undo();
-    scene.writes_go("switchover target stopped").await?;
+    fixture.wait_for_writes("switchover target stopped").await?;
     stopped.undo();
-    scene.look_again().await?;
-    ensure(scene.primary_name() == old, || {
-        format!("{old} is no longer primary: {:?}", scene.before.orders)
+    fixture.reset_baseline().await?;
+    ensure(fixture.primary_name() == old, || {
+        format!("{old} is no longer primary: {:?}", fixture.before.orders)
     })?;
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

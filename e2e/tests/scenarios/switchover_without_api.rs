@@ -4,22 +4,24 @@
 use kube::ResourceExt;
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::error::Result;
-use standby_e2e::scene::{SILENCE_US, Scene};
+use standby_e2e::fixture::{Fixture, STALL_US};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    scene.strike();
-    let slow = scene.begin_switchover().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    fixture.mark_fault();
+    let slow = fixture.begin_switchover().await?;
     Program::ApiServer.kill(cluster.layout).await?;
-    scene.writes_wait(SILENCE_US).await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
     cluster.start_program(Program::ApiServer).await?;
     slow.undo();
-    scene
-        .writes_go("API server down during a switchover")
+    fixture
+        .wait_for_writes("API server down during a switchover")
         .await?;
-    scene.led_by(Some(&scene.standby.name_any())).await?;
-    scene.close().await.map(drop)
+    fixture
+        .wait_for_primary(Some(&fixture.standby.name_any()))
+        .await?;
+    fixture.finish().await.map(drop)
 }

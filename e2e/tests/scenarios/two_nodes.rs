@@ -2,37 +2,43 @@
 //! until it returns. With `Available`, the primary continues alone and reports `Degraded` until
 //! then.
 
+use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::scene::{SILENCE_US, Scene};
+use standby_e2e::fixture::{Fixture, STALL_US};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
     let text = two("strict", "Strict");
-    let mut scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
-    scene.strike();
-    host_of(cluster, &scene.standby)?.power_off().await?;
-    scene.writes_wait(SILENCE_US).await?;
-    scene
-        .product
-        .says("Available", "SynchronousNodeFailed")
+    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    fixture.mark_fault();
+    host_of(cluster, &fixture.standby)?.power_off().await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    fixture
+        .db
+        .wait_for_condition("Available", ConditionReason::SynchronousNodeFailed)
         .await?;
     faults::heal(cluster).await?;
-    scene.writes_go("two nodes, Strict, standby down").await?;
-    scene.close().await?;
+    fixture
+        .wait_for_writes("two nodes, Strict, standby down")
+        .await?;
+    fixture.finish().await?;
 
     let text = two("available", "Available");
-    let mut scene = Scene::open_with(cluster, &stage.namespace, &text).await?;
-    scene.strike();
-    host_of(cluster, &scene.standby)?.power_off().await?;
-    scene
-        .writes_go("two nodes, Available, standby down")
+    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    fixture.mark_fault();
+    host_of(cluster, &fixture.standby)?.power_off().await?;
+    fixture
+        .wait_for_writes("two nodes, Available, standby down")
         .await?;
-    scene.product.says("Safe", "Degraded").await?;
-    scene.same_primary().await?;
-    scene.close().await.map(drop)
+    fixture
+        .db
+        .wait_for_condition("Safe", ConditionReason::Degraded)
+        .await?;
+    fixture.expect_same_primary().await?;
+    fixture.finish().await.map(drop)
 }
 
 fn two(name: &str, durability: &str) -> String {

@@ -5,43 +5,43 @@ use kube::api::Api;
 use serde_json::{Value, json};
 use standby_api::{NodeStatus, StandbyView};
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let product = &scene.product;
-    let views: Api<StandbyView> = stage.cluster.api.objects(&stage.namespace);
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let db = &fixture.db;
+    let views: Api<StandbyView> = env.cluster.api.objects(&env.namespace);
     let view = views.get("db").await?.spec;
-    let replica = product.replica().await?.metadata.name.unwrap_or_default();
-    let status = product.status().await?;
+    let replica = db.replica().await?.metadata.name.unwrap_or_default();
+    let status = db.status().await?;
     let row = status.nodes.iter().find(|node| node.name == replica);
     let lagging = row
         .and_then(id)
-        .ok_or_else(|| Error::Wrong(format!("{replica} has no volume")))?;
+        .ok_or_else(|| Error::Unexpected(format!("{replica} has no volume")))?;
 
     let promote = json!({
         "epoch": view.epoch + 1, "primary": lagging, "synchronous": [], "alone": false,
         "complete": [lagging],
     });
-    refused(stage, &promote, "could lose acknowledged writes (V3)").await?;
-    let smuggle = json!({
+    refused(env, &promote, "could lose acknowledged writes (V3)").await?;
+    let extend_complete = json!({
         "epoch": view.epoch + 1, "primary": view.primary, "synchronous": [],
         "complete": [view.primary, lagging],
     });
-    refused(stage, &smuggle, "nothing may enter complete").await?;
+    refused(env, &extend_complete, "no node may be added to complete").await?;
     let jump = json!({"epoch": view.epoch + 2});
-    refused(stage, &jump, "one more than recorded").await?;
+    refused(env, &jump, "one more than recorded").await?;
     let back = json!({"epoch": view.epoch - 1});
-    refused(stage, &back, "one more than recorded").await?;
+    refused(env, &back, "one more than recorded").await?;
     let other = json!({"epoch": view.epoch + 1, "clusterId": "another"});
-    refused(stage, &other, "clusterId must not change").await?;
+    refused(env, &other, "clusterId must not change").await?;
 
     let after = views.get("db").await?.spec;
     ensure(after == view, || format!("the view changed to {after:?}"))?;
-    scene.writes_go("rejected view edits").await?;
-    scene.close().await.map(drop)
+    fixture.wait_for_writes("rejected view edits").await?;
+    fixture.finish().await.map(drop)
 }
 
 fn id(node: &NodeStatus) -> Option<String> {
@@ -50,7 +50,7 @@ fn id(node: &NodeStatus) -> Option<String> {
         .map(|volume| format!("{}/{volume}", node.name))
 }
 
-async fn refused(stage: &Stage, change: &Value, why: &str) -> Result<()> {
+async fn refused(env: &TestEnv, change: &Value, why: &str) -> Result<()> {
     let patch = json!({"spec": change}).to_string();
     let edit = [
         "patch",
@@ -58,12 +58,14 @@ async fn refused(stage: &Stage, change: &Value, why: &str) -> Result<()> {
         "db",
         "--type=merge",
         "-n",
-        &stage.namespace,
+        &env.namespace,
         "-p",
         &patch,
     ];
-    match stage.cluster.api.kubectl(&edit).await {
-        Ok(_) => Err(Error::Wrong(format!("the API server accepted {change}"))),
+    match env.cluster.api.kubectl(&edit).await {
+        Ok(_) => Err(Error::Unexpected(format!(
+            "the API server accepted {change}"
+        ))),
         Err(error) => {
             let text = error.to_string();
             ensure(text.contains(why), || {

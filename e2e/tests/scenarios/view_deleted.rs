@@ -1,22 +1,24 @@
 //! A deleted `StandbyView` is retained while its cluster exists, and a failover still works.
 
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let api = &stage.cluster.api;
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let view = ["standbyview", "db", "-n", &stage.namespace];
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let view = ["standbyview", "db", "-n", &env.namespace];
     api.kubectl(&[&["delete"], &view[..], &["--wait=false"]].concat())
         .await?;
-    scene.strike();
-    faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("failover with a deleted view").await?;
-    scene.failed_over().await?;
+    fixture.mark_fault();
+    faults::kill_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture
+        .wait_for_writes("failover with a deleted view")
+        .await?;
+    fixture.wait_for_failover().await?;
     api.kubectl(&[&["get"], &view[..]].concat()).await?;
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -2,36 +2,36 @@
 //! The clone is not trusted to be in sync, and ends up as a separate, caught-up node.
 
 use kube::ResourceExt;
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const WRITES_BETWEEN: usize = 200;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let mut scene = Scene::open(cluster, &stage.namespace).await?;
-    let replica = scene.product.replica().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let replica = fixture.db.replica().await?;
     let name = replica.name_any();
-    let from = scene.product.claim(&scene.standby).await?;
-    let to = scene.product.claim(&replica).await?;
-    let copy = faults::copy_volume(cluster, &scene.standby, &from).await?;
-    scene.load.more(WRITES_BETWEEN).await?;
-    scene.strike();
-    copy.put_into(cluster, &replica, &to).await?;
-    scene
-        .writes_go("replica has a clone of the standby's volume")
+    let from = fixture.db.pvc(&fixture.standby).await?;
+    let to = fixture.db.pvc(&replica).await?;
+    let copy = faults::snapshot_volume(cluster, &fixture.standby, &from).await?;
+    fixture.load.wait_for_acks(WRITES_BETWEEN).await?;
+    fixture.mark_fault();
+    copy.clone_onto(cluster, &replica, &to).await?;
+    fixture
+        .wait_for_writes("replica has a clone of the standby's volume")
         .await?;
-    scene.product.healthy(&name).await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    scene.look_again().await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    fixture.reset_baseline().await?;
 
-    faults::kill_container(cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("primary killed").await?;
-    scene.close().await.map(drop)
+    faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_writes("primary killed").await?;
+    fixture.finish().await.map(drop)
 }

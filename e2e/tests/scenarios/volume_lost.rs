@@ -3,25 +3,25 @@
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::scene::Scene;
+use standby_e2e::fixture::Fixture;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.standby.name_any();
-    let claim = scene.product.claim(&scene.standby).await?;
-    scene.strike();
-    faults::lose_volume(&stage.cluster, &scene.standby, &claim).await?;
-    scene.writes_go("standby's volume wiped").await?;
-    scene.product.healthy(&name).await?;
-    let now = scene.product.status().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let name = fixture.standby.name_any();
+    let pvc = fixture.db.pvc(&fixture.standby).await?;
+    fixture.mark_fault();
+    faults::wipe_volume(&env.cluster, &fixture.standby, &pvc).await?;
+    fixture.wait_for_writes("standby's volume wiped").await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    let now = fixture.db.status().await?;
     let volume = |status: &standby_api::StandbyClusterStatus| {
         let row = status.nodes.iter().find(|node| node.name == name);
         row.and_then(|node| node.volume.clone())
     };
-    ensure(volume(&now) != volume(&scene.before), || {
+    ensure(volume(&now) != volume(&fixture.before), || {
         format!("{name} still has the volume {:?}", volume(&now))
     })?;
-    scene.close().await.map(drop)
+    fixture.finish().await.map(drop)
 }

@@ -2,31 +2,33 @@
 //! acknowledged entries, and it is resynced (V11). A subsequent failover loses nothing.
 
 use kube::ResourceExt;
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::product::NODE_CONTAINER;
-use standby_e2e::scene::Scene;
 use standby_e2e::workload::Load;
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const WRITES_BETWEEN: usize = 200;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let mut scene = Scene::open(&stage.cluster, &stage.namespace).await?;
-    let name = scene.standby.name_any();
-    let claim = scene.product.claim(&scene.standby).await?;
-    let copy = faults::copy_volume(&stage.cluster, &scene.standby, &claim).await?;
-    scene.load.more(WRITES_BETWEEN).await?;
-    scene.strike();
-    copy.put_back().await?;
-    scene.writes_go("standby's volume rolled back").await?;
-    scene.product.healthy(&name).await?;
-    scene.product.ready(CLUSTER_READY_TIMEOUT).await?;
-    scene.look_again().await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let name = fixture.standby.name_any();
+    let pvc = fixture.db.pvc(&fixture.standby).await?;
+    let copy = faults::snapshot_volume(&env.cluster, &fixture.standby, &pvc).await?;
+    fixture.load.wait_for_acks(WRITES_BETWEEN).await?;
+    fixture.mark_fault();
+    copy.roll_back().await?;
+    fixture
+        .wait_for_writes("standby's volume rolled back")
+        .await?;
+    fixture.db.wait_until_healthy(&name).await?;
+    fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    fixture.reset_baseline().await?;
 
-    faults::kill_container(&stage.cluster, &scene.primary, NODE_CONTAINER)?;
-    scene.writes_go("primary killed").await?;
-    scene.close().await.map(drop)
+    faults::kill_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;
+    fixture.wait_for_writes("primary killed").await?;
+    fixture.finish().await.map(drop)
 }

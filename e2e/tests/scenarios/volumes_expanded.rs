@@ -4,49 +4,53 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use serde_json::json;
+use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::{Fixture, STALL_US};
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::scene::{SILENCE_US, Scene};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
 const SIZE: &str = "2Gi";
 const SIZE_IN_BYTES: &str = "2147483648";
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let cluster = &stage.cluster;
-    let scene = Scene::open(cluster, &stage.namespace).await?;
-    let product = &scene.product;
-    let pods = [&scene.primary, &scene.standby, &product.replica().await?];
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let db = &fixture.db;
+    let pods = [&fixture.primary, &fixture.standby, &db.replica().await?];
     let mut fillers = Vec::new();
     for pod in pods {
-        fillers.push(faults::fill(cluster, pod, &product.claim(pod).await?)?);
+        fillers.push(faults::fill_disk(cluster, pod, &db.pvc(pod).await?)?);
     }
-    product.says("Available", "DiskFull").await?;
-    scene.writes_wait(SILENCE_US).await?;
-    scene.same_primary().await?;
+    db.wait_for_condition("Available", ConditionReason::DiskFull)
+        .await?;
+    fixture.wait_for_write_stall(STALL_US).await?;
+    fixture.expect_same_primary().await?;
 
-    product.change(&json!({"storage": {"size": SIZE}})).await?;
+    db.patch_spec(&json!({"storage": {"size": SIZE}})).await?;
     for pod in pods {
-        let place = (&*stage.namespace, &*pod.name_any());
-        let asks = cluster.api.wait_for(
+        let key = (&*env.namespace, &*pod.name_any());
+        let resized = cluster.api.wait_for(
             "the PVC to request the new size",
-            place,
+            key,
             FAILOVER_TIMEOUT,
-            asks_for_more,
+            requests_new_size,
         );
-        faults::grow_volume(cluster, pod, &asks.await?, SIZE).await?;
+        faults::expand_volume(cluster, pod, &resized.await?, SIZE).await?;
     }
-    scene.writes_go("all volumes full, then expanded").await?;
-    scene.close().await.map(drop)
+    fixture
+        .wait_for_writes("all volumes full, then expanded")
+        .await?;
+    fixture.finish().await.map(drop)
 }
 
-fn asks_for_more(
-    claim: &PersistentVolumeClaim,
+fn requests_new_size(
+    pvc: &PersistentVolumeClaim,
 ) -> std::result::Result<PersistentVolumeClaim, String> {
-    match &json!(claim.spec)["resources"]["requests"]["storage"] {
-        size if size == SIZE || size == SIZE_IN_BYTES => Ok(claim.clone()),
+    match &json!(pvc.spec)["resources"]["requests"]["storage"] {
+        size if size == SIZE || size == SIZE_IN_BYTES => Ok(pvc.clone()),
         size => Err(size.to_string()),
     }
 }

@@ -5,29 +5,33 @@ use standby_e2e::error::{Result, ensure};
 use standby_e2e::etcd;
 use standby_e2e::workload::{Load, Plan, Target, Workload, now_us};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let folder = stage
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let directory = env
         .cluster
         .layout
-        .folder()
+        .directory()
         .join(format!("etcd-under-test-{}", now_us()));
-    std::fs::create_dir_all(&folder).map_err(standby_e2e::error::Error::file("make", &folder))?;
-    let mut members = etcd::start(&stage.cluster.programs, &folder, 1).await?;
+    std::fs::create_dir_all(&directory)
+        .map_err(standby_e2e::error::Error::file("create", &directory))?;
+    let mut members = etcd::start(&env.cluster.programs, &directory, 1).await?;
     let member = &mut members[0];
 
     let workload = Workload::start(Plan::new(Target::plain(&member.url), "w")).await?;
-    workload.more(500).await?;
+    workload.wait_for_acks(500).await?;
     let at_us = now_us();
     member.kill().await?;
     member.start()?;
-    workload.more(500).await?;
+    workload.wait_for_acks(500).await?;
     let gap = workload.longest_gap(at_us);
     let (history, verdict) = workload.finish().await?;
 
     ensure(verdict.is_clean(), || {
-        format!("the checker reports violations for etcd: {:?}", verdict.examples)
+        format!(
+            "the checker reports violations for etcd: {:?}",
+            verdict.examples
+        )
     })?;
     ensure(gap.is_some_and(|gap| gap.millis() > 10.0), || {
         "the writers did not observe the outage".to_owned()

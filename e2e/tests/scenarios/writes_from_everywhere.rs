@@ -3,26 +3,26 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::cluster::layout::HOSTS;
+use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::product::Product;
-use standby_e2e::workload::{Helper, Place, Plan, Verdict};
+use standby_e2e::workload::{Plan, RemoteWorkload, Verdict};
 
-use crate::Stage;
+use crate::runner::TestEnv;
 
-pub async fn run(stage: &Stage) -> Result<()> {
-    let product = Product::create(&stage.cluster, &stage.namespace, "db").await?;
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
     for host in HOSTS {
-        let node = stage.cluster.layout.node_name(host);
-        let plan = Plan::new(product.target().await?, &format!("from-{node}"));
-        let mut load = Helper::start(&plan, &Place::Namespace(node.clone())).await?;
+        let node = env.cluster.layout.node_name(host);
+        let plan = Plan::new(db.target().await?, &format!("from-{node}"));
+        let mut load = RemoteWorkload::start(&plan, &node).await?;
         load.acknowledged(200).await?;
         let (_, verdict) = load.finish().await?;
         ensure(verdict.is_clean(), || {
             format!("from host {node}: {:?}", verdict.examples)
         })?;
     }
-    let verdict = from_a_pod(stage, &product).await?;
+    let verdict = from_a_pod(env, &db).await?;
     ensure(verdict.is_clean(), || {
         format!("from a pod: {:?}", verdict.examples)
     })?;
@@ -31,11 +31,11 @@ pub async fn run(stage: &Stage) -> Result<()> {
     })
 }
 
-async fn from_a_pod(stage: &Stage, product: &Product<'_>) -> Result<Verdict> {
-    let mut target = product.target().await?;
+async fn from_a_pod(env: &TestEnv, db: &Database<'_>) -> Result<Verdict> {
+    let mut target = db.target().await?;
     target.endpoints = vec!["https://db-rw:2379".to_owned()];
     let plan = serde_json::to_string(&Plan::new(target, "from-a-pod"))?;
-    let namespace = &stage.namespace;
+    let namespace = &env.namespace;
     let documents = [
         serde_json::json!({
             "apiVersion": "v1", "kind": "Secret",
@@ -58,14 +58,14 @@ async fn from_a_pod(stage: &Stage, product: &Product<'_>) -> Result<Verdict> {
             },
         }),
     ];
-    let api = &stage.cluster.api;
+    let api = &env.cluster.api;
     for document in &documents {
         api.apply_text(&document.to_string()).await?;
     }
-    let place = (namespace.as_str(), "load");
+    let key = (namespace.as_str(), "load");
     api.wait_for::<Pod, ()>(
         "the load pod to finish",
-        place,
+        key,
         CLUSTER_READY_TIMEOUT,
         |pod| match pod
             .status
@@ -79,5 +79,6 @@ async fn from_a_pod(stage: &Stage, product: &Product<'_>) -> Result<Verdict> {
     .await?;
     let log = api.kubectl(&["logs", "load", "-n", namespace]).await?;
     let last = log.lines().last().unwrap_or_default();
-    serde_json::from_str(last).map_err(|error| Error::Wrong(format!("{error}; pod log: {log}")))
+    serde_json::from_str(last)
+        .map_err(|error| Error::Unexpected(format!("{error}; pod log: {log}")))
 }

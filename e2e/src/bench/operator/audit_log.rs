@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 pub type Requests = BTreeMap<String, u32>;
 
 /// Reads an audit log incrementally.
-pub struct Audit {
+pub struct AuditLog {
     file: PathBuf,
     user: String,
     read: u64,
@@ -42,11 +42,11 @@ impl Event {
     /// The verb and resource, or `None` if this stage is not counted. Watches count when they
     /// start, other requests when they complete.
     fn name(&self) -> Option<String> {
-        let counts = match self.verb.as_str() {
+        let counted_stage = match self.verb.as_str() {
             "watch" => "ResponseStarted",
             _ => "ResponseComplete",
         };
-        if self.stage != counts {
+        if self.stage != counted_stage {
             return None;
         }
         let object = self.object_ref.as_ref();
@@ -58,7 +58,7 @@ impl Event {
     }
 }
 
-impl Audit {
+impl AuditLog {
     /// Counts the requests of `user` in the audit log `file`.
     pub fn new(file: PathBuf, user: String) -> Self {
         Self {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_counted_once_and_only_those_of_the_user() {
+    fn counts_each_request_of_the_user_once() {
         let file = std::env::temp_dir().join(format!("standby-audit-{}", std::process::id()));
         let text = [
             line("op", "ResponseComplete", "get", "secrets"),
@@ -118,7 +118,7 @@ mod tests {
             line("else", "ResponseComplete", "get", "secrets"),
         ];
         std::fs::write(&file, text.concat() + "{\"stage\":").expect("the log can be written");
-        let mut audit = Audit::new(file.clone(), "op".to_owned());
+        let mut audit = AuditLog::new(file.clone(), "op".to_owned());
         let first = audit.take().expect("readable");
         assert_eq!(first.len(), 2);
         assert_eq!((first["get secrets"], first["watch pods"]), (1, 1));

@@ -17,13 +17,14 @@ use tokio::time::Duration;
 use super::fleet::Fleet;
 use super::kubelet::{HOSTS, Kubelet, host};
 use crate::cargo::{self, Profile};
-use crate::cluster::alone::ControlPlane;
 use crate::cluster::control_plane::Program;
-use crate::command::until;
+use crate::cluster::standalone::ControlPlane;
+use crate::command::poll_until;
+use crate::database::manifest;
 use crate::error::{Error, Result};
 use crate::kubernetes::tail;
-use crate::parts::repository;
-use crate::product::{OPERATOR_NAMESPACE, RELEASE, sample};
+use crate::operator::{OPERATOR_NAMESPACE, RELEASE};
+use crate::paths::repository;
 use crate::progress::{Progress, Step};
 
 /// Nodes per cluster.
@@ -31,19 +32,19 @@ pub const INSTANCES: usize = 3;
 /// Clusters per namespace.
 const CLUSTERS_PER_NAMESPACE: usize = 50;
 /// The number of clusters created concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// The timeout for all clusters to become Ready is this much per cluster, plus a base.
 const READY_TIMEOUT_EACH: Duration = Duration::from_secs(3);
-const READY_TIMEOUT_LEAST: Duration = Duration::from_mins(2);
+const READY_TIMEOUT_BASE: Duration = Duration::from_mins(2);
 /// Timeout for the operator to start listening.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The poll interval for readiness. Long, because listing a thousand clusters is expensive.
-const READY_LOOK_EVERY: Duration = Duration::from_secs(2);
+const READY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The operator's metrics address.
 const LISTEN: &str = "127.0.0.1:18098";
 
 /// The operator and its environment.
-pub struct World {
+pub struct Environment {
     /// The control plane.
     pub control: ControlPlane,
     /// The simulated nodes.
@@ -57,7 +58,7 @@ pub struct World {
 }
 
 /// One value per measured process.
-pub struct ProcessNames<T> {
+pub struct PerProcess<T> {
     /// The operator.
     pub operator: T,
     /// The API server.
@@ -68,10 +69,10 @@ pub struct ProcessNames<T> {
     pub simulated_nodes: T,
 }
 
-impl<T> ProcessNames<T> {
+impl<T> PerProcess<T> {
     /// Applies a fallible function to each value.
-    pub fn map<U>(self, of: impl Fn(T) -> Result<U>) -> Result<ProcessNames<U>> {
-        Ok(ProcessNames {
+    pub fn map<U>(self, of: impl Fn(T) -> Result<U>) -> Result<PerProcess<U>> {
+        Ok(PerProcess {
             operator: of(self.operator)?,
             api_server: of(self.api_server)?,
             etcd: of(self.etcd)?,
@@ -80,9 +81,9 @@ impl<T> ProcessNames<T> {
     }
 }
 
-impl World {
+impl Environment {
     /// Starts the environment, without any clusters.
-    pub async fn make(number: u8, progress: &Progress) -> Result<Self> {
+    pub async fn start(number: u8, progress: &Progress) -> Result<Self> {
         let binaries = ["standby-operator", "standby-fleet"];
         cargo::compile(Profile::Release, &binaries, &binaries, progress).await?;
         let control = ControlPlane::up(number, progress).await?;
@@ -99,7 +100,7 @@ impl World {
         )?;
         let fleet = Arc::new(Fleet::start(&Profile::Release.binary("standby-fleet"))?);
         let kubelet = Kubelet::new(control.api.client.clone(), control.layout, fleet.clone());
-        let world = Self {
+        let environment = Self {
             user: format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}"),
             kubelet: Arc::new(kubelet),
             control,
@@ -107,9 +108,9 @@ impl World {
             operator,
             log,
         };
-        world.serving().await?;
+        environment.serving().await?;
         step.done();
-        Ok(world)
+        Ok(environment)
     }
 
     /// Tears the environment down.
@@ -117,7 +118,7 @@ impl World {
         self.operator
             .kill()
             .await
-            .map_err(Error::file("end", "standby-operator"))?;
+            .map_err(Error::file("kill", "standby-operator"))?;
         self.control.down().await
     }
 
@@ -127,27 +128,29 @@ impl World {
     }
 
     /// The IDs of the measured processes.
-    pub fn processes(&self) -> Result<ProcessNames<i32>> {
+    pub fn processes(&self) -> Result<PerProcess<i32>> {
         let layout = self.control.layout;
-        let ended = |name: &str| Error::Wrong(format!("{name} has exited"));
+        let exited = |name: &str| Error::Unexpected(format!("{name} has exited"));
         let operator = self.operator.id().and_then(|id| i32::try_from(id).ok());
-        Ok(ProcessNames {
-            operator: operator.ok_or_else(|| ended("the operator"))?,
+        Ok(PerProcess {
+            operator: operator.ok_or_else(|| exited("the operator"))?,
             api_server: Program::ApiServer
                 .process(layout)
-                .ok_or_else(|| ended("the API server"))?,
-            etcd: Program::Etcd.process(layout).ok_or_else(|| ended("etcd"))?,
+                .ok_or_else(|| exited("the API server"))?,
+            etcd: Program::Etcd
+                .process(layout)
+                .ok_or_else(|| exited("etcd"))?,
             simulated_nodes: self.fleet.process()?,
         })
     }
 
     /// Appends the tail of the operator's log to an error.
     pub fn explain(&self, error: &Error) -> Error {
-        Error::Wrong(format!("{error}\nthe operator's log:\n{}", tail(&self.log)))
+        Error::Unexpected(format!("{error}\nthe operator's log:\n{}", tail(&self.log)))
     }
 
     async fn serving(&self) -> Result<()> {
-        until("the operator to listen", START_TIMEOUT, async || {
+        poll_until("the operator to listen", START_TIMEOUT, async || {
             tokio::net::TcpStream::connect(LISTEN)
                 .await
                 .map(drop)
@@ -161,11 +164,14 @@ impl World {
         step.set_length(count as u64);
         for number in 0..count.div_ceil(CLUSTERS_PER_NAMESPACE) {
             let name = namespace(number);
-            make_namespace(&self.control, &name).await?;
+            create_namespace(&self.control, &name).await?;
         }
         stream::iter(0..count)
             .map(|number| async move {
-                let object = serde_yaml::from_str(&beating(&format!("db-{number}"), heartbeat_ms))?;
+                let object = serde_yaml::from_str(&manifest_with_heartbeat(
+                    &format!("db-{number}"),
+                    heartbeat_ms,
+                ))?;
                 let clusters: Api<StandbyCluster> = self
                     .control
                     .api
@@ -176,7 +182,7 @@ impl World {
                     .map(drop)
                     .map_err(Error::from)
             })
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .try_collect::<()>()
             .await?;
         self.all_ready(count, step).await
@@ -185,35 +191,37 @@ impl World {
     async fn all_ready(&self, count: usize, step: &Step) -> Result<()> {
         let clusters: Api<StandbyCluster> = Api::all(self.client());
         let each = READY_TIMEOUT_EACH * u32::try_from(count).unwrap_or(u32::MAX);
-        let mut shown = 0;
-        let mut look = tokio::time::interval(READY_LOOK_EVERY);
-        let looking = async {
+        let mut reported = 0;
+        let mut interval = tokio::time::interval(READY_POLL_INTERVAL);
+        let polling = async {
             loop {
-                look.tick().await;
+                interval.tick().await;
                 // Fail early if the operator has exited.
                 tokio::net::TcpStream::connect(LISTEN)
                     .await
-                    .map_err(|error| Error::Wrong(format!("the operator has exited: {error}")))?;
+                    .map_err(|error| {
+                        Error::Unexpected(format!("the operator has exited: {error}"))
+                    })?;
                 let list = clusters.list(&ListParams::default()).await?;
                 let ready = list
                     .items
                     .iter()
                     .filter(|cluster| is_ready(cluster))
                     .count();
-                step.inc(ready.saturating_sub(shown) as u64);
-                shown = shown.max(ready);
+                step.inc(ready.saturating_sub(reported) as u64);
+                reported = reported.max(ready);
                 if ready == count {
                     return Ok(());
                 }
             }
         };
-        let limit = READY_TIMEOUT_LEAST + each;
-        let waited = tokio::time::timeout(limit, looking).await;
+        let limit = READY_TIMEOUT_BASE + each;
+        let waited = tokio::time::timeout(limit, polling).await;
         waited.unwrap_or_else(|_| {
             Err(Error::Timeout {
                 what: format!("{count} clusters to be Ready"),
                 waited: limit,
-                last: format!("{shown} are Ready"),
+                last: format!("{reported} are Ready"),
             })
         })
     }
@@ -229,9 +237,9 @@ fn is_ready(cluster: &StandbyCluster) -> bool {
 }
 
 /// A manifest with the given heartbeat interval and a silence threshold of at least two heartbeats.
-fn beating(name: &str, heartbeat_ms: u32) -> String {
+fn manifest_with_heartbeat(name: &str, heartbeat_ms: u32) -> String {
     let silence_ms = (2 * heartbeat_ms).max(1_000);
-    sample(name)
+    manifest(name)
         + &format!(
             "  failover:\n    detection:\n      heartbeatIntervalMs: {heartbeat_ms}\n      \
              silenceMinMs: {silence_ms}\n"
@@ -242,8 +250,8 @@ fn namespace(number: usize) -> String {
     format!("simulated-{number}")
 }
 
-/// Creates a namespace and its default ServiceAccount.
-async fn make_namespace(control: &ControlPlane, name: &str) -> Result<()> {
+/// Creates a namespace and its default service account.
+async fn create_namespace(control: &ControlPlane, name: &str) -> Result<()> {
     let namespaces: Api<Namespace> = Api::all(control.api.client.clone());
     let object = serde_json::from_value(json!({"metadata": {"name": name}}))?;
     namespaces.create(&PostParams::default(), &object).await?;
@@ -271,12 +279,12 @@ async fn install(control: &ControlPlane) -> Result<()> {
     control.api.kubectl(&all).await.map(drop)
 }
 
-/// The ServiceAccount that the chart created for the operator.
+/// The service account that the chart created for the operator.
 async fn operator_account(control: &ControlPlane) -> Result<String> {
     let accounts: Api<ServiceAccount> = control.api.objects(OPERATOR_NAMESPACE);
     let accounts = accounts.list(&ListParams::default()).await?.items;
     let first = accounts.first().map(ResourceExt::name_any);
-    first.ok_or_else(|| Error::Wrong("the chart created no ServiceAccount".to_owned()))
+    first.ok_or_else(|| Error::Unexpected("the chart created no ServiceAccount".to_owned()))
 }
 
 /// Creates Ready Nodes in three zones.
@@ -307,7 +315,7 @@ async fn hosts(control: &ControlPlane) -> Result<()> {
 }
 
 fn start(program: &Path, kubeconfig: &Path, log: &Path) -> Result<Child> {
-    let output = std::fs::File::create(log).map_err(Error::file("make", log))?;
+    let output = std::fs::File::create(log).map_err(Error::file("create", log))?;
     let errors = output.try_clone().map_err(Error::file("open", log))?;
     Command::new(program)
         .args(["--node-image", "simulated", "--identity", "measured"])

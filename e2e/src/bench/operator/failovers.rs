@@ -22,21 +22,21 @@ pub type ClusterKey = (String, String);
 
 /// The observed steps of one failover.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct Steps {
     /// The primary that was killed.
     old: String,
     /// When a view with a new primary was recorded.
     recorded: Option<Duration>,
     /// When the read-write endpoint pointed to another pod.
-    announced: Option<Duration>,
+    published: Option<Duration>,
     /// When a view with a new primary and a synchronous standby was recorded.
     synchronous: Option<Duration>,
 }
 
 /// A set of concurrent failovers.
 pub struct Failovers {
-    begun: Instant,
-    seen: BTreeMap<ClusterKey, Seen>,
+    started: Instant,
+    steps: BTreeMap<ClusterKey, Steps>,
 }
 
 /// Times in milliseconds after the faults.
@@ -45,7 +45,7 @@ pub struct Times {
     /// Until the promotion was recorded.
     pub recorded: Vec<f64>,
     /// Until the endpoint was published.
-    pub announced: Vec<f64>,
+    pub published: Vec<f64>,
     /// Until a synchronous standby was recorded.
     pub synchronous: Vec<f64>,
 }
@@ -53,15 +53,15 @@ pub struct Times {
 impl Failovers {
     /// Tracks the given clusters, each with the primary that will be killed.
     pub fn of(primaries: impl IntoIterator<Item = (ClusterKey, String)>) -> Self {
-        let seen = |old| Seen {
+        let steps = |old| Steps {
             old,
-            ..Seen::default()
+            ..Steps::default()
         };
         Self {
-            begun: Instant::now(),
-            seen: primaries
+            started: Instant::now(),
+            steps: primaries
                 .into_iter()
-                .map(|(key, old)| (key, seen(old)))
+                .map(|(key, old)| (key, steps(old)))
                 .collect(),
         }
     }
@@ -81,13 +81,13 @@ impl Failovers {
             watcher::Config::default(),
         );
         let (mut views, mut slices) = (std::pin::pin!(views), std::pin::pin!(slices));
-        settled(&mut views).await?;
-        settled(&mut slices).await?;
+        wait_for_sync(&mut views).await?;
+        wait_for_sync(&mut slices).await?;
         let mut faults = std::pin::pin!(faults);
         let mut done = false;
-        self.begun = Instant::now();
-        let end = self.begun + FAILOVERS_TIMEOUT;
-        while !done || !self.over() {
+        self.started = Instant::now();
+        let end = self.started + FAILOVERS_TIMEOUT;
+        while !done || !self.all_complete() {
             let next = async {
                 tokio::select! {
                     result = &mut faults, if !done => {
@@ -95,13 +95,13 @@ impl Failovers {
                         done = true;
                     }
                     Some(event) = views.next() => {
-                        if let Event::Apply(view) = event.map_err(|error| watching(&error))? {
-                            self.saw_view(&view);
+                        if let Event::Apply(view) = event.map_err(|error| watch_error(&error))? {
+                            self.observe_view(&view);
                         }
                     }
                     Some(event) = slices.next() => {
-                        if let Event::Apply(slice) = event.map_err(|error| watching(&error))? {
-                            self.saw_slice(&slice);
+                        if let Event::Apply(slice) = event.map_err(|error| watch_error(&error))? {
+                            self.observe_slice(&slice);
                         }
                     }
                 }
@@ -109,51 +109,51 @@ impl Failovers {
             };
             match timeout_at(end, next).await {
                 Ok(result) => result?,
-                Err(_) => return Err(self.too_slow()),
+                Err(_) => return Err(self.timeout_error()),
             }
         }
         Ok(self.times())
     }
 
-    fn over(&self) -> bool {
-        self.seen
+    fn all_complete(&self) -> bool {
+        self.steps
             .values()
-            .all(|seen| seen.announced.is_some() && seen.synchronous.is_some())
+            .all(|steps| steps.published.is_some() && steps.synchronous.is_some())
     }
 
-    fn too_slow(&self) -> Error {
+    fn timeout_error(&self) -> Error {
         let late = self
-            .seen
+            .steps
             .iter()
-            .filter(|(_, seen)| seen.announced.is_none() || seen.synchronous.is_none());
+            .filter(|(_, steps)| steps.published.is_none() || steps.synchronous.is_none());
         let late: Vec<String> = late
-            .map(|((namespace, name), seen)| format!("{namespace}/{name}: {seen:?}"))
+            .map(|((namespace, name), steps)| format!("{namespace}/{name}: {steps:?}"))
             .collect();
         Error::Timeout {
-            what: format!("{} failovers to complete", self.seen.len()),
+            what: format!("{} failovers to complete", self.steps.len()),
             waited: FAILOVERS_TIMEOUT,
             last: late.join("; "),
         }
     }
 
-    fn saw_view(&mut self, view: &StandbyView) {
-        let after = self.begun.elapsed();
+    fn observe_view(&mut self, view: &StandbyView) {
+        let after = self.started.elapsed();
         let key = (view.namespace().unwrap_or_default(), view.name_any());
-        let Some(seen) = self.seen.get_mut(&key) else {
+        let Some(steps) = self.steps.get_mut(&key) else {
             return;
         };
         let primary = view.spec.primary.split('/').next().unwrap_or_default();
-        if primary == seen.old {
+        if primary == steps.old {
             return;
         }
-        seen.recorded.get_or_insert(after);
+        steps.recorded.get_or_insert(after);
         if !view.spec.synchronous.is_empty() {
-            seen.synchronous.get_or_insert(after);
+            steps.synchronous.get_or_insert(after);
         }
     }
 
-    fn saw_slice(&mut self, slice: &EndpointSlice) {
-        let after = self.begun.elapsed();
+    fn observe_slice(&mut self, slice: &EndpointSlice) {
+        let after = self.started.elapsed();
         let service = slice.labels().get(LABEL_SERVICE);
         let Some(name) = service.and_then(|service| service.strip_suffix("-rw")) else {
             return;
@@ -165,38 +165,38 @@ impl Failovers {
             .first()
             .and_then(|it| it.target_ref.as_ref());
         let pod = target.and_then(|target| target.name.clone());
-        if let (Some(seen), Some(pod)) = (self.seen.get_mut(&key), pod)
-            && pod != seen.old
+        if let (Some(steps), Some(pod)) = (self.steps.get_mut(&key), pod)
+            && pod != steps.old
         {
-            seen.announced.get_or_insert(after);
+            steps.published.get_or_insert(after);
         }
     }
 
     fn times(&self) -> Times {
-        let all = |of: fn(&Seen) -> Option<Duration>| {
-            let times = self.seen.values().filter_map(of);
+        let all = |of: fn(&Steps) -> Option<Duration>| {
+            let times = self.steps.values().filter_map(of);
             times.map(|time| time.as_secs_f64() * 1_000.0).collect()
         };
         Times {
-            recorded: all(|seen| seen.recorded),
-            announced: all(|seen| seen.announced),
-            synchronous: all(|seen| seen.synchronous),
+            recorded: all(|steps| steps.recorded),
+            published: all(|steps| steps.published),
+            synchronous: all(|steps| steps.synchronous),
         }
     }
 }
 
-fn watching(error: &watcher::Error) -> Error {
-    Error::Wrong(format!("the benchmark's watch failed: {error}"))
+fn watch_error(error: &watcher::Error) -> Error {
+    Error::Unexpected(format!("the benchmark's watch failed: {error}"))
 }
 
 /// Skips a watch's initial list.
-async fn settled<K>(
+async fn wait_for_sync<K>(
     events: &mut (impl futures::Stream<Item = watcher::Result<Event<K>>> + Unpin),
 ) -> Result<()> {
     while let Some(event) = events.next().await {
-        if matches!(event.map_err(|error| watching(&error))?, Event::InitDone) {
+        if matches!(event.map_err(|error| watch_error(&error))?, Event::InitDone) {
             return Ok(());
         }
     }
-    Err(Error::Wrong("the benchmark's watch closed".to_owned()))
+    Err(Error::Unexpected("the benchmark's watch closed".to_owned()))
 }

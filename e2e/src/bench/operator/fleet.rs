@@ -15,10 +15,10 @@ use crate::limits::COMMAND_TIMEOUT;
 /// The running fleet. Dropping it kills it.
 pub struct Fleet {
     child: Child,
-    talk: Mutex<Talk>,
+    pipes: Mutex<Pipes>,
 }
 
-struct Talk {
+struct Pipes {
     commands: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
 }
@@ -43,7 +43,7 @@ impl Fleet {
         let answers = child.stdout.take().expect("standard output is piped");
         Ok(Self {
             child,
-            talk: Mutex::new(Talk {
+            pipes: Mutex::new(Pipes {
                 commands,
                 answers: BufReader::new(answers).lines(),
             }),
@@ -53,31 +53,31 @@ impl Fleet {
     /// The process ID.
     pub fn process(&self) -> Result<i32> {
         let process = self.child.id().and_then(|id| i32::try_from(id).ok());
-        process.ok_or_else(|| Error::Wrong("the fleet process has exited".to_owned()))
+        process.ok_or_else(|| Error::Unexpected("the fleet process has exited".to_owned()))
     }
 
     /// Sends a command and waits for it to complete.
-    pub async fn tell(&self, command: &Command) -> Result<()> {
-        match self.ask(command).await? {
-            Answer::Failed(why) => Err(Error::Wrong(format!("simulated nodes: {why}"))),
+    pub async fn execute(&self, command: &Command) -> Result<()> {
+        match self.request(command).await? {
+            Answer::Failed(why) => Err(Error::Unexpected(format!("simulated nodes: {why}"))),
             Answer::Done | Answer::Counted(_) => Ok(()),
         }
     }
 
     /// Fetches the fleet's traffic counters.
     pub async fn count(&self) -> Result<Counters> {
-        match self.ask(&Command::Count).await? {
+        match self.request(&Command::Count).await? {
             Answer::Counted(counters) => Ok(counters),
-            other => Err(Error::Wrong(format!("simulated nodes: {other:?}"))),
+            other => Err(Error::Unexpected(format!("simulated nodes: {other:?}"))),
         }
     }
 
-    async fn ask(&self, command: &Command) -> Result<Answer> {
-        let mut talk = self.talk.lock().await;
+    async fn request(&self, command: &Command) -> Result<Answer> {
+        let mut pipes = self.pipes.lock().await;
         let line = serde_json::to_string(command)? + "\n";
         let exchange = async {
-            talk.commands.write_all(line.as_bytes()).await?;
-            talk.answers.next_line().await
+            pipes.commands.write_all(line.as_bytes()).await?;
+            pipes.answers.next_line().await
         };
         let answer = timeout(COMMAND_TIMEOUT, exchange)
             .await
@@ -87,7 +87,7 @@ impl Fleet {
                 last: String::new(),
             })?
             .map_err(Error::file("communicate with", "standby-fleet"))?;
-        let ended = || Error::Wrong("the fleet process has exited".to_owned());
-        Ok(serde_json::from_str(&answer.ok_or_else(ended)?)?)
+        let exited = || Error::Unexpected("the fleet process has exited".to_owned());
+        Ok(serde_json::from_str(&answer.ok_or_else(exited)?)?)
     }
 }

@@ -19,13 +19,13 @@ use tokio::time::sleep;
 
 use super::fleet::Fleet;
 use crate::cluster::layout::Layout;
+use crate::database::NODE_CONTAINER;
 use crate::error::{Error, Result};
-use crate::product::NODE_CONTAINER;
 
 /// The number of simulated hosts.
 pub const HOSTS: usize = 12;
 /// The number of pods started concurrently.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 /// The restart delay of a container, like that of a kubelet without backoff.
 const RESTART: Duration = Duration::from_secs(1);
 /// The port on which a node serves the operator.
@@ -85,12 +85,12 @@ impl Kubelet {
                 let (pod, running) = admitted?;
                 self.start(&pod, &running).await
             })
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
         );
         while let Some(done) = started.next().await {
             done?;
         }
-        Err(Error::Wrong("the pod watch closed".to_owned()))
+        Err(Error::Unexpected("the pod watch closed".to_owned()))
     }
 
     /// Admits a pod unless it is already bound or admitted.
@@ -109,7 +109,7 @@ impl Kubelet {
             return Ok(None);
         }
         if self.layout.simulated_address(number).is_none() {
-            return Err(Error::Wrong("out of pod addresses".to_owned()));
+            return Err(Error::Unexpected("out of pod addresses".to_owned()));
         }
         let running = Running {
             number,
@@ -130,23 +130,22 @@ impl Kubelet {
         let _: serde_json::Value = pods
             .create_subresource("binding", &name, &PostParams::default(), &binding)
             .await?;
-        self.bind_claim(&namespace, &name).await?;
+        self.bind_pvc(&namespace, &name).await?;
         self.fleet
-            .tell(&Command::Add(Box::new(self.member(pod, running).await?)))
+            .execute(&Command::Add(Box::new(self.member(pod, running).await?)))
             .await?;
-        self.say(&namespace, &name, running).await
+        self.report_running(&namespace, &name, running).await
     }
 
-    async fn bind_claim(&self, namespace: &str, name: &str) -> Result<()> {
-        let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), namespace);
+    async fn bind_pvc(&self, namespace: &str, name: &str) -> Result<()> {
+        let pvcs: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), namespace);
         let volume = json!({"spec": {"volumeName": format!("volume-{namespace}-{name}")}});
         let merge = PatchParams::default();
-        claims.patch(name, &merge, &Patch::Merge(&volume)).await?;
+        pvcs.patch(name, &merge, &Patch::Merge(&volume)).await?;
         let bound = json!({"status": {
             "phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"},
         }});
-        claims
-            .patch_status(name, &merge, &Patch::Merge(&bound))
+        pvcs.patch_status(name, &merge, &Patch::Merge(&bound))
             .await?;
         Ok(())
     }
@@ -160,7 +159,7 @@ impl Kubelet {
             let bytes = data.get(key);
             bytes
                 .map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned())
-                .ok_or_else(|| Error::Wrong(format!("the Secret of {name} has no {key}")))
+                .ok_or_else(|| Error::Unexpected(format!("the Secret of {name} has no {key}")))
         };
         let containers = pod.spec.as_ref().map(|spec| spec.containers.as_slice());
         let arguments = containers.and_then(|all| all.first()?.args.clone());
@@ -174,7 +173,7 @@ impl Kubelet {
                 pod.labels().get(names::LABEL_CLUSTER),
             ),
             cluster_id: cluster_id
-                .ok_or_else(|| Error::Wrong(format!("the pod {name} has no --cluster-id")))?,
+                .ok_or_else(|| Error::Unexpected(format!("the pod {name} has no --cluster-id")))?,
             volume: format!("{:016x}", running.number + 1),
             address: SocketAddr::new(self.address(running)?.into(), CONTROL_PORT),
             certificate: text("tls.crt")?,
@@ -185,14 +184,14 @@ impl Kubelet {
 
     fn address(&self, running: &Running) -> Result<std::net::Ipv4Addr> {
         let address = self.layout.simulated_address(running.number);
-        address.ok_or_else(|| Error::Wrong("out of pod addresses".to_owned()))
+        address.ok_or_else(|| Error::Unexpected("out of pod addresses".to_owned()))
     }
 
     /// Reports the pod's container as running, and the previous one as killed.
-    async fn say(&self, namespace: &str, name: &str, running: &Running) -> Result<()> {
+    async fn report_running(&self, namespace: &str, name: &str, running: &Running) -> Result<()> {
         let address = self.address(running)?;
         let now = jiff::Timestamp::now().round(jiff::Unit::Second);
-        let now = now.map_err(|error| Error::Wrong(error.to_string()))?;
+        let now = now.map_err(|error| Error::Unexpected(error.to_string()))?;
         let last = running.restarts.checked_sub(1).map_or(json!({}), |before| {
             json!({"terminated": {
                 "exitCode": 137, "reason": "Error", "finishedAt": now,
@@ -230,20 +229,21 @@ impl Kubelet {
             .iter()
             .map(|(pod, cluster)| name_of(pod, Some(cluster)))
             .collect();
-        self.fleet.tell(&Command::Kill(names.clone())).await?;
+        self.fleet.execute(&Command::Kill(names.clone())).await?;
         sleep(RESTART).await;
-        let said = pods.iter().map(|((namespace, name), _)| async move {
+        let reports = pods.iter().map(|((namespace, name), _)| async move {
             let running = self.count_restart(namespace, name)?;
-            self.say(namespace, name, &running).await
+            self.report_running(namespace, name, &running).await
         });
-        try_join_all(said).await?;
-        self.fleet.tell(&Command::Start(names)).await
+        try_join_all(reports).await?;
+        self.fleet.execute(&Command::Start(names)).await
     }
 
     fn count_restart(&self, namespace: &str, name: &str) -> Result<Running> {
         let mut pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
         let running = pods.get_mut(&(namespace.to_owned(), name.to_owned()));
-        let running = running.ok_or_else(|| Error::Wrong(format!("{name} was never started")))?;
+        let running =
+            running.ok_or_else(|| Error::Unexpected(format!("{name} was never started")))?;
         running.restarts += 1;
         Ok(running.clone())
     }

@@ -2,11 +2,11 @@
 //! clusters, both idle and during concurrent failovers. The simulation's own usage is reported
 //! separately.
 
-mod audit;
+mod audit_log;
+mod environment;
+mod failovers;
 mod fleet;
-mod follow;
 mod kubelet;
-mod world;
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use standby_api::StandbyView;
 use standby_fleet::command::Counters;
 use tokio::time::{Instant, sleep};
 
-use self::audit::Requests;
-use self::follow::{Failovers, Times};
-use self::world::{ProcessNames, World};
-use super::processes::{Taken, Watched};
+use self::audit_log::{AuditLog, Requests};
+use self::environment::{Environment, PerProcess};
+use self::failovers::{Failovers, Times};
+use super::processes::{ProcessMeter, Usage};
 use super::{Case, save};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
@@ -29,7 +29,7 @@ use crate::progress::Progress;
 /// The cluster number of this benchmark's control plane. No other command uses it by default.
 const NUMBER: u8 = 98;
 /// The settling time between the last cluster becoming Ready and the idle measurement.
-const CALM: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 /// How long the measurement continues after the failovers.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
@@ -41,20 +41,21 @@ pub struct Options {
     /// The number of clusters that lose their primary at once.
     pub failovers: usize,
     /// The duration of the idle measurement.
-    pub rest: Duration,
+    pub idle: Duration,
     /// The heartbeat interval between operator and nodes, in milliseconds.
     pub heartbeat_ms: u32,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Figures {
+struct Results {
     clusters: usize,
     nodes: usize,
     heartbeat_ms: u32,
     creation: Creation,
-    rest: Span,
-    failovers: FailoverFigures,
+    #[serde(rename = "rest")]
+    idle: Span,
+    failovers: FailoverResults,
 }
 
 #[derive(Serialize)]
@@ -69,10 +70,10 @@ struct Creation {
 #[serde(rename_all = "camelCase")]
 struct Span {
     seconds: f64,
-    operator: Taken,
-    api_server: Taken,
-    etcd: Taken,
-    simulated_nodes: Taken,
+    operator: Usage,
+    api_server: Usage,
+    etcd: Usage,
+    simulated_nodes: Usage,
     requests_per_second: f64,
     /// Excludes the leader election's Lease.
     requests_per_second_without_lease: f64,
@@ -83,7 +84,8 @@ struct Span {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Heartbeats {
-    orders_per_second: f64,
+    #[serde(rename = "ordersPerSecond")]
+    commands_per_second: f64,
     reports_per_second: f64,
     /// In both directions, including TLS but not TCP/IP headers.
     bytes_per_second: f64,
@@ -92,10 +94,11 @@ struct Heartbeats {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct FailoverFigures {
+struct FailoverResults {
     at_once: usize,
     cases: Vec<Case>,
-    all_announced_ms: f64,
+    #[serde(rename = "allAnnouncedMs")]
+    all_published_ms: f64,
     all_synchronous_ms: f64,
     span: Span,
 }
@@ -103,53 +106,61 @@ struct FailoverFigures {
 /// Runs the benchmark and cleans up.
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
-    let world = World::make(NUMBER, &progress).await?;
-    let kubelet = world.kubelet.clone();
+    let environment = Environment::start(NUMBER, &progress).await?;
+    let kubelet = environment.kubelet.clone();
     let outcome = tokio::select! {
-        outcome = measure(&world, options, &progress) => outcome,
+        outcome = measure(&environment, options, &progress) => outcome,
         // The kubelet returns only on error.
-        ended = kubelet.run() => ended.and_then(|()| Err(Error::Wrong("the kubelet stopped".to_owned()))),
+        ended = kubelet.run() => ended.and_then(|()| Err(Error::Unexpected("the kubelet stopped".to_owned()))),
     };
-    let outcome = outcome.map_err(|error| world.explain(&error));
-    world.down().await?;
-    let figures = outcome?;
-    say(&figures, &progress);
-    save(&figures, json)
+    let outcome = outcome.map_err(|error| environment.explain(&error));
+    environment.down().await?;
+    let results = outcome?;
+    say(&results, &progress);
+    save(&results, json)
 }
 
-async fn measure(world: &World, options: &Options, progress: &Progress) -> Result<Figures> {
-    let mut meter = Meter::of(world)?;
-    let begun = Instant::now();
+async fn measure(
+    environment: &Environment,
+    options: &Options,
+    progress: &Progress,
+) -> Result<Results> {
+    let mut meter = Meter::of(environment)?;
+    let started = Instant::now();
     let step = progress.counted(&format!("creating {} simulated clusters", options.clusters));
-    world
+    environment
         .create(options.clusters, options.heartbeat_ms, &step)
         .await?;
     step.done();
     let creation = Creation {
-        seconds: begun.elapsed().as_secs_f64(),
+        seconds: started.elapsed().as_secs_f64(),
         requests: meter.audit.take()?,
     };
     let step = progress.step("measuring the idle operator");
-    sleep(CALM).await;
-    let span = meter.begin(world).await?;
-    sleep(options.rest).await;
-    let rest = meter.end(world, span).await?;
+    sleep(SETTLE_TIME).await;
+    let span = meter.begin(environment).await?;
+    sleep(options.idle).await;
+    let idle = meter.end(environment, span).await?;
     step.done();
     let step = progress.step(&format!("{} failovers at once", options.failovers));
-    let failovers = fail_over(world, options.failovers, &mut meter).await?;
+    let failovers = fail_over(environment, options.failovers, &mut meter).await?;
     step.done();
-    Ok(Figures {
+    Ok(Results {
         clusters: options.clusters,
-        nodes: world::INSTANCES * options.clusters,
+        nodes: environment::INSTANCES * options.clusters,
         heartbeat_ms: options.heartbeat_ms,
         creation,
-        rest,
+        idle,
         failovers,
     })
 }
 
-async fn fail_over(world: &World, count: usize, meter: &mut Meter) -> Result<FailoverFigures> {
-    let views: Api<StandbyView> = Api::all(world.client());
+async fn fail_over(
+    environment: &Environment,
+    count: usize,
+    meter: &mut Meter,
+) -> Result<FailoverResults> {
+    let views: Api<StandbyView> = Api::all(environment.client());
     let views = views.list(&ListParams::default()).await?;
     let primaries: Vec<_> = views
         .items
@@ -166,16 +177,16 @@ async fn fail_over(world: &World, count: usize, meter: &mut Meter) -> Result<Fai
         .map(|((namespace, cluster), pod)| ((namespace.clone(), pod.clone()), cluster.clone()))
         .collect();
     let failovers = Failovers::of(primaries);
-    let span = meter.begin(world).await?;
+    let span = meter.begin(environment).await?;
     let times = failovers
-        .follow(&world.client(), world.kubelet.crash(&pods))
+        .follow(&environment.client(), environment.kubelet.crash(&pods))
         .await?;
     // Include the old primaries' rejoining and the status writes.
     sleep(AFTERMATH).await;
-    let span = meter.end(world, span).await?;
-    Ok(FailoverFigures {
+    let span = meter.end(environment, span).await?;
+    Ok(FailoverResults {
         at_once: count,
-        all_announced_ms: last(&times.announced),
+        all_published_ms: last(&times.published),
         all_synchronous_ms: last(&times.synchronous),
         cases: cases(&times),
         span,
@@ -185,7 +196,7 @@ async fn fail_over(world: &World, count: usize, meter: &mut Meter) -> Result<Fai
 fn cases(times: &Times) -> Vec<Case> {
     [
         ("view recorded", &times.recorded),
-        ("announced", &times.announced),
+        ("announced", &times.published),
         ("synchronous again", &times.synchronous),
     ]
     .into_iter()
@@ -199,57 +210,57 @@ fn last(times: &[f64]) -> f64 {
 
 /// Measures resource usage and the operator's API requests.
 struct Meter {
-    audit: audit::Audit,
+    audit: AuditLog,
 }
 
-struct Begun {
+struct SpanStart {
     at: Instant,
-    processes: ProcessNames<Watched>,
+    processes: PerProcess<ProcessMeter>,
     counters: Counters,
 }
 
 impl Meter {
-    fn of(world: &World) -> Result<Self> {
-        let mut audit = audit::Audit::new(world.control.audit_log(), world.user.clone());
+    fn of(environment: &Environment) -> Result<Self> {
+        let mut audit = AuditLog::new(environment.control.audit_log(), environment.user.clone());
         audit.take()?;
         Ok(Self { audit })
     }
 
-    async fn begin(&mut self, world: &World) -> Result<Begun> {
+    async fn begin(&mut self, environment: &Environment) -> Result<SpanStart> {
         self.audit.take()?;
-        Ok(Begun {
-            processes: world.processes()?.map(Watched::begin)?,
-            counters: world.fleet.count().await?,
+        Ok(SpanStart {
+            processes: environment.processes()?.map(ProcessMeter::begin)?,
+            counters: environment.fleet.count().await?,
             at: Instant::now(),
         })
     }
 
-    async fn end(&mut self, world: &World, begun: Begun) -> Result<Span> {
-        let seconds = begun.at.elapsed().as_secs_f64();
-        let taken = begun.processes.map(|watched| watched.end(seconds))?;
-        let now = world.fleet.count().await?;
+    async fn end(&mut self, environment: &Environment, started: SpanStart) -> Result<Span> {
+        let seconds = started.at.elapsed().as_secs_f64();
+        let usage = started.processes.map(|meter| meter.end(seconds))?;
+        let now = environment.fleet.count().await?;
         let requests = self.audit.take()?;
         let all: u32 = requests.values().sum();
         let lease = requests
             .iter()
             .filter(|(name, _)| name.ends_with(" leases"));
         let lease: u32 = lease.map(|(_, count)| count).sum();
-        let before = begun.counters;
+        let before = started.counters;
         let rate = |now: u64, before: u64| {
             let count = u32::try_from(now - before).unwrap_or(u32::MAX);
             f64::from(count) / seconds
         };
         Ok(Span {
             seconds,
-            operator: taken.operator,
-            api_server: taken.api_server,
-            etcd: taken.etcd,
-            simulated_nodes: taken.simulated_nodes,
+            operator: usage.operator,
+            api_server: usage.api_server,
+            etcd: usage.etcd,
+            simulated_nodes: usage.simulated_nodes,
             requests_per_second: f64::from(all) / seconds,
             requests_per_second_without_lease: f64::from(all - lease) / seconds,
             requests,
             heartbeats: Heartbeats {
-                orders_per_second: rate(now.orders, before.orders),
+                commands_per_second: rate(now.commands, before.commands),
                 reports_per_second: rate(now.reports, before.reports),
                 bytes_per_second: rate(now.sent_bytes, before.sent_bytes)
                     + rate(now.received_bytes, before.received_bytes),
@@ -259,29 +270,29 @@ impl Meter {
     }
 }
 
-fn say(figures: &Figures, progress: &Progress) {
+fn say(results: &Results, progress: &Progress) {
     progress.say(&format!(
         "{} clusters, {} nodes; created in {:.0} s with {} requests: {:?}",
-        figures.clusters,
-        figures.nodes,
-        figures.creation.seconds,
-        figures.creation.requests.values().sum::<u32>(),
-        figures.creation.requests
+        results.clusters,
+        results.nodes,
+        results.creation.seconds,
+        results.creation.requests.values().sum::<u32>(),
+        results.creation.requests
     ));
-    say_span("idle", &figures.rest, progress);
-    let failovers = &figures.failovers;
+    print_span("idle", &results.idle, progress);
+    let failovers = &results.failovers;
     for case in &failovers.cases {
         progress.say(&format!(
             "{:<24} {:>3} at once  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
     }
-    say_span("during the failovers", &failovers.span, progress);
+    print_span("during the failovers", &failovers.span, progress);
 }
 
-fn say_span(title: &str, span: &Span, progress: &Progress) {
+fn print_span(title: &str, span: &Span, progress: &Progress) {
     progress.say(&format!("{title}, {:.0} s:", span.seconds));
-    for (name, taken) in [
+    for (name, usage) in [
         ("operator", &span.operator),
         ("API server", &span.api_server),
         ("etcd", &span.etcd),
@@ -289,7 +300,7 @@ fn say_span(title: &str, span: &Span, progress: &Progress) {
     ] {
         progress.say(&format!(
             "  {name:<16} {:>7.1} MiB (peak {:>7.1})  {:>6.1} % CPU",
-            taken.resident_mib, taken.peak_mib, taken.processor_percent
+            usage.resident_mib, usage.peak_mib, usage.cpu_percent
         ));
     }
     progress.say(&format!(
@@ -299,7 +310,7 @@ fn say_span(title: &str, span: &Span, progress: &Progress) {
     let beats = &span.heartbeats;
     progress.say(&format!(
         "  heartbeats: {:.0} commands/s, {:.0} reports/s, {:.0} KB/s; {} new sessions",
-        beats.orders_per_second,
+        beats.commands_per_second,
         beats.reports_per_second,
         beats.bytes_per_second / 1_000.0,
         beats.new_sessions

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Stored, Verdict, compare};
-use crate::workload::history::{History, Put, Seen};
+use crate::workload::history::{History, Put, WatchEvent};
 use crate::workload::writer;
 
 fn put(key: &str, revision: Option<i64>) -> Put {
@@ -13,12 +13,12 @@ fn put(key: &str, revision: Option<i64>) -> Put {
         begun_us: at,
         ended_us: at,
         revision,
-        doubt: None,
+        error_message: None,
     }
 }
 
-fn seen(key: &str, revision: i64) -> Seen {
-    Seen {
+fn seen(key: &str, revision: i64) -> WatchEvent {
+    WatchEvent {
         key: key.into(),
         revision,
         at_us: 0,
@@ -50,7 +50,7 @@ fn good() -> History {
 }
 
 #[test]
-fn a_whole_history_is_clean() {
+fn a_complete_history_is_clean() {
     let verdict = compare(&good(), &stored(&[("a", 2), ("b", 3)]));
     assert!(verdict.is_clean());
     assert_eq!(verdict.acknowledged_writes, 2);
@@ -70,7 +70,7 @@ fn an_acknowledged_key_at_another_revision_is_lost() {
 }
 
 #[test]
-fn a_write_in_doubt_may_be_there_or_not() {
+fn an_in_doubt_write_may_be_present_or_absent() {
     let mut history = good();
     history.puts.push(put("c", None));
     history.puts.push(put("d", None));
@@ -84,7 +84,7 @@ fn a_write_in_doubt_may_be_there_or_not() {
 }
 
 #[test]
-fn an_event_that_never_came_is_missed_and_one_that_came_twice_is_doubled() {
+fn detects_missed_and_duplicated_events() {
     let mut history = good();
     history.seen = vec![seen("a", 2), seen("a", 2)];
     let verdict = compare(&history, &stored(&[("a", 2), ("b", 3)]));

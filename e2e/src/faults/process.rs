@@ -1,0 +1,90 @@
+//! Process faults: SIGKILL, SIGSTOP and CPU starvation.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use rustix::process::Signal;
+
+use super::guard::FaultGuard;
+use super::locate::{container_id, container_processes, host_of};
+use crate::cluster::host::Host;
+use crate::cluster::{Cluster, cgroup};
+use crate::error::{Error, Result, ensure};
+
+/// The kernel's default CFS period, in microseconds.
+const STARVE_PERIOD_US: u64 = 100_000;
+
+/// Kills a container's processes with SIGKILL, like the OOM killer.
+pub fn kill_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<()> {
+    let processes = container_processes(cluster, pod, container)?;
+    for process in processes {
+        cgroup::signal(process, Signal::KILL);
+    }
+    Ok(())
+}
+
+/// Stops a container's processes with SIGSTOP.
+pub fn stop_container(cluster: &Cluster, pod: &Pod, container: &str) -> Result<FaultGuard> {
+    container_processes(cluster, pod, container).map(stop)
+}
+
+/// Stops every process of a host with SIGSTOP. Its clocks keep running.
+pub fn stop_host(host: Host) -> FaultGuard {
+    stop(cgroup::processes(&host.node()))
+}
+
+/// Stops a host's kubelet with SIGSTOP. Containers keep running, but their exits are not reported.
+pub fn stop_kubelet(host: Host) -> Result<FaultGuard> {
+    let mut processes = cgroup::processes(&host.node());
+    processes.retain(|process| {
+        let name = std::fs::read_to_string(format!("/proc/{process}/comm"));
+        name.is_ok_and(|name| name.trim() == "kubelet")
+    });
+    ensure(!processes.is_empty(), || {
+        format!("{} has no kubelet", host.node())
+    })?;
+    Ok(stop(processes))
+}
+
+fn stop(processes: Vec<i32>) -> FaultGuard {
+    for process in &processes {
+        cgroup::signal(*process, Signal::STOP);
+    }
+    FaultGuard::new(move || {
+        for process in processes {
+            cgroup::signal(process, Signal::CONT);
+        }
+    })
+}
+
+/// Limits a container's CPU to `millicores`.
+pub fn starve(
+    cluster: &Cluster,
+    pod: &Pod,
+    container: &str,
+    millicores: u64,
+) -> Result<FaultGuard> {
+    let host = host_of(cluster, pod)?;
+    let id = container_id(pod, container)?;
+    let directory = cgroup::of_container(&host.node(), "cpu", &id)
+        .ok_or_else(|| Error::Unexpected(format!("{} has no cpu cgroup", pod.name_any())))?;
+    let quota_us = millicores * STARVE_PERIOD_US / 1000;
+    let (file, on, off) = if cgroup::is_unified() {
+        let on = format!("{quota_us} {STARVE_PERIOD_US}");
+        (
+            directory.join("cpu.max"),
+            on,
+            format!("max {STARVE_PERIOD_US}"),
+        )
+    } else {
+        (
+            directory.join("cpu.cfs_quota_us"),
+            quota_us.to_string(),
+            "-1".to_owned(),
+        )
+    };
+    std::fs::write(&file, on).map_err(Error::file("write", &file))?;
+    Ok(FaultGuard::new(move || {
+        // The container may be gone, and its cgroup with it.
+        let _ = std::fs::write(&file, off);
+    }))
+}

@@ -1,0 +1,336 @@
+//! Runs the e2e tests serially on one shared local Kubernetes, each in its own namespace.
+//!
+//! `STANDBY_E2E_TIER` selects the [`Tier`], and `STANDBY_E2E_FAIL_FAST=1` stops after the first
+//! failure. A name filter is a comma-separated list and selects from all tiers.
+
+use std::panic::AssertUnwindSafe;
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use clap::Parser;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use standby_e2e::cargo::Profile;
+use standby_e2e::cluster::Cluster;
+use standby_e2e::error::Result;
+use standby_e2e::faults;
+use standby_e2e::kubernetes::TestNamespace;
+use standby_e2e::limits::TEST_TIMEOUT;
+use standby_e2e::operator::{self, OPERATOR_NAMESPACE};
+use standby_e2e::progress::Progress;
+use tokio::runtime::Runtime;
+
+const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
+const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
+/// The number of operator replicas at the start of every test.
+const OPERATORS: u8 = 2;
+
+/// The environment of one test.
+pub struct TestEnv {
+    /// The local Kubernetes.
+    pub cluster: Cluster,
+    /// The namespace created for this test.
+    pub namespace: String,
+}
+
+/// A set of tests. Each tier includes the ones before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    /// `core`, the default.
+    Core,
+    /// `all-failures`: adds the remaining failure modes and operations.
+    AllFailures,
+    /// `full`: adds the long tests.
+    Full,
+}
+
+impl Tier {
+    /// Returns `None` for `none`, which disables the e2e tests altogether.
+    fn from_env() -> anyhow::Result<Option<Self>> {
+        let name = std::env::var_os(TIER_VARIABLE).unwrap_or_default();
+        match name.to_string_lossy().as_ref() {
+            "none" => Ok(None),
+            "" | "core" => Ok(Some(Self::Core)),
+            "all-failures" => Ok(Some(Self::AllFailures)),
+            "full" => Ok(Some(Self::Full)),
+            other => {
+                bail!("{TIER_VARIABLE} must be none, core, all-failures or full, was {other:?}")
+            }
+        }
+    }
+}
+
+type TestFn = for<'a> fn(&'a TestEnv) -> LocalBoxFuture<'a, Result<()>>;
+
+/// One e2e test.
+pub struct Scenario {
+    name: &'static str,
+    tier: Tier,
+    run: TestFn,
+    timeout: Duration,
+    needs_operator: bool,
+    after_previous_cleanup: bool,
+}
+
+impl Scenario {
+    /// A test that needs the operator and has the default timeout.
+    pub const fn new(name: &'static str, tier: Tier, run: TestFn) -> Self {
+        Self {
+            name,
+            tier,
+            run,
+            timeout: TEST_TIMEOUT,
+            needs_operator: true,
+            after_previous_cleanup: false,
+        }
+    }
+
+    /// Does not install the operator for this test. One that an earlier test needed keeps running.
+    pub const fn without_operator(mut self) -> Self {
+        self.needs_operator = false;
+        self
+    }
+
+    /// Starts this test only once the previous test's namespace is gone.
+    pub const fn after_previous_cleanup(mut self) -> Self {
+        self.after_previous_cleanup = true;
+        self
+    }
+
+    /// Overrides the default timeout.
+    #[allow(dead_code, reason = "for long tests")]
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Runs the test, and turns a timeout or a panic into an error so that cleanup still runs.
+    async fn execute(&self, env: &TestEnv) -> std::result::Result<(), Failed> {
+        let test = AssertUnwindSafe((self.run)(env)).catch_unwind();
+        match tokio::time::timeout(self.timeout, test).await {
+            Ok(Ok(result)) => result.map_err(Failed::from),
+            Ok(Err(_)) => Err("panicked; see the test's output".into()),
+            Err(_) => Err(format!("timed out after {} s", self.timeout.as_secs()).into()),
+        }
+    }
+}
+
+/// Runs the e2e tests on a local Kubernetes.
+#[derive(Parser)]
+struct Options {
+    /// Reuse a running local Kubernetes, and leave it running.
+    #[arg(long)]
+    keep: bool,
+    /// The number of the local Kubernetes. The default differs from the demo's.
+    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(0..=99))]
+    number: u8,
+    #[command(flatten)]
+    libtest: Arguments,
+}
+
+/// Runs the scenarios that the command line and the environment select.
+pub fn main(scenarios: &'static [Scenario]) -> ExitCode {
+    run(&Options::parse(), scenarios).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<ExitCode> {
+    let Some(tier) = Tier::from_env()? else {
+        return Ok(libtest_mimic::run(&options.libtest, Vec::new()).exit_code());
+    };
+    let has_filter = options.libtest.filter.is_some();
+    let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
+    let suite = Arc::new(Mutex::new(Suite::new(options)));
+    let trials: Vec<Trial> = scenarios
+        .iter()
+        .map(|scenario| {
+            let (runtime, suite) = (runtime.handle().clone(), suite.clone());
+            Trial::ignorable_test(scenario.name, move || {
+                let mut suite = suite.lock().unwrap_or_else(PoisonError::into_inner);
+                runtime.block_on(suite.run_test(scenario))
+            })
+            .with_ignored_flag(!has_filter && scenario.tier > tier)
+        })
+        .collect();
+    let arguments = libtest_arguments(&options.libtest, &trials)?;
+    let conclusion = libtest_mimic::run(&arguments, trials);
+
+    let mut suite = suite.lock().unwrap_or_else(PoisonError::into_inner);
+    runtime.block_on(suite.tear_down());
+    let errors = &suite.harness_errors;
+    ensure!(errors.is_empty(), "{}", errors.join("\nerror: "));
+    Ok(conclusion.exit_code())
+}
+
+/// Forces serial execution, and expands a comma-separated filter, which libtest does not support,
+/// into a list of tests to skip. Fails if a part of the filter matches no test.
+fn libtest_arguments(given: &Arguments, trials: &[Trial]) -> anyhow::Result<Arguments> {
+    let mut arguments = given.clone();
+    arguments.test_threads = Some(1);
+    let Some(filters) = arguments.filter.take() else {
+        return Ok(arguments);
+    };
+    let mut unmatched: Vec<&Trial> = trials.iter().collect();
+    for filter in filters.split(',') {
+        let mut single = given.clone();
+        single.filter = Some(filter.to_owned());
+        let matches = |trial: &Trial| !single.is_filtered_out(trial);
+        ensure!(trials.iter().any(matches), "no test matches {filter:?}");
+        unmatched.retain(|trial| !matches(trial));
+    }
+    arguments.exact = true;
+    arguments.skip = unmatched.iter().map(|it| it.name().to_owned()).collect();
+    Ok(arguments)
+}
+
+#[derive(PartialEq, Eq)]
+enum State {
+    /// No test has run, so the local Kubernetes is untouched.
+    NotStarted,
+    Running,
+    /// The remaining tests are skipped.
+    Stopped,
+}
+
+/// The state that the tests of one run share.
+struct Suite {
+    number: u8,
+    keep: bool,
+    fail_fast: bool,
+    progress: Progress,
+    state: State,
+    /// The local Kubernetes between two tests. The first test starts it.
+    cluster: Option<Cluster>,
+    operator_installed: bool,
+    /// The previous test's namespace. Deleting one takes about as long as a test, so the two overlap.
+    terminating: Option<TestNamespace>,
+    /// Cleanup failures. They belong to no single test, but fail the run.
+    harness_errors: Vec<String>,
+}
+
+impl Suite {
+    fn new(options: &Options) -> Self {
+        Self {
+            number: options.number,
+            keep: options.keep,
+            fail_fast: std::env::var_os(FAIL_FAST_VARIABLE).is_some_and(|value| value == "1"),
+            progress: Progress::new(),
+            state: State::NotStarted,
+            cluster: None,
+            operator_installed: false,
+            terminating: None,
+            harness_errors: Vec::new(),
+        }
+    }
+
+    async fn run_test(&mut self, scenario: &Scenario) -> std::result::Result<Completion, Failed> {
+        if self.state == State::Stopped {
+            return Ok(Completion::ignored_with("an earlier test failed"));
+        }
+        // End the line that libtest has started, so that the test's output gets its own lines.
+        eprintln!();
+        // A setup or cleanup failure leaves the shared cluster unusable, so it always stops the run.
+        self.state = State::Stopped;
+        let outcome = Box::pin(self.run_with_cleanup(scenario))
+            .await
+            .map_err(|error| format!("setup or cleanup failed: {error}"))?;
+        let failed = outcome.is_err() || !self.harness_errors.is_empty();
+        if !(failed && self.fail_fast) {
+            self.state = State::Running;
+        }
+        outcome.map(|()| Completion::Completed)
+    }
+
+    /// The outer error is a failure of setup or cleanup, the inner one a failure of the test.
+    async fn run_with_cleanup(
+        &mut self,
+        scenario: &Scenario,
+    ) -> Result<std::result::Result<(), Failed>> {
+        let name = scenario.name;
+        if scenario.after_previous_cleanup {
+            self.wait_for_previous_namespace().await;
+        }
+        let env = self.set_up(scenario).await?;
+        let start = Instant::now();
+        let namespace = env.cluster.api.namespace(&env.namespace).await?;
+        let outcome = scenario.execute(&env).await;
+        let seconds = start.elapsed().as_secs_f64();
+        match &outcome {
+            Ok(()) => eprintln!("ok     {name} ({seconds:.1} s)"),
+            Err(failure) => {
+                let message = failure.message().unwrap_or_default();
+                eprintln!("FAILED {name} ({seconds:.1} s): {message}");
+                for namespace in [&env.namespace, OPERATOR_NAMESPACE] {
+                    eprintln!("{}", env.cluster.api.diagnostics(namespace).await);
+                }
+            }
+        }
+        self.clean_up(&env, namespace).await?;
+        self.cluster = Some(env.cluster);
+        Ok(outcome)
+    }
+
+    /// Starts the local Kubernetes and installs the operator, each when it is first needed.
+    async fn set_up(&mut self, scenario: &Scenario) -> Result<TestEnv> {
+        let cluster = match self.cluster.take() {
+            Some(cluster) => cluster,
+            None if self.keep => Cluster::attach_or_up(self.number, &self.progress).await?,
+            None => Cluster::up(self.number, &self.progress).await?,
+        };
+        if scenario.needs_operator && !self.operator_installed {
+            operator::install(&cluster, OPERATORS, Profile::Fast, &self.progress).await?;
+            self.operator_installed = true;
+        }
+        let namespace = format!("e2e-{}", scenario.name.replace('_', "-"));
+        Ok(TestEnv { cluster, namespace })
+    }
+
+    /// Reverts the test's faults and starts deleting its namespace.
+    async fn clean_up(&mut self, env: &TestEnv, namespace: TestNamespace) -> Result<()> {
+        faults::heal(&env.cluster).await?;
+        if self.operator_installed {
+            // The test's objects cannot be deleted without an operator.
+            operator::scale_operator(&env.cluster, OPERATORS).await?;
+            // Delete them right away, so that the next test has the operators to itself.
+            let name = &namespace.name;
+            let delete = ["-n", name, "delete", "sbc", "--all", "--wait=false"];
+            env.cluster.api.kubectl(&delete).await?;
+        }
+        namespace.delete().await?;
+        self.wait_for_previous_namespace().await;
+        self.terminating = Some(namespace);
+        Ok(())
+    }
+
+    /// Waits until the previous test's namespace and its volumes are gone.
+    async fn wait_for_previous_namespace(&mut self) {
+        if let Some(namespace) = self.terminating.take()
+            && let Err(error) = namespace.remove().await
+        {
+            self.record_error(format!("a test left objects behind: {error}"));
+        }
+    }
+
+    async fn tear_down(&mut self) {
+        // After a setup or cleanup failure there is no usable cluster to wait on.
+        if self.cluster.is_some() {
+            self.wait_for_previous_namespace().await;
+        }
+        if self.state != State::NotStarted
+            && !self.keep
+            && let Err(error) = Cluster::down(self.number).await
+        {
+            self.record_error(format!("cannot remove the local Kubernetes: {error}"));
+        }
+    }
+
+    fn record_error(&mut self, message: String) {
+        eprintln!("FAILED {message}");
+        self.harness_errors.push(message);
+    }
+}
