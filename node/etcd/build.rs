@@ -1,4 +1,5 @@
-//! Compiles etcd's wire format, the log's commands and the store's records; needs no `protoc`.
+//! Compiles the protobuf definitions of etcd's API, the log commands and the stored records,
+//! without `protoc`.
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = protox::compile(
         [
@@ -8,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ],
         ["proto"],
     )?;
-    // Byte fields are slices of the buffer they came in: a value is not copied on its way.
+    // Byte fields become slices of the input buffer, so values are not copied.
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::codec::SmallBuffers")

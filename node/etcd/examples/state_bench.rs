@@ -1,4 +1,4 @@
-//! How fast the state machine applies: 100,000 puts in groups of 32, on both engines.
+//! Benchmarks the state machine on both engines: 100,000 puts in groups of 32, then gets.
 //!
 //! `cargo run --release -p standby-etcd --example state_bench [-- memory|fjall]`
 #![allow(clippy::print_stdout)]
@@ -20,17 +20,18 @@ const GROUP: usize = 32;
 const READS: u64 = 100_000;
 const VALUE_BYTES: usize = 256;
 
-/// Somebody who is told, as in the product, so that previous values are looked up.
-struct Listener;
+/// An event sink that reports having watchers, so that previous values are looked up as in
+/// production.
+struct NullSink;
 
-impl EventSink for Listener {
+impl EventSink for NullSink {
     fn applied(&self, revisions: &[RevisionEvents]) {
         std::hint::black_box(revisions);
     }
 
     fn jumped(&self, _: i64) {}
 
-    fn listens(&self) -> bool {
+    fn has_synced_watchers(&self) -> bool {
         true
     }
 
@@ -58,14 +59,14 @@ fn entries(keys: u64) -> Vec<Entry> {
 }
 
 fn measure(name: &str, keys: u64, engine: Arc<dyn Engine>) {
-    let mut state = EtcdState::open(engine).expect("the engine is new");
-    state.set_event_sink(Arc::new(Listener));
+    let mut state = EtcdState::open(engine).expect("open state");
+    state.set_event_sink(Arc::new(NullSink));
     let entries = entries(keys);
     let start = Instant::now();
     for group in entries.chunks(GROUP) {
-        state.apply(group).expect("puts apply");
+        state.apply(group).expect("apply puts");
     }
-    let per_put = start.elapsed() / u32::try_from(PUTS).expect("it fits");
+    let per_put = start.elapsed() / u32::try_from(PUTS).expect("count fits in u32");
     let view = state.view();
     let start = Instant::now();
     for n in 0..READS {
@@ -74,10 +75,10 @@ fn measure(name: &str, keys: u64, engine: Arc<dyn Engine>) {
             key,
             ..RangeRequest::default()
         };
-        std::hint::black_box(view.range(&request).expect("it reads"));
+        std::hint::black_box(view.range(&request).expect("read key"));
     }
-    let per_get = start.elapsed() / u32::try_from(READS).expect("it fits");
-    println!("{name:>8} {keys:>7} keys: {per_put:?} a put, {per_get:?} a get");
+    let per_get = start.elapsed() / u32::try_from(READS).expect("count fits in u32");
+    println!("{name:>8} {keys:>7} keys: {per_put:?} per put, {per_get:?} per get");
 }
 
 fn main() {
@@ -87,9 +88,9 @@ fn main() {
             measure("memory", keys, Arc::new(MemoryEngine::default()));
         }
         if wanted != "memory" {
-            let dir = tempfile::tempdir().expect("a directory for the engine");
+            let dir = tempfile::tempdir().expect("create temp dir");
             let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
-            let engine = FjallEngine::open(dir.path(), &options).expect("a new engine");
+            let engine = FjallEngine::open(dir.path(), &options).expect("open engine");
             measure("fjall", keys, Arc::new(engine));
         }
     }

@@ -1,10 +1,8 @@
-//! How messages are read and written: as everywhere in gRPC with protobuf, with smaller buffers.
+//! A gRPC protobuf codec with small initial buffers.
 //!
-//! The library gives every request and every response a buffer of 8 KiB, of which most messages need
-//! some hundred bytes: with many requests at once that is more than a processor keeps at hand. Larger
-//! messages grow their buffer. And streams keep theirs for as long as they last.
-//!
-//! This crate never knows which messages these are.
+//! tonic allocates 8 KiB per request and response, although most messages need a few hundred bytes.
+//! With many concurrent requests that overflows the CPU cache, and streams hold their buffers for
+//! as long as they last. Larger messages grow their buffer as needed.
 
 use std::marker::PhantomData;
 
@@ -12,12 +10,12 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
-/// What a message is given to begin with: a put with its headers fits, and most answers do.
+/// Initial buffer size. It fits a typical put with its headers, and most responses.
 const MESSAGE_BUFFER_BYTES: usize = 1 << 10;
-/// A stream's messages are sent on once they are so long together; the library's own value.
+/// A stream's messages are flushed once they total this size. This is tonic's default.
 const MESSAGE_YIELD_BYTES: usize = 32 << 10;
 
-/// Protobuf, from and to small buffers.
+/// The prost codec with [`MESSAGE_BUFFER_BYTES`] buffers.
 #[derive(Clone, Copy, Debug)]
 pub struct SmallBuffers<T, U>(PhantomData<(T, U)>);
 

@@ -1,5 +1,5 @@
-//! What is written to the log for each write. Everything that must not be decided twice (lease ids,
-//! times to live) was decided on the primary and stands here.
+//! The commands that writes are logged as. The primary chooses nondeterministic values (lease IDs
+//! and TTLs) before logging, so every node applies the same command.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -9,30 +9,31 @@ pub use crate::pb::commandpb::command::Command;
 use crate::pb::commandpb::{Command as Envelope, Compact, GrantLease, RevokeLease, Sweep};
 use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
-/// The encoding, in the first byte. A node that meets another one stops: a newer version wrote it.
+/// The encoding version, stored in the first byte. A node stops on any other value, which a newer
+/// build must have written.
 const VERSION: u8 = 1;
 
-/// A payload that is no command.
+/// Why a log payload is not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The payload has no version.
+    /// The payload has no version byte.
     #[error("the payload is empty")]
     Empty,
-    /// A newer version wrote it.
-    #[error("command encoding {given} is not known, only {VERSION}")]
+    /// The payload was written by a newer build.
+    #[error("unknown command encoding {found}; this build supports {VERSION}")]
     Version {
         /// The version byte.
-        given: u8,
+        found: u8,
     },
-    /// The message behind the version is damaged.
-    #[error("the command cannot be read: {0}")]
+    /// The protobuf message is corrupt.
+    #[error("cannot decode the command: {0}")]
     Message(#[from] prost::DecodeError),
-    /// The message is of a kind that this version does not know.
-    #[error("the command is of a kind that is not known")]
+    /// This build does not know the command type.
+    #[error("unknown command type")]
     Kind,
 }
 
-/// The log's payload for `command`.
+/// Encodes `command` as a log payload.
 #[must_use]
 pub fn encode(command: Command) -> Bytes {
     let envelope = Envelope {
@@ -44,21 +45,21 @@ pub fn encode(command: Command) -> Bytes {
     payload.freeze()
 }
 
-/// The command in a payload. Its byte fields are slices of the payload.
+/// Decodes a log payload. The command's byte fields are slices of the payload.
 ///
 /// # Errors
-/// When it is not one, or of a newer version.
+/// If the payload is malformed or was written by a newer build.
 pub fn decode(mut payload: Bytes) -> Result<Command, DecodeError> {
     if payload.is_empty() {
         return Err(DecodeError::Empty);
     }
     match payload.get_u8() {
         VERSION => Envelope::decode(payload)?.command.ok_or(DecodeError::Kind),
-        given => Err(DecodeError::Version { given }),
+        found => Err(DecodeError::Version { found }),
     }
 }
 
-/// Whether the command is let through when space is short: it frees some, or leads to that.
+/// Whether the command is allowed when space is short, because it frees space or leads to that.
 #[must_use]
 pub fn frees_space(command: &Command) -> bool {
     match command {
@@ -101,19 +102,19 @@ impl From<TxnRequest> for Command {
     }
 }
 
-/// Forgets the versions before `revision`.
+/// Compacts the history before `revision`.
 #[must_use]
 pub fn compact(revision: i64) -> Command {
     Command::Compact(Compact { revision })
 }
 
-/// Grants the lease `id`, decided on the primary.
+/// Grants the lease `id`, with values chosen by the primary.
 #[must_use]
 pub fn grant_lease(id: i64, ttl_s: i64) -> Command {
     Command::GrantLease(GrantLease { id, ttl_s })
 }
 
-/// Ends the lease `id`, as a client asked for.
+/// Revokes the lease `id` at a client's request.
 #[must_use]
 pub fn revoke_lease(id: i64) -> Command {
     Command::RevokeLease(RevokeLease {
@@ -122,8 +123,8 @@ pub fn revoke_lease(id: i64) -> Command {
     })
 }
 
-/// Ends the lease `id` that the entry `granted_index` granted, because it ran out in `epoch`. Written in
-/// a later epoch, this ends nothing: the lease may have been renewed there.
+/// Revokes the lease `id`, granted by entry `granted_index`, because it expired in `epoch`. This is
+/// a no-op if logged in a later epoch, where the lease may have been renewed.
 #[must_use]
 pub fn expire_lease(id: i64, granted_index: u64, epoch: Epoch) -> Command {
     Command::RevokeLease(RevokeLease {
@@ -134,7 +135,7 @@ pub fn expire_lease(id: i64, granted_index: u64, epoch: Epoch) -> Command {
     })
 }
 
-/// Goes on with the deletions of a compaction.
+/// Continues the deletions of a compaction.
 #[must_use]
 pub fn sweep() -> Command {
     Command::Sweep(Sweep {})

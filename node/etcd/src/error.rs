@@ -1,11 +1,11 @@
-//! What clients are refused with. The texts and codes are etcd's: clients match both.
+//! Errors returned to clients. Messages and gRPC codes match etcd's, because clients compare both.
 
 use standby_interface::ReplicationError;
 use tonic::{Code, Status};
 
 use crate::limits::MAX_TXN_LEVELS;
 
-/// A refusal as etcd words it.
+/// An error in etcd's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum EtcdError {
@@ -53,23 +53,24 @@ pub enum EtcdError {
     Stopped,
     #[error("etcdserver: request timed out")]
     Timeout,
-    /// The state is being replaced by a snapshot: there is nothing to read for the moment.
+    /// The state cannot be read because a snapshot is replacing it.
     #[error("etcdserver: request timed out, waiting for the applied index took too long")]
     NotApplied,
-    /// What etcd's learners answer to everything but `Status` and serializable ranges.
+    /// The error that etcd's learners return for everything except `Status` and serializable
+    /// ranges.
     #[error("etcdserver: rpc not supported for learner")]
     NotSupportedForLearner,
-    /// Not one of etcd's, which allows more.
-    #[error("standby: more than {MAX_TXN_LEVELS} transactions inside one another")]
+    /// Specific to Standby; etcd allows deeper nesting.
+    #[error("standby: transactions are nested more than {MAX_TXN_LEVELS} levels deep")]
     TxnTooDeep,
-    /// Not one of etcd's: the storage under the state failed. A read ends with it; whoever applies ends the
-    /// process.
+    /// Specific to Standby: the engine failed. This fails a read, and is fatal to the process while
+    /// applying.
     #[error("standby: storage failed: {0}")]
     Storage(String),
 }
 
 impl EtcdError {
-    /// The code that goes with the text.
+    /// The gRPC code that etcd uses for this error.
     #[must_use]
     pub const fn code(&self) -> Code {
         match self {
@@ -89,7 +90,7 @@ impl EtcdError {
             | Self::NotSupportedForLearner
             | Self::NotLeader
             | Self::BadLeaderTransferee => Code::FailedPrecondition,
-            // etcd has no code for this one.
+            // etcd assigns no code to this error.
             Self::TimeoutLeaderTransfer => Code::Unknown,
             Self::NoLeader
             | Self::LeaderChanged
@@ -113,11 +114,10 @@ impl From<standby_store::engine::EngineError> for EtcdError {
     }
 }
 
-/// A refusal of replication. An outcome that is not known stays "unavailable", never a definite
-/// failure.
+/// Maps replication errors. An unknown outcome becomes `Unavailable`, never a definite failure.
 impl From<ReplicationError> for EtcdError {
-    fn from(refusal: ReplicationError) -> Self {
-        match refusal {
+    fn from(error: ReplicationError) -> Self {
+        match error {
             ReplicationError::NotPrimary => Self::NotSupportedForLearner,
             ReplicationError::RoleLost => Self::LeaderChanged,
             ReplicationError::Timeout { .. } => Self::Timeout,

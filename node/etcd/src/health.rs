@@ -1,5 +1,4 @@
-//! Whether this node is healthy, for those who ask: the checks behind `/health`, `/livez`, `/readyz`
-//! and grpc.health.v1. Never heals anything.
+//! The health checks behind `/health`, `/livez`, `/readyz` and grpc.health.v1.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +13,19 @@ use crate::limits::HEALTH_CHECK_MS;
 use crate::pb::etcdserverpb::RangeRequest;
 use crate::pb::etcdserverpb::kv_server::Kv;
 
-/// Gives the names of raised alarms, as etcd names them (`NOSPACE`, `CORRUPT`).
+/// Returns etcd's names of the active alarms (`NOSPACE`, `CORRUPT`).
 pub type AlarmSource = Arc<dyn Fn() -> Vec<&'static str> + Send + Sync>;
 
 /// A kind of health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// No alarm about damaged data is raised.
+    /// The `CORRUPT` alarm is not active.
     DataCorruption,
-    /// The state can be read.
+    /// A serializable read succeeds.
     SerializableRead,
-    /// The state can be read under proof of primacy.
+    /// A linearizable read succeeds, which needs proof of primacy.
     LinearizableRead,
-    /// The node answers writes.
+    /// The node is the primary.
     NonLearner,
 }
 
@@ -43,7 +42,7 @@ impl Check {
     }
 }
 
-/// Performs the checks, through the same service as clients' reads.
+/// Runs health checks through the same KV service that clients use.
 pub struct HealthChecks<K> {
     kv: K,
     role: watch::Receiver<RoleInfo>,
@@ -51,20 +50,20 @@ pub struct HealthChecks<K> {
 }
 
 impl<K: Kv> HealthChecks<K> {
-    /// Checks that read through `kv`.
+    /// Creates checks that read through `kv`.
     #[must_use]
     pub fn new(kv: K, role: watch::Receiver<RoleInfo>, alarms: AlarmSource) -> Self {
         Self { kv, role, alarms }
     }
 }
 
-/// What the HTTP endpoints ask.
+/// The health information that the HTTP endpoints need.
 #[tonic::async_trait]
 pub trait HealthSource: Send + Sync + 'static {
-    /// Performs one check; the error says what is wrong.
+    /// Runs one check. The error describes the failure.
     async fn check(&self, check: Check) -> Result<(), String>;
 
-    /// Names of raised alarms.
+    /// Names of the active alarms.
     fn alarms(&self) -> Vec<&'static str>;
 
     /// Whether a live primary is known.
@@ -117,12 +116,13 @@ impl<K: Kv> HealthChecks<K> {
     }
 }
 
-/// Whether clients that want any answer beyond status may come here.
+/// Whether a live primary is known, so that the node is useful for more than status requests.
 fn serves(role: &RoleInfo) -> bool {
     role.primary.is_some() && role.primary_alive
 }
 
-/// grpc.health.v1, and the task that keeps it in step with the role until the sender of roles is gone.
+/// Returns the grpc.health.v1 service and a task that updates it on role changes until the role
+/// channel closes.
 pub fn grpc_health(
     mut role: watch::Receiver<RoleInfo>,
 ) -> (HealthServer<impl Health>, impl Future<Output = ()> + Send) {

@@ -1,6 +1,5 @@
-//! Plain HTTP on the client port: health, version, metrics, in etcd's words.
-//!
-//! Never decides whether the node is healthy: that is [`crate::health`].
+//! The etcd-compatible HTTP endpoints on the client port: health, version and metrics. The checks
+//! themselves are in [`crate::health`].
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -12,9 +11,9 @@ use tonic::body::Body;
 
 use crate::health::{Check, HealthSource};
 
-/// The version of etcd's API that is served; clients parse it.
+/// The etcd version reported to clients, which parse it.
 pub const ETCD_VERSION: &str = "3.7.3";
-/// The cluster's and the storage's version, as etcd 3.7.3 gives them.
+/// The cluster and storage version that etcd 3.7.3 reports.
 pub const ETCD_CLUSTER_VERSION: &str = "3.7.0";
 
 const LIVEZ: [Check; 1] = [Check::SerializableRead];
@@ -25,7 +24,7 @@ const READYZ: [Check; 4] = [
     Check::NonLearner,
 ];
 
-/// Answers HTTP requests.
+/// Serves the HTTP endpoints.
 pub struct HttpApi {
     health: Arc<dyn HealthSource>,
     registry: Registry,
@@ -34,7 +33,7 @@ pub struct HttpApi {
 }
 
 impl HttpApi {
-    /// Answers from these sources. Adds etcd's health counters to `registry`.
+    /// Creates the endpoints and adds etcd's health counters to `registry`.
     pub fn new(
         health: Arc<dyn HealthSource>,
         registry: Registry,
@@ -57,15 +56,15 @@ impl HttpApi {
         })
     }
 
-    /// The answer to a request.
-    pub async fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
+    /// Handles one request.
+    pub async fn handle<B>(&self, request: &Request<B>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let query = Query::of(request.uri().query());
         let get = request.method() == Method::GET;
-        self.answer_path(&path, get, &query).await
+        self.route(&path, get, &query).await
     }
 
-    async fn answer_path(&self, path: &str, get: bool, query: &Query) -> Response<Body> {
+    async fn route(&self, path: &str, get: bool, query: &Query) -> Response<Body> {
         let known = ["/health", "/livez", "/readyz", "/version", "/metrics"];
         let root = known.iter().find(|root| {
             path.strip_prefix(**root)
@@ -75,11 +74,11 @@ impl HttpApi {
             return plain(StatusCode::NOT_FOUND, "404 page not found\n");
         };
         if !get {
-            let mut answer = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
-            answer
+            let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+            response
                 .headers_mut()
                 .insert(header::ALLOW, HeaderValue::from_static("GET"));
-            return answer;
+            return response;
         }
         match (*root, &path[root.len()..]) {
             ("/health", "") => self.health(query).await,
@@ -92,7 +91,7 @@ impl HttpApi {
     }
 
     async fn health(&self, query: &Query) -> Response<Body> {
-        let reason = self.sickness(query).await;
+        let reason = self.unhealthy_reason(query).await;
         let healthy = reason.is_empty();
         let text =
             serde_json::json!({ "health": healthy.to_string(), "reason": reason }).to_string();
@@ -104,8 +103,8 @@ impl HttpApi {
         plain(StatusCode::SERVICE_UNAVAILABLE, text + "\n")
     }
 
-    /// Why the node is not healthy; empty when it is.
-    async fn sickness(&self, query: &Query) -> String {
+    /// Why the node is unhealthy; empty if it is healthy.
+    async fn unhealthy_reason(&self, query: &Query) -> String {
         let alarms = self.health.alarms();
         if let Some(alarm) = alarms
             .into_iter()
@@ -124,11 +123,11 @@ impl HttpApi {
         };
         match self.health.check(read).await {
             Ok(()) => String::new(),
-            Err(what) => format!("RANGE ERROR:{what}"),
+            Err(reason) => format!("RANGE ERROR:{reason}"),
         }
     }
 
-    /// `rest` is empty for all checks, or names one.
+    /// Runs all `checks` if `rest` is empty, or else the one that it names.
     async fn checks(&self, checks: &[Check], rest: &str, query: &Query) -> Response<Body> {
         let chosen: Vec<Check> = match rest.strip_prefix('/') {
             None => checks
@@ -150,11 +149,11 @@ impl HttpApi {
         for check in chosen {
             match self.health.check(check).await {
                 Ok(()) => write(&mut report, format_args!("[+]{} ok\n", check.name())),
-                Err(what) => {
+                Err(reason) => {
                     failed = true;
                     write(
                         &mut report,
-                        format_args!("[-]{} failed: {what}\n", check.name()),
+                        format_args!("[-]{} failed: {reason}\n", check.name()),
                     );
                 }
             }
@@ -162,7 +161,7 @@ impl HttpApi {
         if failed {
             return plain(StatusCode::SERVICE_UNAVAILABLE, report + "\n");
         }
-        let text = if query.names("verbose") {
+        let text = if query.contains("verbose") {
             report + "ok\n"
         } else {
             "ok\n".to_owned()
@@ -174,7 +173,7 @@ impl HttpApi {
         let encoder = TextEncoder::new();
         let mut text = Vec::new();
         match encoder.encode(&self.registry.gather(), &mut text) {
-            Ok(()) => answer(
+            Ok(()) => build_response(
                 StatusCode::OK,
                 "text/plain; version=0.0.4; charset=utf-8",
                 text,
@@ -188,39 +187,41 @@ impl HttpApi {
 }
 
 fn write(report: &mut String, line: std::fmt::Arguments<'_>) {
-    report.write_fmt(line).expect("a string takes any line");
+    report
+        .write_fmt(line)
+        .expect("writing to a String cannot fail");
 }
 
 fn version() -> Response<Body> {
     let text = format!(
         r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
     );
-    answer(StatusCode::OK, "application/json", text)
+    build_response(StatusCode::OK, "application/json", text)
 }
 
 fn plain(status: StatusCode, text: impl Into<bytes::Bytes>) -> Response<Body> {
-    let mut answer = answer(status, "text/plain; charset=utf-8", text);
+    let mut response = build_response(status, "text/plain; charset=utf-8", text);
     let nosniff = HeaderValue::from_static("nosniff");
-    answer
+    response
         .headers_mut()
         .insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
-    answer
+    response
 }
 
-fn answer(
+fn build_response(
     status: StatusCode,
     content: &'static str,
     text: impl Into<bytes::Bytes>,
 ) -> Response<Body> {
-    let mut answer = Response::new(Body::new(Full::new(text.into())));
-    *answer.status_mut() = status;
-    answer
+    let mut response = Response::new(Body::new(Full::new(text.into())));
+    *response.status_mut() = status;
+    response
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static(content));
-    answer
+    response
 }
 
-/// The query part of a URL. Its values here are plain words, so nothing is unescaped.
+/// A URL's query parameters. The values used here are plain words, so they are not unescaped.
 struct Query(Vec<(String, String)>);
 
 impl Query {
@@ -237,7 +238,7 @@ impl Query {
         )
     }
 
-    fn names(&self, name: &str) -> bool {
+    fn contains(&self, name: &str) -> bool {
         self.0.iter().any(|pair| pair.0 == name)
     }
 

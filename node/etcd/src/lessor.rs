@@ -1,8 +1,8 @@
-//! When leases run out. Only the primary knows, and only in memory: renewals are not logged. After a
-//! change of primary every lease gets its full time again, and some more, so that none is ever
-//! shorter than promised.
+//! Tracks lease deadlines. They exist only in the primary's memory, because renewals are not
+//! logged. A new primary gives every lease its full TTL plus a grace period, so a lease never
+//! expires early.
 //!
-//! Time is handed in. Never deletes anything: an expiry is a command in the log.
+//! The caller supplies the time, and revokes expired leases through the log.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,31 +11,31 @@ use standby_core::{Epoch, Micros};
 use tokio::sync::Notify;
 
 use crate::limits::{
-    LEASE_EXPIRIES_PER_S, LEASE_EXPIRY_RETRY_MS, LEASE_PROMOTION_GRACE_MS, LEASE_UNPROVEN_MS,
+    LEASE_EXPIRIES_PER_S, LEASE_EXPIRY_RETRY_MS, LEASE_PROMOTION_GRACE_MS, LEASE_PROOF_GAP_MS,
 };
 use crate::state::{Changed, Grant, LeaseChanges, ReadView};
 
-/// What a renewal came to.
+/// The result of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// The lease has its full time again, in seconds.
+    /// The lease was reset to its TTL, given in seconds.
     Renewed(i64),
     /// There is no such lease.
     Unknown,
-    /// The lease ran out, but is not yet gone: its fate is to be waited for.
+    /// The lease has expired but is not revoked yet. The caller must wait for the outcome.
     Expired,
-    /// This node is not the primary (any more).
+    /// This node is not the primary.
     NotPrimary,
 }
 
-/// A lease that ran out.
+/// An expired lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
-    /// The lease.
+    /// The lease ID.
     pub id: i64,
     /// Index of the entry that granted it.
     pub granted_index: u64,
-    /// The epoch in which it ran out. A later one gives every lease its full time again.
+    /// The epoch in which it expired. A later epoch resets every lease's TTL.
     pub epoch: Epoch,
 }
 
@@ -43,39 +43,40 @@ pub struct Expired {
 struct Timer {
     grant: Grant,
     deadline: Micros,
-    /// An expiry is on its way; tried again after this.
+    /// Set while a revocation is in flight: the time at which to retry it.
     retry: Option<Micros>,
 }
 
 impl Timer {
-    /// When to look at it.
+    /// When the timer next needs attention.
     fn due(&self) -> Micros {
         self.retry.unwrap_or(self.deadline)
     }
 }
 
-/// The times of one term as primary.
+/// The lease timers of one epoch as primary.
 #[derive(Debug, Default)]
 struct Term {
     epoch: Epoch,
     timers: HashMap<i64, Timer>,
-    /// When to look at what: every timer once.
+    /// Every timer exactly once, ordered by due time.
     queue: BTreeSet<(Micros, i64)>,
     seen_changes: Option<u64>,
-    /// When primacy was proven last. Without a proof nobody can renew, nor while the process is paused.
-    proven_at: Micros,
+    /// When primacy was last proven. Clients cannot renew without such proof, or while the process
+    /// is paused.
+    last_proof: Micros,
 }
 
-/// The leases' times, shared by the services and the task that lets leases run out.
+/// Lease deadlines, shared by the Lease service and the expiry task.
 #[derive(Debug, Default)]
 pub struct Lessor {
     /// `None` while this node is not the primary.
     term: Mutex<Option<Term>>,
-    /// Told whenever a lease that ran out may be gone.
-    pub(crate) gone: Notify,
+    /// Notified when an expired lease may have been revoked.
+    pub(crate) revoked: Notify,
 }
 
-fn span_of(ttl_s: i64) -> Micros {
+fn ttl_duration(ttl_s: i64) -> Micros {
     let millis = u64::try_from(ttl_s).unwrap_or(0).saturating_mul(1_000);
     Micros(millis.saturating_mul(1_000))
 }
@@ -96,35 +97,35 @@ impl Term {
         }
     }
 
-    /// Takes in what was granted and revoked since the last time.
+    /// Updates the timers with the grants and revocations applied since the last call.
     fn sync(&mut self, view: &ReadView, now: Micros) {
         let LeaseChanges { seen, changed } = view.lease_changes(self.seen_changes);
         self.seen_changes = Some(seen);
         match changed {
-            Changed::These(changed) => {
+            Changed::Incremental(changed) => {
                 for (id, grant) in changed {
-                    self.know(id, grant, now);
+                    self.update(id, grant, now);
                 }
             }
             Changed::All(leases) => {
                 let known = self.timers.keys().copied();
-                let gone: Vec<i64> = known.filter(|id| !leases.contains_key(id)).collect();
-                for id in gone {
+                let revoked: Vec<i64> = known.filter(|id| !leases.contains_key(id)).collect();
+                for id in revoked {
                     self.remove(id);
                 }
                 for (id, grant) in leases {
-                    self.know(id, Some(grant), now);
+                    self.update(id, Some(grant), now);
                 }
             }
         }
     }
 
-    /// Takes in what a lease is now. One that is known keeps its time.
-    fn know(&mut self, id: i64, grant: Option<Grant>, now: Micros) {
+    /// Updates one lease's timer. A grant that is already known keeps its deadline.
+    fn update(&mut self, id: i64, grant: Option<Grant>, now: Micros) {
         let known = self.timers.get(&id).map(|timer| timer.grant);
         match grant {
             Some(grant) if known != Some(grant) => {
-                let deadline = now.plus(span_of(grant.ttl_s));
+                let deadline = now.plus(ttl_duration(grant.ttl_s));
                 let retry = None;
                 self.set(
                     id,
@@ -140,19 +141,21 @@ impl Term {
         }
     }
 
-    /// Moves deadlines apart, so that after a change of primary they do not come all at once. A
-    /// quarter of what may run out in a second is left for others.
+    /// Spreads out deadlines so that leases do not all expire together after a promotion. Leaves a
+    /// quarter of the expiry rate for other leases.
     fn spread(&mut self) {
-        let at_once = LEASE_EXPIRIES_PER_S * 3 / 4;
-        let mut order: Vec<(Micros, i64)> = self
+        let per_second = LEASE_EXPIRIES_PER_S * 3 / 4;
+        let mut by_deadline: Vec<(Micros, i64)> = self
             .timers
             .iter()
             .map(|(id, timer)| (timer.deadline, *id))
             .collect();
-        order.sort_unstable();
-        for at in at_once..order.len() {
-            let earliest = order[at - at_once].0.plus(Micros::from_millis(1_000));
-            let (deadline, id) = &mut order[at];
+        by_deadline.sort_unstable();
+        for at in per_second..by_deadline.len() {
+            let earliest = by_deadline[at - per_second]
+                .0
+                .plus(Micros::from_millis(1_000));
+            let (deadline, id) = &mut by_deadline[at];
             if *deadline < earliest {
                 *deadline = earliest;
                 let timer = Timer {
@@ -166,7 +169,8 @@ impl Term {
 }
 
 impl Lessor {
-    /// This node is the primary of `epoch` and may serve. A new term begins if it was not before.
+    /// Starts tracking deadlines as the serving primary of `epoch`. Does nothing if already
+    /// tracking them in that epoch.
     pub fn promote(&self, epoch: Epoch, view: &ReadView, now: Micros) {
         let mut term = self.term.lock();
         if term.as_ref().is_some_and(|term| term.epoch == epoch) {
@@ -174,7 +178,7 @@ impl Lessor {
         }
         let mut new = Term {
             epoch,
-            proven_at: now,
+            last_proof: now,
             ..Term::default()
         };
         new.sync(
@@ -185,16 +189,17 @@ impl Lessor {
         *term = Some(new);
     }
 
-    /// Takes in that this node is proven to lead still. Whoever could not renew since the last proof gets the time back.
-    pub fn proven(&self, view: &ReadView, now: Micros) {
+    /// Records a proof of primacy. After a long gap between proofs, in which clients could not
+    /// renew, extends the deadlines by the lost time.
+    pub fn record_proof(&self, view: &ReadView, now: Micros) {
         let mut term = self.term.lock();
         let Some(term) = term.as_mut() else {
             return;
         };
-        let since = std::mem::replace(&mut term.proven_at, now);
-        // Less is usual, and must not add up.
+        let since = std::mem::replace(&mut term.last_proof, now);
+        // Short gaps are normal and must not accumulate.
         let lost = now.since(since);
-        let lost = lost.since(Micros::from_millis(LEASE_UNPROVEN_MS));
+        let lost = lost.since(Micros::from_millis(LEASE_PROOF_GAP_MS));
         if lost == Micros(0) {
             return;
         }
@@ -205,21 +210,22 @@ impl Lessor {
             .filter(|(_, timer)| timer.retry.is_none());
         let waiting: Vec<_> = waiting.map(|(id, timer)| (*id, *timer)).collect();
         for (id, timer) in waiting {
-            let full = now.plus(span_of(timer.grant.ttl_s));
+            let full = now.plus(ttl_duration(timer.grant.ttl_s));
             let deadline = timer.deadline.plus(lost).min(full).max(timer.deadline);
             term.set(id, Timer { deadline, ..timer });
         }
-        // Some had taken theirs for run out.
-        self.gone.notify_waiters();
+        // Wake keep-alives that saw their lease as expired.
+        self.revoked.notify_waiters();
     }
 
-    /// This node is not the primary, or may not serve. Those who wait for an expiry look again.
+    /// Stops tracking deadlines because this node is not a serving primary, and wakes keep-alives
+    /// that wait for a revocation.
     pub fn demote(&self) {
         *self.term.lock() = None;
-        self.gone.notify_waiters();
+        self.revoked.notify_waiters();
     }
 
-    /// Gives the lease `id` its full time again. Called under proof of primacy (V5).
+    /// Resets the lease `id` to its full TTL. The caller must hold proof of primacy (V5).
     pub fn renew(&self, id: i64, view: &ReadView, now: Micros) -> Renewal {
         let mut term = self.term.lock();
         let Some(term) = term.as_mut() else {
@@ -228,10 +234,10 @@ impl Lessor {
         term.sync(view, now);
         match term.timers.get(&id).copied() {
             None => Renewal::Unknown,
-            // `now` may have been read before its expiry was sent.
+            // `now` may have been read before the revocation was proposed.
             Some(timer) if timer.retry.is_some() || timer.deadline <= now => Renewal::Expired,
             Some(timer) => {
-                let deadline = now.plus(span_of(timer.grant.ttl_s));
+                let deadline = now.plus(ttl_duration(timer.grant.ttl_s));
                 term.set(
                     id,
                     Timer {
@@ -245,8 +251,8 @@ impl Lessor {
         }
     }
 
-    /// How long the lease `id` still has; zero when it ran out. `None` when there is no such lease or
-    /// this node is not the primary.
+    /// Returns the lease's remaining time, which is zero if it has expired. Returns `None` if the
+    /// lease does not exist or this node is not the primary.
     pub fn remaining(&self, id: i64, view: &ReadView, now: Micros) -> Option<Micros> {
         let mut term = self.term.lock();
         let term = term.as_mut()?;
@@ -254,20 +260,21 @@ impl Lessor {
         term.timers.get(&id).map(|timer| timer.deadline.since(now))
     }
 
-    /// Every lease, the one that runs out first in front. `None` when this node is not the primary.
+    /// Returns all lease IDs, earliest deadline first, or `None` if this node is not the primary.
     pub fn by_deadline(&self, view: &ReadView, now: Micros) -> Option<Vec<i64>> {
         let mut term = self.term.lock();
         let term = term.as_mut()?;
         term.sync(view, now);
-        let order: BTreeSet<_> = term
+        let by_deadline: BTreeSet<_> = term
             .timers
             .iter()
             .map(|(id, timer)| (timer.deadline, *id))
             .collect();
-        Some(order.into_iter().map(|(_, id)| id).collect())
+        Some(by_deadline.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// Up to `max` leases that ran out and whose expiry is not on its way.
+    /// Returns up to `max` expired leases that have no revocation in flight, and marks them as in
+    /// flight.
     pub fn take_expired(&self, view: &ReadView, now: Micros, max: usize) -> Vec<Expired> {
         let mut term = self.term.lock();
         let Some(term) = term.as_mut() else {
@@ -280,7 +287,7 @@ impl Lessor {
                 break;
             };
             let timer = term.timers[&id];
-            debug_assert_eq!(timer.due(), due, "the queue has every timer once");
+            debug_assert_eq!(timer.due(), due, "the queue holds each timer once");
             let retry = Some(now.plus(Micros::from_millis(LEASE_EXPIRY_RETRY_MS)));
             term.set(id, Timer { retry, ..timer });
             expired.push(Expired {

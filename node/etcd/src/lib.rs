@@ -1,6 +1,6 @@
-//! etcd v3 over Standby's replicated log: the state machine, and the services that clients call.
+//! The etcd v3 API on Standby's replicated log: the state machine and the client services.
 //!
-//! This crate never knows how entries are replicated: it sees [`standby_interface::Replication`].
+//! Replication is reached only through [`standby_interface::Replication`].
 
 #![forbid(unsafe_code)]
 

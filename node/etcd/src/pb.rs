@@ -1,4 +1,4 @@
-//! The generated messages and services. Never edited, never extended with logic.
+//! Generated protobuf messages and gRPC services.
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 /// Keys and events.
@@ -16,12 +16,12 @@ pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
 }
 
-/// What the log holds.
+/// Log commands.
 pub mod commandpb {
     tonic::include_proto!("commandpb");
 }
 
-/// What the store holds, and snapshots.
+/// Stored records and snapshot chunks.
 pub mod statepb {
     tonic::include_proto!("statepb");
 }

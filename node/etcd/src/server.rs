@@ -1,7 +1,7 @@
-//! The client port: gRPC and HTTP on one listener, plain or over TLS.
+//! The client port: gRPC and HTTP on one listener, with or without TLS.
 //!
-//! Accepts connections, says which service a request belongs to, and ends connections: at shutdown,
-//! and when the node loses its role. Never looks into a request.
+//! Accepts connections, routes requests to services, and closes connections at shutdown or when the
+//! node loses its role.
 
 mod connections;
 mod dispatch;
@@ -13,7 +13,7 @@ mod not_primary;
 mod ping_acks;
 mod preface;
 
-pub use connections::Lifetimes;
+pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};
 pub use forward::Forwarder;

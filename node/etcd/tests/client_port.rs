@@ -1,7 +1,7 @@
-//! The client port as clients see it: HTTP and gRPC on one listener, TLS that rotates, health, and how
-//! connections end.
+//! Tests the client port from a client's side: HTTP and gRPC on one listener, TLS rotation, health,
+//! and closing connections.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod support;
 
@@ -48,9 +48,9 @@ async fn connect(server: &LocalServer) -> Channel {
 async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 async fn tcp(url: &str) -> TcpStream {
@@ -70,7 +70,7 @@ async fn watch(
     let create = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
-    // The client asks once and goes on listening.
+    // Send one request and keep the stream open.
     let requests = tokio_stream::once(create).chain(tokio_stream::pending());
     let mut request = Request::new(requests);
     if let Some(name) = metadata {
@@ -89,32 +89,39 @@ fn put(key: &str) -> PutRequest {
 #[tokio::test]
 async fn http_and_grpc_share_the_plain_port() {
     let server = LocalServer::start().await;
-    let answer = get(tcp(&server.url).await, "/version").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
-    assert!(answer.ends_with(r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#));
-    let answer = get(tcp(&server.url).await, "/readyz?verbose").await;
-    assert!(answer.contains("[+]linearizable_read ok"), "{answer}");
+    let response = get(tcp(&server.url).await, "/version").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
+    assert!(
+        response.ends_with(r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#)
+    );
+    let response = get(tcp(&server.url).await, "/readyz?verbose").await;
+    assert!(response.contains("[+]linearizable_read ok"), "{response}");
     let mut kv = KvClient::new(connect(&server).await);
     kv.put(put("a")).await.unwrap();
-    let answer = get(tcp(&server.url).await, "/metrics").await;
+    let response = get(tcp(&server.url).await, "/metrics").await;
     assert!(
-        answer.contains("etcd_debugging_mvcc_watcher_total 0"),
-        "{answer}"
+        response.contains("etcd_debugging_mvcc_watcher_total 0"),
+        "{response}"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_says_nothing_is_closed() {
+async fn silent_connection_is_closed() {
     let server = LocalServer::start().await;
     let mut silent = tcp(&server.url).await;
     let day = std::time::Duration::from_hours(24);
     let closed = tokio::time::timeout(day, silent.read(&mut [0])).await;
-    // Whether by an end or a reset is nothing to the test.
-    assert_eq!(closed.expect("it is closed").unwrap_or(0), 0);
+    // Either EOF or a reset is fine.
+    assert_eq!(
+        closed
+            .expect("the server closes the connection")
+            .unwrap_or(0),
+        0
+    );
 }
 
 #[tokio::test]
-async fn a_call_that_is_not_served_is_unimplemented_and_named() {
+async fn unknown_method_is_unimplemented_and_named_in_the_error() {
     let server = LocalServer::start().await;
     let mut grpc = tonic::client::Grpc::new(connect(&server).await);
     grpc.ready().await.unwrap();
@@ -130,7 +137,7 @@ async fn a_call_that_is_not_served_is_unimplemented_and_named() {
     );
 }
 
-/// A certificate for localhost, and the server's and a client's settings for it.
+/// A self-signed certificate for localhost, and a server configuration that uses it.
 fn certificate() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_owned()]).unwrap();
@@ -143,7 +150,7 @@ fn certificate() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     (cert.der().clone(), Arc::new(config))
 }
 
-/// Connects over TLS, trusting `trusted`, with one protocol offered.
+/// Connects over TLS, trusting `trusted` and offering one ALPN protocol.
 async fn tls(
     url: &str,
     trusted: &CertificateDer<'static>,
@@ -162,7 +169,7 @@ async fn tls(
 }
 
 #[tokio::test]
-async fn tls_offers_both_protocols_and_uses_a_new_certificate_from_the_next_connection_on() {
+async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let server = LocalServer::start().await;
     let (first, config) = certificate();
@@ -172,7 +179,8 @@ async fn tls_offers_both_protocols_and_uses_a_new_certificate_from_the_next_conn
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = listener.local_addr().unwrap().to_string();
     let shutdown = CancellationToken::new();
-    let port = standby_etcd::server::ClientServer::new(standby_etcd::server::Lifetimes::default());
+    let port =
+        standby_etcd::server::ClientServer::new(standby_etcd::server::CloseSignals::default());
     let service = tower::service_fn(async |_| {
         Ok(http::Response::new(tonic::body::Body::new(
             "hello".to_owned(),
@@ -202,7 +210,7 @@ async fn tls_offers_both_protocols_and_uses_a_new_certificate_from_the_next_conn
 }
 
 #[tokio::test]
-async fn the_loss_of_the_role_ends_connections_and_streams_and_new_ones_are_served() {
+async fn close_all_ends_existing_streams_and_accepts_new_connections() {
     let server = LocalServer::start().await;
     let channel = connect(&server).await;
     let mut stream = watch(channel, None).await.unwrap();
@@ -217,7 +225,7 @@ async fn the_loss_of_the_role_ends_connections_and_streams_and_new_ones_are_serv
     assert!(stream.message().await.unwrap().unwrap().created);
 }
 
-/// A channel to the server that counts how often it connects.
+/// Returns a channel to the server and a count of its connection attempts.
 async fn counted(server: &LocalServer) -> (Channel, Arc<AtomicUsize>) {
     let connected = Arc::new(AtomicUsize::new(0));
     let (count, url) = (Arc::clone(&connected), server.url.clone());
@@ -232,19 +240,19 @@ async fn counted(server: &LocalServer) -> (Channel, Arc<AtomicUsize>) {
 }
 
 #[tokio::test]
-async fn a_client_that_writes_to_a_follower_is_sent_away_to_ask_the_service_again() {
+async fn client_that_writes_to_a_follower_is_made_to_reconnect() {
     let server = LocalServer::start().await;
     let (channel, connected) = counted(&server).await;
     let mut kv = KvClient::new(channel);
-    // What is wrong with the request itself is no reason.
+    // An invalid request does not close the connection.
     kv.put(put("")).await.unwrap_err();
     kv.put(put("a")).await.unwrap();
     assert_eq!(connected.load(Ordering::Relaxed), 1);
-    server.replication.become_role(Role::Follower, true);
-    let refused = kv.put(put("a")).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
-    server.replication.become_role(Role::Primary, true);
-    // What was sent before the client heard of it is still answered.
+    server.replication.set_role(Role::Follower, true);
+    let status = kv.put(put("a")).await.unwrap_err();
+    assert_eq!(status.code(), Code::FailedPrecondition);
+    server.replication.set_role(Role::Primary, true);
+    // Requests sent before the client receives GOAWAY are still served.
     let again = async {
         while connected.load(Ordering::Relaxed) == 1 {
             kv.put(put("a")).await.unwrap();
@@ -253,13 +261,13 @@ async fn a_client_that_writes_to_a_follower_is_sent_away_to_ask_the_service_agai
     let limit = std::time::Duration::from_secs(20);
     tokio::time::timeout(limit, again)
         .await
-        .expect("it connects anew");
+        .expect("the client reconnects");
 }
 
 #[tokio::test]
-async fn who_needs_a_leader_is_refused_without_one_and_others_watch_on() {
+async fn only_hasleader_watches_are_rejected_without_a_primary() {
     let server = LocalServer::start().await;
-    server.replication.become_role(Role::Follower, false);
+    server.replication.set_role(Role::Follower, false);
     let status = watch(connect(&server).await, Some("hasleader"))
         .await
         .unwrap_err();
@@ -269,7 +277,7 @@ async fn who_needs_a_leader_is_refused_without_one_and_others_watch_on() {
     );
     let mut stream = watch(connect(&server).await, None).await.unwrap();
     assert!(stream.message().await.unwrap().unwrap().created);
-    server.replication.become_role(Role::Follower, true);
+    server.replication.set_role(Role::Follower, true);
     watch(connect(&server).await, Some("hasleader"))
         .await
         .unwrap();
@@ -292,14 +300,14 @@ async fn grpc_health_follows_the_role() {
         while seen.message().await.unwrap().unwrap().status != expected {}
     };
     expect(ServingStatus::Serving).await;
-    server.replication.become_role(Role::Unassigned, false);
+    server.replication.set_role(Role::Unassigned, false);
     expect(ServingStatus::NotServing).await;
-    server.replication.become_role(Role::Primary, true);
+    server.replication.set_role(Role::Primary, true);
     expect(ServingStatus::Serving).await;
 }
 
 #[tokio::test]
-async fn a_client_that_closes_its_half_goes_on_listening() {
+async fn half_closed_watch_stream_still_receives_events() {
     let server = LocalServer::start().await;
     let create = WatchCreateRequest {
         key: "a".into(),
@@ -323,15 +331,15 @@ async fn a_client_that_closes_its_half_goes_on_listening() {
 }
 
 #[tokio::test]
-async fn alarms_are_listed_and_end_by_themselves() {
+async fn alarms_can_be_listed_but_not_raised_manually() {
     let server = LocalServer::start().await;
     let mut client = MaintenanceClient::new(connect(&server).await);
-    let ask = |action: AlarmAction, alarm: AlarmType| AlarmRequest {
+    let request_for = |action: AlarmAction, alarm: AlarmType| AlarmRequest {
         action: action.into(),
         member_id: 0,
         alarm: alarm.into(),
     };
-    let list = ask(AlarmAction::Get, AlarmType::None);
+    let list = request_for(AlarmAction::Get, AlarmType::None);
     let listed = client.alarm(list).await.unwrap().into_inner();
     assert!(listed.header.is_some());
     assert_eq!(listed.alarms, []);
@@ -341,14 +349,17 @@ async fn alarms_are_listed_and_end_by_themselves() {
     assert_eq!(listed.alarms[0].alarm(), AlarmType::Nospace);
     let member = listed.header.unwrap().member_id;
     assert_eq!(listed.alarms[0].member_id, member);
-    let corrupt = ask(AlarmAction::Get, AlarmType::Corrupt);
+    let corrupt = request_for(AlarmAction::Get, AlarmType::Corrupt);
     let listed = client.alarm(corrupt).await.unwrap().into_inner();
     assert_eq!(listed.alarms, []);
-    let disarm = ask(AlarmAction::Deactivate, AlarmType::Nospace);
+    let disarm = request_for(AlarmAction::Deactivate, AlarmType::Nospace);
     let disarmed = client.alarm(disarm).await.unwrap().into_inner();
     assert_eq!(disarmed.alarms, []);
-    let raise = ask(AlarmAction::Activate, AlarmType::Nospace);
-    let refused = client.alarm(raise).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unimplemented);
-    assert!(refused.message().contains("ends by itself"), "{refused}");
+    let raise = request_for(AlarmAction::Activate, AlarmType::Nospace);
+    let status = client.alarm(raise).await.unwrap_err();
+    assert_eq!(status.code(), Code::Unimplemented);
+    assert!(
+        status.message().contains("cleared automatically"),
+        "{status}"
+    );
 }

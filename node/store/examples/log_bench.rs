@@ -1,14 +1,14 @@
-//! Measures the commit log against the least that any log must do: a write and an `fdatasync` of the
-//! same bytes on a zero-filled file. Both take turns in short slices of one run, so that other load
-//! on the machine meets both alike.
+//! Benchmarks the write-ahead log against its lower bound: a write and an `fdatasync` of the same
+//! bytes to a preallocated file. The two alternate in short time slices, so other load on the
+//! machine affects both equally.
 //!
 //! ```text
 //! log_bench [--dir DIR] [--seconds N] [--rounds N] [--json FILE]
 //! ```
 //!
-//! Prints one JSON document: per batch size the median of the rounds, and the ratio.
+//! Prints one JSON document with the median round and the ratio for each batch size.
 
-#![allow(clippy::print_stdout, reason = "a program that prints its result")]
+#![allow(clippy::print_stdout, reason = "the benchmark prints its result")]
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -43,11 +43,9 @@ fn arguments() -> Result<Arguments, Failure> {
         rounds: 3,
         json: None,
     };
-    let mut words = std::env::args().skip(1);
-    while let Some(flag) = words.next() {
-        let value = words
-            .next()
-            .ok_or_else(|| format!("{flag} needs a value"))?;
+    let mut args = std::env::args().skip(1);
+    while let Some(flag) = args.next() {
+        let value = args.next().ok_or_else(|| format!("{flag} needs a value"))?;
         match flag.as_str() {
             "--dir" => parsed.dir = value.into(),
             "--seconds" => parsed.seconds = value.parse().map_err(|_| "--seconds: not a number")?,
@@ -59,21 +57,21 @@ fn arguments() -> Result<Arguments, Failure> {
     Ok(parsed)
 }
 
-/// What one side did, in time.
+/// Latencies measured for the log or the baseline.
 #[derive(Default)]
-struct Tally {
+struct Latencies {
     micros: Vec<u64>,
 }
 
-impl Tally {
-    /// Repeats `act` for a slice of time.
-    fn slice(&mut self, mut act: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
+impl Latencies {
+    /// Calls `run` repeatedly for one time slice.
+    fn slice(&mut self, mut run: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
         let until = Instant::now() + Duration::from_millis(SLICE_MS);
         while Instant::now() < until {
-            let begun = Instant::now();
-            act()?;
+            let start = Instant::now();
+            run()?;
             self.micros
-                .push(u64::try_from(begun.elapsed().as_micros())?);
+                .push(u64::try_from(start.elapsed().as_micros())?);
         }
         Ok(())
     }
@@ -90,14 +88,14 @@ impl Tally {
     }
 }
 
-/// The bare file: as large as a segment, zeros written, used round and round.
-struct Bare {
+/// The baseline: a zero-filled file of one segment's size, overwritten cyclically.
+struct Baseline {
     file: File,
     at: u64,
     bytes: Vec<u8>,
 }
 
-impl Bare {
+impl Baseline {
     fn create(path: &Path, batch: u64) -> Result<Self, Failure> {
         let file = File::options().write(true).create_new(true).open(path)?;
         let zeros = vec![0; 1024 * 1024];
@@ -148,23 +146,23 @@ struct Side {
 #[serde(rename_all = "camelCase")]
 struct Case {
     name: String,
-    /// Rounds of which this is the median.
+    /// Number of rounds; this case is their median.
     runs: usize,
-    /// Append and sync of one batch with our log.
+    /// Latency of appending and syncing one batch to the log.
     p50_ms: f64,
     p99_ms: f64,
     entries_per_sync: u64,
     log: Side,
     bare: Side,
-    /// Our syncs per second over those of the bare file.
+    /// The log's syncs per second divided by the baseline's.
     ratio: f64,
 }
 
-fn side(tally: &mut Tally) -> Side {
+fn side(latencies: &mut Latencies) -> Side {
     Side {
-        syncs_per_second: tally.per_second(),
-        p50_us: tally.quantile(50),
-        p99_us: tally.quantile(99),
+        syncs_per_second: latencies.per_second(),
+        p50_us: latencies.quantile(50),
+        p99_us: latencies.quantile(99),
     }
 }
 
@@ -173,21 +171,21 @@ fn measure(dir: &Path, batch: u64, seconds: u64) -> Result<Case, Failure> {
     let work = dir.join(format!("log-bench-{}", std::process::id()));
     fs::create_dir_all(&work)?;
     let (mut log, ..) = Log::open(&work.join("log"), LogOptions::default())?;
-    let mut bare = Bare::create(&work.join("bare"), batch)?;
+    let mut bare = Baseline::create(&work.join("bare"), batch)?;
     let payload = Bytes::from(vec![7; PAYLOAD_BYTES]);
-    // Once through several segments, so that files are recycled as they are in long use.
+    // Warm up over several segments, so that files are recycled as in steady state.
     let warm_entries = 4 * SEGMENT_BYTES / frame_bytes(PAYLOAD_BYTES) as u64;
     while log.last().index.0 < warm_entries {
         append(&mut log, 256, &payload)?;
     }
-    let (mut ours, mut least) = (Tally::default(), Tally::default());
+    let (mut ours, mut baseline) = (Latencies::default(), Latencies::default());
     for _ in 0..seconds * 1000 / SLICE_MS / 2 {
         ours.slice(|| append(&mut log, batch, &payload))?;
-        least.slice(|| bare.append())?;
+        baseline.slice(|| bare.append())?;
     }
     drop(log);
     fs::remove_dir_all(&work)?;
-    let (log, bare) = (side(&mut ours), side(&mut least));
+    let (log, bare) = (side(&mut ours), side(&mut baseline));
     Ok(Case {
         name: format!("log-{batch}"),
         runs: 1,

@@ -1,9 +1,8 @@
-//! The narrow door to the disk: what the log and the small files of a volume need of a directory, and
-//! nothing more, so that tests can put a disk behind it that fails, tears writes and forgets what was not
-//! synced.
+//! The file operations used by the log and the volume's metadata files. They are traits so that
+//! tests can inject I/O errors, torn writes and the loss of unsynced data.
 //!
-//! The real implementation writes with `pwrite` and syncs with `fdatasync`. It never retries: after a
-//! failed write or sync nothing is known about the file, and the process has to end.
+//! The real implementation uses `pwrite` and `fdatasync` and never retries: after a failed write or
+//! sync the file's contents are unknown, and the process must exit.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -16,7 +15,7 @@ pub trait DiskFile: Send + Sync {
     /// Writes all of `bytes` at `offset`. Not durable before [`DiskFile::sync`].
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Fills `bytes` from `offset` on, up to the end of the file; returns how many were read.
+    /// Reads into `bytes` from `offset` until it is full or the file ends. Returns the bytes read.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// Makes everything written to this file durable.
@@ -26,45 +25,45 @@ pub trait DiskFile: Send + Sync {
     fn size(&self) -> io::Result<u64>;
 }
 
-/// One directory of files.
+/// A directory of files.
 pub trait Disk: Send + Sync {
-    /// The names of all files.
+    /// Lists the file names.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes a new, empty file. The name is durable after [`Disk::sync_dir`].
+    /// Creates an empty file. Its name is durable after [`Disk::sync_dir`].
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a file that exists.
+    /// Opens an existing file.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives a file another name, durable after [`Disk::sync_dir`].
+    /// Renames a file. Durable after [`Disk::sync_dir`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file, durable after [`Disk::sync_dir`].
+    /// Removes a file. Durable after [`Disk::sync_dir`].
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes the names of the directory durable.
+    /// Fsyncs the directory, making creations, renames and removals durable.
     fn sync_dir(&self) -> io::Result<()>;
 }
 
-/// A directory of the file system.
+/// A [`Disk`] backed by a real directory.
 #[derive(Debug)]
 pub struct DirectoryDisk {
     path: PathBuf,
 }
 
 impl DirectoryDisk {
-    /// Opens the directory, making it (durably) if it is not there.
+    /// Opens the directory, creating it durably if it is missing.
     pub fn open(path: &Path) -> io::Result<Self> {
-        make_directory(path)?;
+        create_directory(path)?;
         Ok(Self {
             path: path.to_owned(),
         })
     }
 }
 
-/// Makes a directory, and its name durable, if it is not there.
-pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
+/// Creates a directory if it is missing, and fsyncs its parent.
+pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
@@ -78,7 +77,7 @@ pub(crate) fn make_directory(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the names in a directory durable.
+/// Fsyncs a directory.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -128,16 +127,16 @@ impl DiskFile for File {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < bytes.len() {
-            match FileExt::read_at(self, &mut bytes[filled..], offset + filled as u64) {
+        let mut total = 0;
+        while total < bytes.len() {
+            match FileExt::read_at(self, &mut bytes[total..], offset + total as u64) {
                 Ok(0) => break,
-                Ok(count) => filled += count,
+                Ok(count) => total += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(filled)
+        Ok(total)
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -149,16 +148,16 @@ impl DiskFile for File {
     }
 }
 
-/// How large the file system is and how much of it may still be written.
+/// Size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Its size, in bytes.
+    /// Total size in bytes.
     pub total_bytes: u64,
-    /// What this process may still write, in bytes (blocks reserved for root are not counted).
+    /// Bytes available to this process, excluding blocks reserved for root.
     pub free_bytes: u64,
 }
 
-/// The space of the file system that holds `path`.
+/// Returns the size and free space of the file system that holds `path`.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let stat = rustix::fs::statvfs(path)?;
     Ok(DiskSpace {

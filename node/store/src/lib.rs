@@ -1,8 +1,7 @@
-//! What a node keeps on its volume: the commit log, the adopted view, the volume's identity, and the
-//! ordered key-value engine that state machines are kept in.
+//! A node's on-disk storage: the write-ahead log, the adopted view, the volume's identity, and the
+//! ordered key-value engine under the state machine.
 //!
-//! This crate never decides what may be acknowledged (that is `standby-core`) and never knows what a
-//! payload means.
+//! Payloads are opaque here, and `standby-core` decides what may be acknowledged.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
-//! fjall against the model engine.
+//! Tests the fjall engine, mostly against the in-memory engine as a model.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::fs;
 use std::ops::Bound;
@@ -11,18 +11,18 @@ use standby_store::engine::{
     Batch, Engine, EngineSnapshot, FjallEngine, FjallOptions, MemoryEngine, PairIter, Reclaimed,
 };
 
-/// Few keys, so that they meet.
+/// A small key space, so that keys collide.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(b'a'..=b'd', 1..3)
 }
 
 type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// Steps of filling an engine anew, among others, and not always to the end.
+/// Resync steps. They are interleaved with other steps, and a resync may never finish.
 #[derive(Clone, Debug)]
-enum Refill {
+enum Resync {
     Begin,
-    Fill(Changes),
+    Write(Changes),
     Finish,
 }
 
@@ -33,9 +33,9 @@ enum Step {
     Persist,
     Snapshot,
     CheckSnapshot,
-    Refill(Refill),
+    Resync(Resync),
     Reclaim,
-    /// With the keys from here on apart.
+    /// Reopens the engine with this `hot_keys_from`.
     Reopen(Option<&'static [u8]>),
 }
 
@@ -59,9 +59,9 @@ fn step() -> impl Strategy<Value = Step> {
         1 => prop_oneof![Just(Step::Persist), Just(Step::Reclaim)],
         1 => Just(Step::Snapshot),
         1 => Just(Step::CheckSnapshot),
-        1 => Just(Step::Refill(Refill::Begin)),
-        3 => changes().prop_map(|changes| Step::Refill(Refill::Fill(changes))),
-        1 => Just(Step::Refill(Refill::Finish)),
+        1 => Just(Step::Resync(Resync::Begin)),
+        3 => changes().prop_map(|changes| Step::Resync(Resync::Write(changes))),
+        1 => Just(Step::Resync(Resync::Finish)),
         1 => prop_oneof![Just(None), Just(Some(&b"b"[..])), Just(Some(&b"cb"[..]))]
             .prop_map(Step::Reopen),
     ]
@@ -90,12 +90,12 @@ fn all(engine: &dyn Engine) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 fn open(dir: &Path) -> FjallEngine {
-    open_apart(dir, None)
+    open_with_hot_keys(dir, None)
 }
 
-fn open_apart(dir: &Path, apart_from: Option<&'static [u8]>) -> FjallEngine {
+fn open_with_hot_keys(dir: &Path, hot_keys_from: Option<&'static [u8]>) -> FjallEngine {
     let options = FjallOptions {
-        apart_from,
+        hot_keys_from,
         ..FjallOptions::default()
     };
     FjallEngine::open(dir, &options).unwrap()
@@ -107,20 +107,20 @@ fn as_slice(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
 
 type Image = Box<dyn EngineSnapshot>;
 
-/// Does it to both, if a refill has begun and not ended.
-fn refill(engines: [&dyn Engine; 2], step: &Refill, begun: &mut bool) {
+/// Applies the step to both engines. Skips writing and finishing when no resync is in progress.
+fn apply_resync_step(engines: [&dyn Engine; 2], step: &Resync, in_progress: &mut bool) {
     for engine in engines {
         match step {
-            Refill::Begin => engine.begin_resync().unwrap(),
-            Refill::Fill(changes) if *begun => engine.write_resync(batch(changes)).unwrap(),
-            Refill::Finish if *begun => engine.finish_resync().unwrap(),
+            Resync::Begin => engine.begin_resync().unwrap(),
+            Resync::Write(changes) if *in_progress => engine.write_resync(batch(changes)).unwrap(),
+            Resync::Finish if *in_progress => engine.finish_resync().unwrap(),
             _ => {}
         }
     }
-    *begun = match step {
-        Refill::Begin => true,
-        Refill::Fill(_) => *begun,
-        Refill::Finish => false,
+    *in_progress = match step {
+        Resync::Begin => true,
+        Resync::Write(_) => *in_progress,
+        Resync::Finish => false,
     };
 }
 
@@ -130,7 +130,7 @@ fn run(steps: &[Step]) {
     let model = MemoryEngine::default();
     let mut engine = open(&path);
     let mut image: Option<(Image, Image)> = None;
-    let mut refilled = false;
+    let mut resyncing = false;
     for step in steps {
         match step {
             Step::Write(changes) => {
@@ -158,13 +158,13 @@ fn run(steps: &[Step]) {
                     );
                 }
             }
-            Step::Refill(step) => refill([&model, &engine], step, &mut refilled),
+            Step::Resync(step) => apply_resync_step([&model, &engine], step, &mut resyncing),
             Step::Reclaim => assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done),
-            Step::Reopen(apart_from) => {
+            Step::Reopen(hot_keys_from) => {
                 image = None;
-                refilled = false;
+                resyncing = false;
                 drop(engine);
-                engine = open_apart(&path, *apart_from);
+                engine = open_with_hot_keys(&path, *hot_keys_from);
             }
         }
     }
@@ -175,7 +175,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
-    fn fjall_holds_what_the_model_holds(steps in prop::collection::vec(step(), 1..40)) {
+    fn fjall_matches_the_model(steps in prop::collection::vec(step(), 1..40)) {
         run(&steps);
     }
 }
@@ -194,10 +194,10 @@ fn copy_dir(from: &Path, to: &Path) {
 }
 
 #[test]
-fn after_a_kill_a_prefix_of_the_batches_is_there_and_all_that_was_persisted() {
+fn kill_leaves_a_prefix_that_includes_all_persisted_batches() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("engine");
-    let engine = open_apart(&path, Some(b"b"));
+    let engine = open_with_hot_keys(&path, Some(b"b"));
     for round in 0..300_u32 {
         let mut batch = Batch::default();
         batch.put(format!("a{round:04}"), vec![7; 100]);
@@ -207,13 +207,13 @@ fn after_a_kill_a_prefix_of_the_batches_is_there_and_all_that_was_persisted() {
             engine.persist().unwrap();
         }
     }
-    // What the files hold at this moment is what a killed process leaves.
+    // A copy of the files is what a killed process would leave.
     let killed = dir.path().join("killed");
     copy_dir(&path, &killed);
-    let reopened = open_apart(&killed, Some(b"b"));
+    let reopened = open_with_hot_keys(&killed, Some(b"b"));
     let found = all(&reopened);
     let batches = found.len() / 2;
-    assert_eq!(found.len() % 2, 0, "no batch is there by half");
+    assert_eq!(found.len() % 2, 0, "a batch was partly applied");
     assert!((200..=300).contains(&batches), "{batches}");
     let names = (0..batches).map(|at| format!("a{at:04}"));
     let names = names.chain((0..batches).map(|at| format!("b{at:04}")));
@@ -236,19 +236,19 @@ fn keys(engine: &dyn Engine) -> Vec<String> {
 }
 
 #[test]
-fn a_kill_while_an_engine_is_filled_anew_leaves_one_content_or_the_other() {
+fn kill_during_resync_leaves_the_old_or_the_new_contents() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("engine");
-    let engine = open_apart(&path, Some(b"m"));
+    let engine = open_with_hot_keys(&path, Some(b"m"));
     let mut killed = 0;
-    let mut after_a_kill = || {
+    let mut keys_after_kill = || {
         killed += 1;
         let copy = dir.path().join(format!("killed-{killed}"));
         copy_dir(&path, &copy);
-        keys(&open_apart(&copy, Some(b"m")))
+        keys(&open_with_hot_keys(&copy, Some(b"m")))
     };
     for (round, before, next) in [(1, [].as_slice(), ["a", "n"]), (2, &["a", "n"], ["b", "z"])] {
-        // One that breaks off leaves nothing.
+        // An abandoned resync leaves nothing behind.
         engine.begin_resync().unwrap();
         engine.write_resync(one("never")).unwrap();
         engine.begin_resync().unwrap();
@@ -257,17 +257,17 @@ fn a_kill_while_an_engine_is_filled_anew_leaves_one_content_or_the_other() {
         }
         engine.persist().unwrap();
         assert_eq!(keys(&engine), before, "round {round}");
-        assert_eq!(after_a_kill(), before, "round {round}");
+        assert_eq!(keys_after_kill(), before, "round {round}");
         engine.finish_resync().unwrap();
         assert_eq!(keys(&engine), next, "round {round}");
-        assert_eq!(after_a_kill(), next, "round {round}");
+        assert_eq!(keys_after_kill(), next, "round {round}");
     }
     drop(engine);
-    assert_eq!(keys(&open_apart(&path, Some(b"m"))), ["b", "z"]);
+    assert_eq!(keys(&open_with_hot_keys(&path, Some(b"m"))), ["b", "z"]);
 }
 
 #[test]
-fn an_engine_that_was_made_by_half_is_made_anew() {
+fn partly_created_engine_is_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("engine");
     drop(open(&path));
@@ -280,7 +280,7 @@ fn an_engine_that_was_made_by_half_is_made_anew() {
 }
 
 #[test]
-fn what_was_replaced_takes_no_space() {
+fn resync_frees_the_replaced_database() {
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: 1 << 20,
@@ -296,11 +296,11 @@ fn what_was_replaced_takes_no_space() {
     engine.finish_resync().unwrap();
     assert!(engine.disk_bytes() < 1 << 20);
     let names = || -> Vec<_> {
-        let there = fs::read_dir(dir.path()).unwrap();
-        there.map(|entry| entry.unwrap().file_name()).collect()
+        let entries = fs::read_dir(dir.path()).unwrap();
+        entries.map(|entry| entry.unwrap().file_name()).collect()
     };
     assert_eq!(names(), ["2"]);
-    // A reader keeps what it reads.
+    // An open iterator keeps the replaced database alive.
     let mut read = engine.range(Bound::Unbounded, Bound::Unbounded);
     engine.begin_resync().unwrap();
     engine.finish_resync().unwrap();
@@ -309,14 +309,14 @@ fn what_was_replaced_takes_no_space() {
     assert_eq!(names(), ["3"]);
 }
 
-/// The largest sorted file, in memtables, that comes of ascending keys, each written beside one that is
-/// written again and again.
-fn largest_file(apart_from: Option<&'static [u8]>) -> u64 {
+/// Writes ascending keys, each together with one hot key, and returns the size of the largest SST
+/// file in memtables.
+fn largest_file(hot_keys_from: Option<&'static [u8]>) -> u64 {
     const MEMTABLE_BYTES: u64 = 128 << 10;
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: MEMTABLE_BYTES,
-        apart_from,
+        hot_keys_from,
         ..FjallOptions::default()
     };
     let engine = FjallEngine::open(dir.path(), &options).unwrap();
@@ -326,7 +326,7 @@ fn largest_file(apart_from: Option<&'static [u8]>) -> u64 {
         batch.put(&b"position"[..], number.to_be_bytes().to_vec());
         engine.write(batch).unwrap();
     }
-    // Closing waits for what runs.
+    // Dropping the engine waits for its background work.
     drop(engine);
     let tables = dir.path().join("1/keyspaces/1/tables");
     let sizes = fs::read_dir(tables).unwrap();
@@ -335,17 +335,17 @@ fn largest_file(apart_from: Option<&'static [u8]>) -> u64 {
 }
 
 #[test]
-fn ascending_keys_are_never_merged_when_what_is_rewritten_lies_apart() {
-    // Memtables that wait are flushed together, and writes halt when there are four.
-    let apart = largest_file(Some(b"l"));
-    assert!(apart <= 5, "{apart} memtables in one file");
-    // As they are otherwise: it is seen here.
+fn hot_keyspace_prevents_merges_of_ascending_keys() {
+    // Pending memtables are flushed together, and writes stall at four.
+    let hot = largest_file(Some(b"l"));
+    assert!(hot <= 5, "{hot} memtables in one file");
+    // Control: without the hot keyspace, files are merged.
     let together = largest_file(None);
     assert!(together > 10, "{together} memtables in one file");
 }
 
 #[test]
-fn what_many_short_runs_write_is_flushed_too() {
+fn writes_spread_over_many_restarts_are_flushed() {
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: 64 << 10,
@@ -365,7 +365,7 @@ fn what_many_short_runs_write_is_flushed_too() {
 }
 
 #[test]
-fn a_destroyed_engine_opens_empty() {
+fn destroyed_engine_opens_empty() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("engine");
     let engine = open(&path);
@@ -379,14 +379,14 @@ fn a_destroyed_engine_opens_empty() {
     assert_eq!(
         fs::read_dir(dir.path()).unwrap().count(),
         0,
-        "nothing is left over"
+        "files were left behind"
     );
     assert_eq!(all(&open(&path)), []);
-    FjallEngine::destroy(&dir.path().join("never there")).unwrap();
+    FjallEngine::destroy(&dir.path().join("missing")).unwrap();
 }
 
 #[test]
-fn readers_never_see_half_a_batch() {
+fn readers_never_see_a_partial_batch() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(&dir.path().join("engine"));
     let write = |round: u32| {
@@ -413,7 +413,7 @@ fn readers_never_see_half_a_batch() {
 }
 
 #[test]
-fn damage_in_a_sealed_journal_is_found_at_every_opening_and_leaves_no_silent_hole() {
+fn corrupt_sealed_journal_fails_every_open() {
     let dir = tempfile::tempdir().unwrap();
     let open = || FjallEngine::open(dir.path(), &FjallOptions::default());
     let (engine, mut batch) = (open().unwrap(), Batch::default());
@@ -421,7 +421,7 @@ fn damage_in_a_sealed_journal_is_found_at_every_opening_and_leaves_no_silent_hol
     engine.write(batch).unwrap();
     engine.persist().unwrap();
     drop(engine);
-    // As the library does after 64 MB.
+    // Start a new journal, as fjall does after 64 MB.
     fs::write(dir.path().join("1/1.jnl"), "").unwrap();
     let sealed = dir.path().join("1/0.jnl");
     let mut bytes = fs::read(&sealed).unwrap();

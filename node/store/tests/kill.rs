@@ -1,7 +1,7 @@
-//! A process that writes log and engine is killed with SIGKILL again and again; nothing it has
-//! reported as durable may be missing afterwards, and the engine holds a prefix of what was applied.
+//! Repeatedly sends SIGKILL to a process that writes the log and the engine. Every entry it
+//! reported as durable must survive, and the engine must hold a prefix of the applied entries.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::ops::Bound;
@@ -27,20 +27,20 @@ fn options() -> LogOptions {
     }
 }
 
-/// The entry of each index is known, so that its content can be checked without a record of it.
+/// Derives an entry from its index, so that it can be verified without keeping a copy.
 fn entry(epoch: u64, index: u64) -> Entry {
     let size = usize::try_from(index * 7919 % 3000).unwrap();
     let payload = Bytes::from(vec![u8::try_from(index % 251).unwrap(); size]);
     Entry::data(Position::new(Epoch(epoch), Index(index)), payload)
 }
 
-/// Small enough that the engine flushes all the time.
+/// Small enough that the engine flushes constantly.
 const MEMTABLE_BYTES: u64 = 16 << 10;
 
 fn open_engine(volume: &Volume) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MEMTABLE_BYTES,
-        apart_from: Some(APPLIED),
+        hot_keys_from: Some(APPLIED),
         ..FjallOptions::default()
     };
     FjallEngine::open(&volume.engine_dir(), &options).unwrap()
@@ -58,7 +58,7 @@ fn apply(engine: &FjallEngine, index: u64) {
     engine.write(batch).unwrap();
 }
 
-/// Writes for ever, and reports on its standard output what is durable.
+/// Writes forever, and prints the durable index to standard output.
 fn write_until_killed(dir: &Path) -> ! {
     let volume = Volume::open(dir, "writer").unwrap();
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
@@ -86,7 +86,7 @@ fn write_until_killed(dir: &Path) -> ! {
             log.release_excess(Index(applied(&engine)), 0).unwrap();
         }
         if index % 29 == 0 {
-            // An unacknowledged tail that is cut again.
+            // Append an unacknowledged tail and truncate it.
             log.append(&[entry(epoch, index + 1)]).unwrap();
             log.truncate_after(Index(index)).unwrap();
         }
@@ -101,12 +101,12 @@ fn start(dir: &Path) -> Child {
         .unwrap()
 }
 
-/// Kills the writer after so many reports; the last thing it reported as durable.
+/// Kills the writer after `reports` reports. Returns the last index it reported as durable.
 fn kill_after(mut child: Child, reports: u64) -> u64 {
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut durable = 0;
     let mut seen = 0;
-    // After the kill, what it had said before is still read.
+    // Keep reading after the kill, to drain the reports already in the pipe.
     for line in lines.map_while(Result::ok) {
         let Some((_, number)) = line.split_once("durable ") else {
             continue;
@@ -123,7 +123,7 @@ fn kill_after(mut child: Child, reports: u64) -> u64 {
         }
     }
     child.wait().unwrap();
-    assert!(seen >= reports, "the writer ended by itself");
+    assert!(seen >= reports, "the writer exited before it was killed");
     durable
 }
 
@@ -144,7 +144,7 @@ fn check(dir: &Path, durable: u64) {
     let applied = applied(&engine);
     assert!(
         applied >= recovered.base.index.0,
-        "the log was released above what was persisted"
+        "the log was released beyond the engine's checkpoint"
     );
     assert!(
         applied <= last,
@@ -157,7 +157,7 @@ fn check(dir: &Path, durable: u64) {
         .collect();
     assert!(
         found.iter().eq(&expected),
-        "the engine holds no prefix: {} of {applied}",
+        "the engine does not hold a prefix: {} of {applied}",
         found.len()
     );
 }

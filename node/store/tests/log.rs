@@ -1,16 +1,16 @@
-//! The log, one behaviour at a time.
+//! Tests of individual log operations.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod support;
 
 use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::log::LogError;
-use support::{Dice, FaultyDisk, SEGMENT, at, entries, entry, open, options, read_all, try_open};
+use support::{FaultyDisk, Rng, SEGMENT, at, entries, entry, open, options, read_all, try_open};
 
 #[test]
-fn a_new_log_is_empty() {
+fn new_log_is_empty() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, recovered) = open(&disk);
     assert_eq!(
@@ -27,7 +27,7 @@ fn a_new_log_is_empty() {
 }
 
 #[test]
-fn what_was_appended_is_read_at_once_and_after_reopening() {
+fn appended_entries_are_readable_at_once_and_after_reopening() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, _) = open(&disk);
     let all = entries(1, 1..=40, 900);
@@ -35,7 +35,7 @@ fn what_was_appended_is_read_at_once_and_after_reopening() {
     assert_eq!(read_all(&reader), all);
     writer.sync().unwrap();
     drop(writer);
-    disk.crash(&mut Dice::new(7));
+    disk.crash(&mut Rng::new(7));
     let (writer, reader, recovered) = open(&disk);
     assert_eq!(recovered.last, at(1, 40));
     assert_eq!(recovered.torn, None);
@@ -44,7 +44,7 @@ fn what_was_appended_is_read_at_once_and_after_reopening() {
 }
 
 #[test]
-fn a_read_from_the_cache_equals_one_from_the_disk() {
+fn read_from_the_cache_equals_one_from_the_disk() {
     let disk = FaultyDisk::default();
     let cached = standby_store::log::LogOptions {
         cache_bytes: 5000,
@@ -66,14 +66,14 @@ fn a_read_from_the_cache_equals_one_from_the_disk() {
 }
 
 #[test]
-fn an_entry_larger_than_the_limit_of_a_read_is_read_alone() {
+fn entry_larger_than_the_read_limit_is_returned_alone() {
     let (mut writer, reader, _) = open(&FaultyDisk::default());
     writer.append(&entries(1, 1..=3, 2000)).unwrap();
     assert_eq!(reader.read(Index(2), 10).unwrap(), [entry(1, 2, 2000)]);
 }
 
 #[test]
-fn epochs_and_positions_are_known() {
+fn epochs_and_positions_are_recovered() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=3, 10)).unwrap();
@@ -92,36 +92,36 @@ fn epochs_and_positions_are_known() {
 }
 
 #[test]
-#[should_panic(expected = "dense")]
-fn a_gap_is_a_bug() {
+#[should_panic(expected = "must be consecutive")]
+fn index_gap_panics() {
     let (mut writer, ..) = open(&FaultyDisk::default());
     drop(writer.append(&entries(1, 2..=2, 10)));
 }
 
 #[test]
-#[should_panic(expected = "epochs never go back")]
-fn an_epoch_that_goes_back_is_a_bug() {
+#[should_panic(expected = "epochs must not decrease")]
+fn decreasing_epoch_panics() {
     let (mut writer, ..) = open(&FaultyDisk::default());
     writer.append(&entries(2, 1..=1, 10)).unwrap();
     drop(writer.append(&entries(1, 2..=2, 10)));
 }
 
 #[test]
-fn a_payload_that_fits_no_segment_is_refused_and_the_log_goes_on() {
+fn oversized_payload_is_rejected_and_the_log_stays_usable() {
     let (mut writer, reader, _) = open(&FaultyDisk::default());
-    let most = writer.payload_max_bytes();
-    let too_large = Entry::data(at(1, 1), Bytes::from(vec![0; most + 1]));
+    let max = writer.payload_max_bytes();
+    let too_large = Entry::data(at(1, 1), Bytes::from(vec![0; max + 1]));
     assert!(matches!(
         writer.append(&[too_large]),
         Err(LogError::TooLarge { .. })
     ));
-    let largest = Entry::data(at(1, 1), Bytes::from(vec![0; most]));
+    let largest = Entry::data(at(1, 1), Bytes::from(vec![0; max]));
     writer.append(std::slice::from_ref(&largest)).unwrap();
     assert_eq!(reader.read(Index(1), 1).unwrap(), [largest]);
 }
 
 #[test]
-fn a_cut_tail_stays_cut_after_any_crash_also_under_entries_of_the_same_size() {
+fn truncated_entries_never_reappear_after_a_crash() {
     for seed in 0..50 {
         let disk = FaultyDisk::default();
         let (mut writer, reader, _) = open(&disk);
@@ -131,7 +131,7 @@ fn a_cut_tail_stays_cut_after_any_crash_also_under_entries_of_the_same_size() {
         assert_eq!(reader.last(), at(1, 10));
         assert_eq!(reader.read(Index(11), 100).unwrap(), []);
         writer.append(&entries(1, 11..=12, 500)).unwrap();
-        disk.crash(&mut Dice::new(seed));
+        disk.crash(&mut Rng::new(seed));
         let (_, reader, recovered) = open(&disk);
         assert_eq!(recovered.damaged, None);
         assert!(recovered.last <= at(1, 12), "{}", recovered.last);
@@ -141,7 +141,7 @@ fn a_cut_tail_stays_cut_after_any_crash_also_under_entries_of_the_same_size() {
 }
 
 #[test]
-fn a_reset_log_begins_after_its_base() {
+fn reset_log_begins_after_its_base() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, _) = open(&disk);
     writer.append(&entries(1, 1..=30, 500)).unwrap();
@@ -154,7 +154,7 @@ fn a_reset_log_begins_after_its_base() {
     ));
     writer.append(&entries(3, 101..=102, 10)).unwrap();
     writer.sync().unwrap();
-    disk.crash(&mut Dice::new(3));
+    disk.crash(&mut Rng::new(3));
     let (_, reader, recovered) = open(&disk);
     assert_eq!((recovered.base, recovered.last), (at(3, 100), at(3, 102)));
     assert_eq!(recovered.epochs, [(Epoch(3), Index(101))]);
@@ -162,19 +162,19 @@ fn a_reset_log_begins_after_its_base() {
 }
 
 #[test]
-fn whole_segments_below_are_released_and_their_files_reused() {
+fn released_segments_are_recycled() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, _) = open(&disk);
-    let mut most = 0;
+    let mut max = 0;
     for round in 0..40_u64 {
         writer
             .append(&entries(1 + round / 20, round * 8 + 1..=round * 8 + 8, 900))
             .unwrap();
         writer.sync().unwrap();
         writer.release_excess(Index(round * 8 + 1), 0).unwrap();
-        most = most.max(disk.names().len());
+        max = max.max(disk.names().len());
     }
-    assert!(most <= 5, "{most} files");
+    assert!(max <= 5, "{max} files");
     assert!(writer.base().index > Index(300));
     assert!(writer.base().index < Index(313));
     let (base, epochs) = (writer.base(), writer.epochs());
@@ -190,8 +190,7 @@ fn whole_segments_below_are_released_and_their_files_reused() {
 fn stale_frames_of_a_recycled_file_never_come_back() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
-    // Frames of equal size fill segment after segment, so that old ones stand exactly where new
-    // ones would.
+    // All frames have the same size, so stale frames lie exactly where new ones would.
     for index in 1..=200 {
         writer.append(&entries(1, index..=index, 900)).unwrap();
         writer.sync().unwrap();
@@ -208,7 +207,7 @@ fn stale_frames_of_a_recycled_file_never_come_back() {
 }
 
 #[test]
-fn a_reader_goes_on_reading_a_segment_that_is_released_meanwhile() {
+fn reads_stay_correct_while_segments_are_released() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, _) = open(&disk);
     writer.append(&entries(1, 1..=40, 900)).unwrap();
@@ -240,19 +239,19 @@ fn a_reader_goes_on_reading_a_segment_that_is_released_meanwhile() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_the_log_goes_on_when_there_is_room() {
+fn append_fails_on_a_full_disk_and_succeeds_once_space_is_freed() {
     let disk = FaultyDisk::default();
     let (mut writer, reader, _) = open(&disk);
     disk.set_space(Some(SEGMENT + 100));
     writer.append(&entries(1, 1..=5, 900)).unwrap();
-    let refused = writer.append(&entries(1, 6..=30, 900)).unwrap_err();
+    let error = writer.append(&entries(1, 6..=30, 900)).unwrap_err();
     assert!(
         matches!(
-            refused,
+            error,
             LogError::NoSpace {
                 needed_bytes: SEGMENT
             }
-        ) && !refused.is_fatal()
+        ) && !error.is_fatal()
     );
     assert_eq!(read_all(&reader), entries(1, 1..=5, 900));
     disk.set_space(None);
@@ -262,7 +261,7 @@ fn a_full_disk_refuses_and_the_log_goes_on_when_there_is_room() {
 }
 
 #[test]
-fn a_log_of_a_newer_format_is_refused() {
+fn newer_format_is_rejected() {
     let disk = FaultyDisk::default();
     drop(open(&disk));
     disk.edit(&disk.newest_segment(), |bytes| {
@@ -288,7 +287,7 @@ fn a_log_of_a_newer_format_is_refused() {
 }
 
 #[test]
-fn senseless_options_are_refused() {
+fn invalid_options_are_rejected() {
     for segment_bytes in [0, 8192, 16 * 1024 + 1, u64::MAX] {
         let options = standby_store::log::LogOptions {
             segment_bytes,

@@ -1,15 +1,15 @@
-//! Torn tails and damage: what is cut, what is refused.
+//! Tests that recovery truncates torn tails and reports corruption.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod support;
 
 use standby_core::{Index, Position};
 use standby_store::log::{FRAME_HEADER_BYTES, FRAMES_START, LogError, frame_bytes};
-use support::{Dice, FaultyDisk, at, entries, entry, open, read_all};
+use support::{FaultyDisk, Rng, at, entries, entry, open, read_all};
 
 #[test]
-fn a_torn_tail_is_cut_wherever_it_was_torn() {
+fn torn_tail_is_truncated_at_any_offset() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=3, 100)).unwrap();
@@ -19,11 +19,11 @@ fn a_torn_tail_is_cut_wherever_it_was_torn() {
     let name = disk.newest_segment();
     let frame = frame_bytes(100);
     let start = FRAMES_START as usize + 3 * frame;
-    let meant = FRAME_HEADER_BYTES + 100;
-    for kept in 0..meant {
+    let used = FRAME_HEADER_BYTES + 100;
+    for kept in 0..used {
         let torn = disk.copy();
         torn.edit(&name, |bytes| bytes[start + kept..start + frame].fill(0));
-        // Before its segment number is there, a frame cannot be told from what was there before.
+        // Until its segment number is written, a frame is indistinguishable from stale data.
         let (mut writer, reader, recovered) = open(&torn);
         assert_eq!(
             (recovered.last, recovered.damaged),
@@ -48,7 +48,7 @@ fn a_torn_tail_is_cut_wherever_it_was_torn() {
 }
 
 #[test]
-fn a_flipped_bit_below_the_known_durable_offset_is_damage() {
+fn flipped_bit_below_the_known_durable_offset_is_damage() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     for index in 1..=4 {
@@ -59,27 +59,27 @@ fn a_flipped_bit_below_the_known_durable_offset_is_damage() {
     let name = disk.newest_segment();
     let frame = frame_bytes(100);
     let start = FRAMES_START as usize;
-    let meant = FRAME_HEADER_BYTES + 100;
-    for bit in 0..meant * 8 {
+    let used = FRAME_HEADER_BYTES + 100;
+    for bit in 0..used * 8 {
         for (broken, last) in [(0, Position::START), (2, at(1, 2))] {
             let flipped = disk.copy();
             flipped.edit(&name, |bytes| {
                 bytes[start + broken * frame + bit / 8] ^= 1 << (bit % 8);
             });
             let (mut writer, reader, recovered) = open(&flipped);
-            let damage = recovered.damaged.expect("damage is noticed");
+            let damage = recovered.damaged.expect("corruption is detected");
             assert_eq!(damage.after, last);
             assert_eq!(damage.offset, (start + broken * frame) as u64);
             assert_eq!((recovered.last, reader.last()), (last, last));
             let next = last.index.0 + 1;
-            let refused = writer.append(&entries(2, next..=next, 10));
-            assert!(matches!(refused, Err(LogError::Damaged(_))));
+            let result = writer.append(&entries(2, next..=next, 10));
+            assert!(matches!(result, Err(LogError::Damaged(_))));
         }
     }
 }
 
 #[test]
-fn a_flipped_bit_above_the_known_durable_offset_is_a_torn_tail() {
+fn flipped_bit_above_the_known_durable_offset_is_a_torn_tail() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=2, 100)).unwrap();
@@ -98,7 +98,9 @@ fn a_flipped_bit_above_the_known_durable_offset_is_a_torn_tail() {
             (at(1, 2), None),
             "bit {bit}"
         );
-        let torn = recovered.torn.expect("the entries after it are cut too");
+        let torn = recovered
+            .torn
+            .expect("the following entries are truncated too");
         assert_eq!((torn.after, torn.bytes), (at(1, 2), 3 * frame as u64));
         writer.append(&entries(1, 3..=3, 100)).unwrap();
         drop(writer);
@@ -106,20 +108,24 @@ fn a_flipped_bit_above_the_known_durable_offset_is_a_torn_tail() {
         assert_eq!(
             recovered.last,
             at(1, 3),
-            "what was cut must not follow what is new"
+            "truncated entries must not reappear after new ones"
         );
     }
 }
 
 #[test]
-fn the_last_entries_are_protected_too_once_they_are_marked() {
+fn mark_makes_damage_to_the_last_entries_detectable() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=2, 100)).unwrap();
     writer.mark().unwrap();
     let accesses = disk.accesses();
     writer.mark().unwrap();
-    assert_eq!(disk.accesses(), accesses, "nothing new, nothing written");
+    assert_eq!(
+        disk.accesses(),
+        accesses,
+        "an unchanged mark is not rewritten"
+    );
     drop(writer);
     disk.edit(&disk.newest_segment(), |bytes| bytes[8192 + 50] ^= 1);
     let (.., recovered) = open(&disk);
@@ -130,7 +136,7 @@ fn the_last_entries_are_protected_too_once_they_are_marked() {
 }
 
 #[test]
-fn one_bad_header_copy_does_no_harm_and_two_are_damage() {
+fn one_bad_header_copy_is_tolerated_and_two_are_damage() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=40, 900)).unwrap();
@@ -177,7 +183,7 @@ fn one_bad_header_copy_does_no_harm_and_two_are_damage() {
 }
 
 #[test]
-fn damage_stays_until_the_log_is_cut_or_reset() {
+fn damage_persists_until_the_log_is_truncated_or_reset() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=40, 900)).unwrap();
@@ -205,25 +211,25 @@ fn damage_stays_until_the_log_is_cut_or_reset() {
 }
 
 #[test]
-fn a_file_that_became_shorter_is_damage() {
+fn shortened_segment_file_is_damage() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=4, 900)).unwrap();
     writer.sync().unwrap();
     drop(writer);
     for kept in [64, 5000, 8192, 9200, 16 * 1024 - 1] {
-        let cut = disk.copy();
-        cut.edit(&cut.newest_segment(), |bytes| bytes.truncate(kept));
-        let (mut writer, _, recovered) = open(&cut);
+        let shortened = disk.copy();
+        shortened.edit(&shortened.newest_segment(), |bytes| bytes.truncate(kept));
+        let (mut writer, _, recovered) = open(&shortened);
         assert!(recovered.damaged.is_some(), "{kept} bytes");
         writer.truncate_after(recovered.last.index).unwrap();
         drop(writer);
-        assert_eq!(open(&cut).2.damaged, None);
+        assert_eq!(open(&shortened).2.damaged, None);
     }
 }
 
 #[test]
-fn whatever_byte_goes_bad_no_wrong_entry_is_read_and_no_durable_one_goes_unnoticed() {
+fn corruption_never_yields_a_wrong_entry_or_a_silent_loss() {
     let disk = FaultyDisk::default();
     let (mut writer, ..) = open(&disk);
     for index in 1..=60 {
@@ -233,16 +239,16 @@ fn whatever_byte_goes_bad_no_wrong_entry_is_read_and_no_durable_one_goes_unnotic
             .release_excess(Index(index.saturating_sub(30)), 0)
             .unwrap();
     }
-    // The last entry is known to be durable only by the one after it.
+    // Only a later frame records that entry 60 is durable.
     writer.append(&entries(1, 61..=61, 700)).unwrap();
     drop(writer);
-    let mut dice = Dice::new(11);
-    let whole = open(&disk.copy()).2;
+    let mut rng = Rng::new(11);
+    let intact = open(&disk.copy()).2;
     for name in disk.names() {
         let size = disk.content(&name).len();
         for at in (0..size).step_by(37) {
             let flipped = disk.copy();
-            flipped.edit(&name, |bytes| bytes[at] ^= 1 << dice.roll(8));
+            flipped.edit(&name, |bytes| bytes[at] ^= 1 << rng.below(8));
             let (_, reader, recovered) = open(&flipped);
             let found = read_all(&reader);
             assert!(
@@ -250,7 +256,7 @@ fn whatever_byte_goes_bad_no_wrong_entry_is_read_and_no_durable_one_goes_unnotic
                     .iter()
                     .all(|it| *it == entry(1, it.position.index.0, 700))
             );
-            let lost = recovered.last.index < Index(60) || recovered.base != whole.base;
+            let lost = recovered.last.index < Index(60) || recovered.base != intact.base;
             assert!(
                 !lost || recovered.damaged.is_some(),
                 "{name} byte {at}: {recovered:?}"

@@ -1,7 +1,7 @@
-//! The log against a model: random calls, crashes, kills and failures of the disk, and after each
-//! reopening exactly what a log must then hold.
+//! Model-based tests of the log: random operations, crashes, kills and I/O errors, with the
+//! contents checked after each recovery.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod support;
 
@@ -11,9 +11,9 @@ use std::io::ErrorKind;
 use proptest::prelude::*;
 use standby_core::{Entry, Index, Position};
 use standby_store::log::{LogError, LogReader, LogWriter};
-use support::{Dice, Fault, FaultyDisk, at, entry, open, read_all, try_open};
+use support::{Fault, FaultyDisk, Rng, at, entry, open, read_all, try_open};
 
-/// One thing that happens to a log.
+/// An operation or a fault.
 #[derive(Clone, Debug)]
 enum Step {
     Append {
@@ -56,13 +56,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a log must hold.
+/// The expected contents of the log.
 #[derive(Clone, Debug, Default)]
 struct Model {
     base: Position,
     entries: BTreeMap<u64, Entry>,
     synced: u64,
-    /// What a reset that may or may not have happened would leave.
+    /// The epoch of the next entries.
     epoch: u64,
 }
 
@@ -104,8 +104,8 @@ impl Model {
         }
     }
 
-    /// Takes over how much of the unsynced end survived a crash.
-    fn take_survivors(&mut self, reader: &LogReader) {
+    /// Checks what survived a crash, and drops the lost unsynced entries from the model.
+    fn adopt_survivors(&mut self, reader: &LogReader) {
         let last = reader.last().index.0;
         assert!(
             last >= self.synced,
@@ -114,21 +114,21 @@ impl Model {
         );
         assert!(
             last <= self.last().index.0,
-            "{last} was never written or was cut"
+            "{last} was never written or was truncated"
         );
         self.entries.retain(|index, _| *index <= last);
         self.synced = last;
         self.check(reader);
     }
 
-    fn take_released(&mut self, base: Position) {
+    fn release_to(&mut self, base: Position) {
         self.base = base;
         self.entries.retain(|index, _| *index > base.index.0);
     }
 }
 
-/// Does the step to log and model. The model shows the step as done even if the log fails in it.
-fn act(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(), LogError> {
+/// Applies the step to the log and the model. The model applies it even if the log fails.
+fn apply_step(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(), LogError> {
     match step {
         Step::Append {
             count,
@@ -159,12 +159,12 @@ fn act(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(), LogErr
                 .0
                 .saturating_sub(*back)
                 .max(model.base.index.0);
-            let cut = index < model.last().index.0;
+            let truncates = index < model.last().index.0;
             model.entries.retain(|it, _| *it <= index);
             model.synced = model.synced.min(index);
             model.epoch += 1;
             log.truncate_after(Index(index))?;
-            model.synced = if cut { index } else { model.synced };
+            model.synced = if truncates { index } else { model.synced };
             Ok(())
         }
         Step::Reset { ahead } => {
@@ -182,7 +182,7 @@ fn act(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(), LogErr
             let below = model.last().index.0.saturating_sub(*back);
             log.release_excess(Index(below), 0)?;
             assert!(log.base().index.0 < below.max(model.base.index.0 + 1));
-            model.take_released(log.base());
+            model.release_to(log.base());
             Ok(())
         }
         Step::Read { .. } | Step::Crash { .. } | Step::Kill => Ok(()),
@@ -194,7 +194,7 @@ fn run(steps: &[Step]) {
     let mut model = Model::default();
     let (mut log, mut reader, _) = open(&disk);
     for step in steps {
-        act(step, &mut model, &mut log).unwrap();
+        apply_step(step, &mut model, &mut log).unwrap();
         match step {
             Step::Read { back } => {
                 let from = Index(model.last().index.0.saturating_sub(*back));
@@ -208,13 +208,13 @@ fn run(steps: &[Step]) {
             Step::Crash { .. } | Step::Kill => {
                 drop(log);
                 match step {
-                    Step::Crash { seed } => disk.crash(&mut Dice::new(*seed)),
+                    Step::Crash { seed } => disk.crash(&mut Rng::new(*seed)),
                     _ => disk.kill(),
                 }
                 let recovered;
                 (log, reader, recovered) = open(&disk);
                 assert_eq!(recovered.damaged, None);
-                model.take_survivors(&reader);
+                model.adopt_survivors(&reader);
                 model.epoch = model.epoch.max(reader.last().epoch.0);
             }
             _ => assert_eq!((log.base(), log.last()), (model.base, model.last())),
@@ -223,8 +223,8 @@ fn run(steps: &[Step]) {
     model.check(&reader);
 }
 
-/// Runs the steps with one failing access, then takes the power away (or kills the process), and
-/// checks that the log is what it was before the step or what it would be after it.
+/// Runs the steps with one failing disk access, simulates a power loss or a kill, and checks that
+/// the log is in the state before or after the failed step. Returns whether the fault was hit.
 fn run_with_fault(steps: &[Step], access: u64, fault: Fault, seed: u64) -> bool {
     let disk = FaultyDisk::default();
     disk.fail_at(access, fault);
@@ -234,7 +234,7 @@ fn run_with_fault(steps: &[Step], access: u64, fault: Fault, seed: u64) -> bool 
     if let Ok((mut log, ..)) = try_open(&disk) {
         for step in steps {
             before = model.clone();
-            let outcome = act(step, &mut model, &mut log);
+            let outcome = apply_step(step, &mut model, &mut log);
             after = model.clone();
             if outcome.is_err() {
                 failed = true;
@@ -251,11 +251,11 @@ fn run_with_fault(steps: &[Step], access: u64, fault: Fault, seed: u64) -> bool 
     } else {
         failed = true;
     }
-    let mut dice = Dice::new(seed);
-    if dice.roll(2) == 0 {
+    let mut rng = Rng::new(seed);
+    if rng.below(2) == 0 {
         disk.kill();
     } else {
-        disk.crash(&mut dice);
+        disk.crash(&mut rng);
     }
     let (_, reader, recovered) = open(&disk);
     assert_eq!(recovered.damaged, None);
@@ -288,7 +288,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_holds_what_a_model_holds(steps in prop::collection::vec(step(), 1..60)) {
+    fn log_matches_the_model(steps in prop::collection::vec(step(), 1..60)) {
         run(&steps);
     }
 
@@ -305,7 +305,7 @@ proptest! {
 }
 
 #[test]
-fn every_single_access_of_a_long_run_may_fail() {
+fn log_recovers_from_a_failure_of_each_disk_access() {
     let append = |count, size| Step::Append {
         count,
         size,

@@ -1,6 +1,6 @@
-//! Giving back the disk space of removed pairs.
+//! Tests of reclaiming the disk space of deleted pairs.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::ops::Bound;
 use std::path::Path;
@@ -31,13 +31,13 @@ fn write(engine: &FjallEngine, number: u32, value: Option<Vec<u8>>) {
     engine.write(batch).unwrap();
 }
 
-fn fill(engine: &FjallEngine, bytes: u64) -> u32 {
+fn populate(engine: &FjallEngine, bytes: u64) -> u32 {
     let count = u32::try_from(bytes / VALUE_BYTES as u64).unwrap();
     (0..count).for_each(|number| write(engine, number, Some(vec![7; VALUE_BYTES])));
     count
 }
 
-/// Nothing that could be compressed.
+/// An incompressible value.
 fn noise(seed: u32) -> Vec<u8> {
     let mut state = u64::from(seed) + 1;
     let next = || {
@@ -54,7 +54,7 @@ fn records(engine: &FjallEngine) -> usize {
     engine.range(from, to).map(Result::unwrap).count()
 }
 
-/// What the sorted files take, also those that nobody needs any more.
+/// Size of all files under `dir`, including obsolete ones.
 fn files_bytes(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
     let bytes = entries.map(|entry| match entry.metadata().unwrap() {
@@ -65,24 +65,27 @@ fn files_bytes(dir: &Path) -> u64 {
 }
 
 #[test]
-fn removed_pairs_take_no_space_afterwards_and_writes_go_on_meanwhile() {
+fn reclaim_frees_deleted_pairs_without_blocking_writes() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
-    let count = fill(&engine, 32 * MIB);
+    let count = populate(&engine, 32 * MIB);
     let image = engine.snapshot();
     (1..count).for_each(|number| write(&engine, number, None));
-    assert!(engine.disk_bytes() > 30 * MIB, "they are only marked");
+    assert!(
+        engine.disk_bytes() > 30 * MIB,
+        "deletions are still tombstones"
+    );
 
-    let ended = AtomicBool::new(false);
+    let done = AtomicBool::new(false);
     let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            let numbers = (count..).take_while(|_| !ended.load(Ordering::Relaxed));
+            let numbers = (count..).take_while(|_| !done.load(Ordering::Relaxed));
             numbers
                 .map(|number| write(&engine, number, Some(vec![8; 10])))
                 .count()
         });
         assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
-        ended.store(true, Ordering::Relaxed);
+        done.store(true, Ordering::Relaxed);
         writer.join().unwrap()
     });
     assert!(written > 0);
@@ -91,7 +94,7 @@ fn removed_pairs_take_no_space_afterwards_and_writes_go_on_meanwhile() {
     assert_eq!(
         image.range(all.0, all.1).count(),
         count as usize + 1,
-        "an image keeps what it has"
+        "a snapshot keeps its data"
     );
 
     drop(image);
@@ -104,10 +107,10 @@ fn removed_pairs_take_no_space_afterwards_and_writes_go_on_meanwhile() {
     assert_eq!(records(&open(dir.path())), 1 + written);
 }
 
-/// A small file system in memory, unmounted when dropped.
-struct Mounted<'a>(&'a Path);
+/// A small tmpfs, unmounted on drop.
+struct Tmpfs<'a>(&'a Path);
 
-impl<'a> Mounted<'a> {
+impl<'a> Tmpfs<'a> {
     /// Mounts a tmpfs of `size` on `dir`, or fails the test with the reason.
     fn on(dir: &'a Path, size: &str) -> Self {
         let mount = Command::new("mount")
@@ -124,42 +127,42 @@ impl<'a> Mounted<'a> {
     }
 }
 
-impl Drop for Mounted<'_> {
+impl Drop for Tmpfs<'_> {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("--lazy").arg(self.0).status();
     }
 }
 
 #[test]
-fn what_a_snapshot_kept_is_let_go_of_before_it_is_looked_for_room() {
+fn reclaim_releases_obsolete_files_before_checking_free_space() {
     let dir = tempfile::tempdir().unwrap();
-    let _mounted = Mounted::on(dir.path(), "380m");
+    let _tmpfs = Tmpfs::on(dir.path(), "380m");
     let engine = open(&dir.path().join("engine"));
     (0..1_600).for_each(|number| write(&engine, number, Some(noise(number))));
     let image = engine.snapshot();
     assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
-    let refused = engine.reclaim().unwrap();
+    let outcome = engine.reclaim().unwrap();
     assert!(
-        matches!(refused, Reclaimed::InsufficientSpace { .. }),
-        "{refused:?}"
+        matches!(outcome, Reclaimed::InsufficientSpace { .. }),
+        "{outcome:?}"
     );
     drop(image);
     assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
 }
 
 #[test]
-fn a_disk_without_room_for_what_is_left_is_not_filled() {
+fn reclaim_is_refused_when_the_live_data_does_not_fit() {
     let dir = tempfile::tempdir().unwrap();
-    let _mounted = Mounted::on(dir.path(), "432m");
+    let _tmpfs = Tmpfs::on(dir.path(), "432m");
     let engine = open(&dir.path().join("engine"));
-    let count = fill(&engine, 176 * MIB);
-    let refused = engine.reclaim().unwrap();
+    let count = populate(&engine, 176 * MIB);
+    let outcome = engine.reclaim().unwrap();
     assert!(
-        matches!(refused, Reclaimed::InsufficientSpace { needed_bytes, free_bytes }
+        matches!(outcome, Reclaimed::InsufficientSpace { needed_bytes, free_bytes }
         if needed_bytes > 176 * MIB && free_bytes < 176 * MIB),
-        "{refused:?}"
+        "{outcome:?}"
     );
-    // The more is dead, the less room it takes.
+    // With less live data, the merge needs less space.
     (8..count).for_each(|number| write(&engine, number, None));
     assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
     assert!(engine.disk_bytes() < 2 * MIB);

@@ -1,6 +1,6 @@
-//! The small files of a data directory.
+//! Tests of the volume's identity and view files.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -35,7 +35,7 @@ fn open(dir: &Path) -> Volume {
 }
 
 #[test]
-fn a_volume_keeps_its_identity() {
+fn volume_keeps_its_identity() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path()).identity().clone();
     assert_eq!(first.volume.0.len(), 16);
@@ -50,7 +50,7 @@ fn a_volume_keeps_its_identity() {
 }
 
 #[test]
-fn a_volume_in_use_is_refused_until_it_is_let_go() {
+fn locked_volume_cannot_be_opened_until_it_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let held = open(dir.path());
     let error = Volume::open(dir.path(), "db-1").unwrap_err();
@@ -64,7 +64,7 @@ fn a_volume_in_use_is_refused_until_it_is_let_go() {
 }
 
 #[test]
-fn a_volume_belongs_to_one_cluster_for_ever() {
+fn volume_is_bound_to_one_cluster_permanently() {
     let dir = tempfile::tempdir().unwrap();
     let (one, two) = (ClusterId("one".into()), ClusterId("two".into()));
     let mut volume = open(dir.path());
@@ -80,7 +80,7 @@ fn a_volume_belongs_to_one_cluster_for_ever() {
 }
 
 #[test]
-fn a_renewed_volume_is_another_one_with_the_same_view() {
+fn renewing_the_identity_changes_the_id_and_keeps_the_view() {
     let dir = tempfile::tempdir().unwrap();
     let mut volume = open(dir.path());
     volume.store_view(&stored(3)).unwrap();
@@ -94,7 +94,7 @@ fn a_renewed_volume_is_another_one_with_the_same_view() {
 }
 
 #[test]
-fn a_view_is_none_until_one_is_stored_and_then_the_last() {
+fn load_view_returns_none_or_the_last_stored_view() {
     let dir = tempfile::tempdir().unwrap();
     let mut volume = open(dir.path());
     assert_eq!(volume.load_view().unwrap(), None);
@@ -105,7 +105,7 @@ fn a_view_is_none_until_one_is_stored_and_then_the_last() {
 }
 
 #[test]
-fn a_lost_view_is_damage_and_not_none() {
+fn missing_view_file_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).store_view(&stored(3)).unwrap();
     fs::remove_file(dir.path().join("state")).unwrap();
@@ -115,11 +115,11 @@ fn a_lost_view_is_damage_and_not_none() {
     ));
 }
 
-/// Where the second slot begins, and how many bytes of a slot mean something.
+/// The slot size, and an upper bound of the bytes used in a slot.
 const SLOT: usize = 16 * 1024;
-const MEANT: usize = 600;
+const USED: usize = 600;
 
-/// A volume with two views stored, and its file.
+/// Returns a volume with two views stored, and the path of its view file.
 fn written_twice(dir: &Path) -> (Volume, std::path::PathBuf) {
     let mut volume = open(dir);
     volume.store_view(&stored(3)).unwrap();
@@ -128,42 +128,42 @@ fn written_twice(dir: &Path) -> (Volume, std::path::PathBuf) {
 }
 
 #[test]
-fn any_bit_of_either_copy_may_flip_and_the_last_view_is_known() {
+fn mirrored_view_survives_any_bit_flip_in_one_slot() {
     let dir = tempfile::tempdir().unwrap();
     let (mut volume, path) = written_twice(dir.path());
     volume.mirror_view().unwrap();
     let good = fs::read(&path).unwrap();
     assert_eq!(good.len(), 2 * SLOT);
-    assert!(good[MEANT..SLOT].iter().all(|byte| *byte == 0));
+    assert!(good[USED..SLOT].iter().all(|byte| *byte == 0));
     for slot in [0, SLOT] {
-        for bit in 0..MEANT * 8 {
+        for bit in 0..USED * 8 {
             let mut bad = good.clone();
             bad[slot + bit / 8] ^= 1 << (bit % 8);
             fs::write(&path, bad).unwrap();
             match volume.load_view() {
                 Ok(read) => assert_eq!(read, Some(stored(4)), "bit {bit}"),
-                // What a newer program may have written is never passed over.
+                // A slot that seems to have a newer format is never skipped.
                 Err(error) => assert!(matches!(error, VolumeError::Version { .. }), "bit {bit}"),
             }
         }
     }
-    // One of the two is whole.
-    for kept in (MEANT..good.len()).step_by(97) {
+    // The first slot is still complete.
+    for kept in (USED..good.len()).step_by(97) {
         fs::write(&path, &good[..kept]).unwrap();
         assert_eq!(volume.load_view().unwrap(), Some(stored(4)), "{kept} bytes");
     }
 }
 
 #[test]
-fn what_is_damaged_in_both_copies_is_never_taken_for_a_view() {
+fn damage_in_both_slots_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let (mut volume, path) = written_twice(dir.path());
     volume.mirror_view().unwrap();
     let good = fs::read(&path).unwrap();
-    let damaged = |file: Vec<u8>, what: usize| {
+    let damaged = |file: Vec<u8>, case: usize| {
         fs::write(&path, file).unwrap();
         let read = volume.load_view();
-        assert!(matches!(read, Err(VolumeError::Damaged { .. })), "{what}");
+        assert!(matches!(read, Err(VolumeError::Damaged { .. })), "{case}");
     };
     for byte in 0..300 {
         let mut bad = good.clone();
@@ -177,12 +177,12 @@ fn what_is_damaged_in_both_copies_is_never_taken_for_a_view() {
 }
 
 #[test]
-fn a_write_that_was_cut_off_leaves_the_view_before() {
+fn torn_write_leaves_the_previous_view() {
     let dir = tempfile::tempdir().unwrap();
     let (volume, path) = written_twice(dir.path());
     assert_eq!(volume.load_view().unwrap(), Some(stored(4)));
     let mut torn = fs::read(&path).unwrap();
-    // The second view went into the second slot.
+    // The second view is in the second slot.
     torn[SLOT + 200..].fill(0);
     fs::write(&path, torn).unwrap();
     assert_eq!(volume.load_view().unwrap(), Some(stored(3)));
@@ -193,7 +193,7 @@ fn a_write_that_was_cut_off_leaves_the_view_before() {
 }
 
 #[test]
-fn a_damaged_identity_is_never_replaced() {
+fn damaged_identity_is_never_replaced() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let path = dir.path().join("identity");
@@ -206,7 +206,7 @@ fn a_damaged_identity_is_never_replaced() {
 }
 
 #[test]
-fn a_newer_format_is_refused_by_its_number() {
+fn newer_format_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let path = dir.path().join("identity");
@@ -234,7 +234,7 @@ fn a_newer_format_is_refused_by_its_number() {
 fn data_without_an_identity_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("lost+found")).unwrap();
-    fs::write(dir.path().join("identity.new"), "half a").unwrap();
+    fs::write(dir.path().join("identity.new"), "partial").unwrap();
     drop(open(dir.path()));
     fs::remove_file(dir.path().join("identity")).unwrap();
     fs::create_dir(dir.path().join("log")).unwrap();

@@ -1,8 +1,7 @@
-//! The small files of a data directory on a disk that fails at every access in turn, tears what it was
-//! writing, and forgets on a crash what was not synced: a start always finds what was stored last, or
-//! what was about to be, and never half of it or nothing.
+//! Fails each disk access of the volume's metadata files in turn, with torn writes and loss of
+//! unsynced data. A restart must find either the last stored state or the one being stored.
 
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 mod support;
 
@@ -12,9 +11,9 @@ use std::sync::Arc;
 
 use standby_core::{ClusterId, Epoch, NodeId, View};
 use standby_store::volume::{Identity, PeerAddress, StoredView, Volume, VolumeError};
-use support::{Dice, Fault, FaultyDisk};
+use support::{Fault, FaultyDisk, Rng};
 
-/// Ways in which what was not synced may be lost.
+/// Number of random power-loss outcomes per fault.
 const CRASHES: u64 = 12;
 
 fn open(disk: &FaultyDisk, name: &str) -> Result<Volume, VolumeError> {
@@ -37,29 +36,31 @@ fn stored(epoch: u64, address: &str) -> StoredView {
     }
 }
 
-/// What a volume holds.
+/// The stored state of a volume.
 #[derive(Clone, Debug, PartialEq)]
-struct Held {
+struct VolumeState {
     identity: Identity,
     stored: Option<StoredView>,
 }
 
-fn held(volume: &Volume) -> Held {
-    Held {
+fn state(volume: &Volume) -> VolumeState {
+    VolumeState {
         identity: volume.identity().clone(),
-        stored: volume.load_view().expect("never damaged or lost"),
+        stored: volume
+            .load_view()
+            .expect("the view is never damaged or lost"),
     }
 }
 
 type Step = fn(&mut Volume) -> Result<(), VolumeError>;
 
-/// What a node does with its small files, one after the other.
+/// A node's metadata updates, in order.
 const STEPS: [Step; 10] = [
     |volume| volume.bind(&ClusterId("c1".into())),
     |volume| volume.store_view(&stored(1, "10.0.0.2:2380")),
     |volume| volume.store_view(&stored(2, "10.0.0.2:2380")),
     Volume::mirror_view,
-    // Only addresses change.
+    // Only the addresses change.
     |volume| volume.store_view(&stored(2, "10.0.0.7:2380")),
     |volume| volume.renew_identity().map(drop),
     |volume| volume.store_view(&stored(5, "10.0.0.7:2380")),
@@ -68,70 +69,81 @@ const STEPS: [Step; 10] = [
     |volume| volume.bind(&ClusterId("c1".into())),
 ];
 
-/// Does all steps until one fails: what was held after each that did not.
-fn live(disk: &FaultyDisk) -> Vec<Held> {
+/// Runs the steps until one fails. Returns the state after opening and after each successful step.
+fn run_steps(disk: &FaultyDisk) -> Vec<VolumeState> {
     let Ok(mut volume) = open(disk, "db-1") else {
         return Vec::new();
     };
-    let mut done = vec![held(&volume)];
+    let mut done = vec![state(&volume)];
     for step in STEPS {
         if step(&mut volume).is_err() {
             break;
         }
-        done.push(held(&volume));
+        done.push(state(&volume));
     }
     done
 }
 
-/// What is compared: identities are random, so only whether it is another one.
-fn told(held: &Held, first: &Held) -> (bool, bool, bool, Option<StoredView>) {
+/// The comparable part of a state. Volume IDs are random, so only a change of ID is compared.
+fn summary(state: &VolumeState, first: &VolumeState) -> (bool, bool, bool, Option<StoredView>) {
     let Identity {
         volume,
         cluster_id,
         view_stored,
         ..
-    } = &held.identity;
+    } = &state.identity;
     let renewed = *volume != first.identity.volume;
-    // That a view was stored is noted behind the view itself.
-    let noted = *view_stored || held.stored.is_none();
-    (renewed, cluster_id.is_some(), noted, held.stored.clone())
+    // `view_stored` is written after the view itself.
+    let flagged = *view_stored || state.stored.is_none();
+    (renewed, cluster_id.is_some(), flagged, state.stored.clone())
 }
 
-/// Starts again, and goes on with what is left to do.
-fn start_again(disk: &FaultyDisk, done: &[Held], whole: &[Held], what: &str) {
-    let volume = open(disk, "db-1").unwrap_or_else(|error| panic!("{what}: {error}"));
-    let found = held(&volume);
+/// Restarts, checks the recovered state, and runs the remaining steps.
+fn restart_and_check(
+    disk: &FaultyDisk,
+    done: &[VolumeState],
+    expected: &[VolumeState],
+    case: &str,
+) {
+    let volume = open(disk, "db-1").unwrap_or_else(|error| panic!("{case}: {error}"));
+    let found = state(&volume);
     if let Some(last) = done.last() {
         let first = &done[0];
-        let next = whole.get(done.len()).map(|next| told(next, &whole[0]));
-        let (mut is, was) = (told(&found, first), told(last, first));
-        // Of the first view's two files the first may be there alone.
-        is.2 = is.2 || was.3.is_none();
+        let next = expected
+            .get(done.len())
+            .map(|next| summary(next, &expected[0]));
+        let (mut actual, previous) = (summary(&found, first), summary(last, first));
+        // The first view may be stored without `view_stored` being set yet.
+        actual.2 = actual.2 || previous.3.is_none();
         assert!(
-            is == was || Some(&is) == next.as_ref(),
-            "{what}: {is:?} after {was:?}"
+            actual == previous || Some(&actual) == next.as_ref(),
+            "{case}: {actual:?} after {previous:?}"
         );
-        if is.0 == was.0 {
-            assert_eq!(found.identity.volume, last.identity.volume, "{what}");
+        if actual.0 == previous.0 {
+            assert_eq!(found.identity.volume, last.identity.volume, "{case}");
         }
     }
     drop(volume);
     let mut volume = open(disk, "db-1").unwrap();
-    assert_eq!(held(&volume), found, "{what}: each start finds the same");
+    assert_eq!(
+        state(&volume),
+        found,
+        "{case}: a second restart finds the same state"
+    );
     for step in STEPS.iter().skip(done.len().saturating_sub(1)) {
-        step(&mut volume).unwrap_or_else(|error| panic!("{what}: {error}"));
+        step(&mut volume).unwrap_or_else(|error| panic!("{case}: {error}"));
     }
     drop(volume);
-    let last = held(&open(disk, "db-1").unwrap());
-    assert_eq!(last.stored, Some(stored(5, "10.0.0.7:2380")), "{what}");
+    let last = state(&open(disk, "db-1").unwrap());
+    assert_eq!(last.stored, Some(stored(5, "10.0.0.7:2380")), "{case}");
     assert!(last.identity.view_stored);
 }
 
 #[test]
-fn a_start_finds_what_was_stored_last_or_next_wherever_the_one_before_ended() {
+fn restart_after_any_fault_finds_the_old_or_the_new_state() {
     let disk = FaultyDisk::default();
-    let whole = live(&disk);
-    assert_eq!(whole.len(), STEPS.len() + 1);
+    let expected = run_steps(&disk);
+    assert_eq!(expected.len(), STEPS.len() + 1);
     let accesses = disk.accesses();
     assert!(accesses > 30, "{accesses}");
     for access in 0..accesses {
@@ -145,45 +157,48 @@ fn a_start_finds_what_was_stored_last_or_next_wherever_the_one_before_ended() {
         ];
         for fault in faults {
             for crash in 0..=CRASHES {
-                let what = format!("{fault:?} at access {access}, crash {crash}");
+                let case = format!("{fault:?} at access {access}, crash {crash}");
                 let disk = FaultyDisk::default();
                 disk.fail_at(access, fault);
-                let done = live(&disk);
-                assert!(done.len() < whole.len(), "{what}: it was noticed");
+                let done = run_steps(&disk);
+                assert!(
+                    done.len() < expected.len(),
+                    "{case}: the fault was reported"
+                );
                 if crash == 0 {
                     disk.kill();
                 } else {
-                    disk.crash(&mut Dice::new(access * 1_000 + crash));
+                    disk.crash(&mut Rng::new(access * 1_000 + crash));
                 }
-                start_again(&disk, &done, &whole, &what);
+                restart_and_check(&disk, &done, &expected, &case);
             }
         }
     }
 }
 
 #[test]
-fn nothing_that_was_stored_is_forgotten_when_the_power_goes() {
+fn stored_state_survives_power_loss() {
     for crash in 0..CRASHES {
         let disk = FaultyDisk::default();
-        let whole = live(&disk);
-        disk.crash(&mut Dice::new(crash));
-        assert_eq!(held(&open(&disk, "db-1").unwrap()), whole[STEPS.len()]);
+        let expected = run_steps(&disk);
+        disk.crash(&mut Rng::new(crash));
+        assert_eq!(state(&open(&disk, "db-1").unwrap()), expected[STEPS.len()]);
     }
 }
 
 #[test]
-fn a_node_by_another_name_keeps_its_volume_wherever_the_change_ends() {
+fn interrupted_node_rename_keeps_the_volume() {
     let before = FaultyDisk::default();
-    let whole = live(&before);
+    let expected = run_steps(&before);
     for access in 0..6 {
         for crash in 0..CRASHES {
             let disk = before.copy();
             disk.fail_at(disk.accesses() + access, Fault::Torn(7));
-            // May fail; what matters is what is found afterwards.
+            // This may fail; only the state afterwards matters.
             let _ = open(&disk, "db-9");
-            disk.crash(&mut Dice::new(crash));
-            let found = held(&open(&disk, "db-1").unwrap());
-            assert_eq!(found, whole[STEPS.len()]);
+            disk.crash(&mut Rng::new(crash));
+            let found = state(&open(&disk, "db-1").unwrap());
+            assert_eq!(found, expected[STEPS.len()]);
         }
     }
 }

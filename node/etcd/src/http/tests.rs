@@ -1,26 +1,26 @@
-//! What HTTP clients of the client port read.
+//! Tests of the HTTP endpoints.
 
 use http_body_util::BodyExt as _;
 
 use super::*;
 
-struct Fixed {
+struct FixedHealth {
     broken: &'static [Check],
     alarms: &'static [&'static str],
     leader: bool,
 }
 
-const WELL: Fixed = Fixed {
+const HEALTHY: FixedHealth = FixedHealth {
     broken: &[],
     alarms: &[],
     leader: true,
 };
 
 #[tonic::async_trait]
-impl HealthSource for Fixed {
+impl HealthSource for FixedHealth {
     async fn check(&self, check: Check) -> Result<(), String> {
         if self.broken.contains(&check) {
-            Err("it broke".to_owned())
+            Err("injected failure".to_owned())
         } else {
             Ok(())
         }
@@ -35,16 +35,16 @@ impl HealthSource for Fixed {
     }
 }
 
-async fn get(health: Fixed, url: &str) -> (u16, String) {
+async fn get(health: FixedHealth, url: &str) -> (u16, String) {
     let api = HttpApi::new(Arc::new(health), Registry::new()).unwrap();
-    let answer = api.answer(&Request::get(url).body(()).unwrap()).await;
-    let status = answer.status().as_u16();
-    let body = answer.into_body().collect().await.unwrap().to_bytes();
+    let response = api.handle(&Request::get(url).body(()).unwrap()).await;
+    let status = response.status().as_u16();
+    let body = response.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
 #[tokio::test]
-async fn a_well_node_says_what_etcd_says() {
+async fn healthy_node_responds_like_etcd() {
     let expected = [
         ("/health", r#"{"health":"true","reason":""}"#),
         (
@@ -65,18 +65,18 @@ async fn a_well_node_says_what_etcd_says() {
         ),
     ];
     for (url, body) in expected {
-        assert_eq!(get(WELL, url).await, (200, body.to_owned()), "{url}");
+        assert_eq!(get(HEALTHY, url).await, (200, body.to_owned()), "{url}");
     }
 }
 
 #[tokio::test]
-async fn a_node_without_primary_is_unhealthy_but_reads_by_itself() {
-    let alone = || Fixed {
+async fn node_without_a_primary_is_unhealthy_but_live() {
+    let no_primary = || FixedHealth {
         leader: false,
         broken: &[Check::LinearizableRead],
-        ..WELL
+        ..HEALTHY
     };
-    let (status, body) = get(alone(), "/health").await;
+    let (status, body) = get(no_primary(), "/health").await;
     assert_eq!(
         (status, body.as_str()),
         (
@@ -84,21 +84,21 @@ async fn a_node_without_primary_is_unhealthy_but_reads_by_itself() {
             "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}\n"
         )
     );
-    assert_eq!(get(alone(), "/health?serializable=true").await.0, 200);
-    assert_eq!(get(alone(), "/livez").await.0, 200);
-    let (status, body) = get(alone(), "/readyz").await;
+    assert_eq!(get(no_primary(), "/health?serializable=true").await.0, 200);
+    assert_eq!(get(no_primary(), "/livez").await.0, 200);
+    let (status, body) = get(no_primary(), "/readyz").await;
     assert_eq!(status, 503);
     assert!(
-        body.contains("[-]linearizable_read failed: it broke\n"),
+        body.contains("[-]linearizable_read failed: injected failure\n"),
         "{body}"
     );
 }
 
 #[tokio::test]
-async fn an_alarm_makes_it_unhealthy_unless_it_is_excluded() {
-    let full = || Fixed {
+async fn alarm_fails_the_health_check_unless_excluded() {
+    let full = || FixedHealth {
         alarms: &["NOSPACE"],
-        ..WELL
+        ..HEALTHY
     };
     assert_eq!(
         get(full(), "/health").await,
@@ -111,20 +111,20 @@ async fn an_alarm_makes_it_unhealthy_unless_it_is_excluded() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_is_not_found_and_nothing_is_posted() {
+async fn unknown_paths_and_other_methods_are_rejected() {
     for url in ["/", "/healthy", "/livez/unknown", "/version/x"] {
-        assert_eq!(get(WELL, url).await.0, 404, "{url}");
+        assert_eq!(get(HEALTHY, url).await.0, 404, "{url}");
     }
-    let api = HttpApi::new(Arc::new(WELL), Registry::new()).unwrap();
-    let answer = api
-        .answer(&Request::post("/health").body(()).unwrap())
+    let api = HttpApi::new(Arc::new(HEALTHY), Registry::new()).unwrap();
+    let response = api
+        .handle(&Request::post("/health").body(()).unwrap())
         .await;
-    assert_eq!(answer.status(), 405);
+    assert_eq!(response.status(), 405);
 }
 
 #[tokio::test]
-async fn metrics_are_those_of_the_registry() {
-    let (status, body) = get(WELL, "/metrics").await;
+async fn metrics_expose_the_registry() {
+    let (status, body) = get(HEALTHY, "/metrics").await;
     assert_eq!(status, 200);
     assert!(body.contains("etcd_server_health_success 0"), "{body}");
 }

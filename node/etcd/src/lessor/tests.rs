@@ -9,7 +9,7 @@ fn seconds(s: u64) -> Micros {
     Micros::from_millis(s * 1_000)
 }
 
-/// A machine with leases of ten seconds, and the lessor of its primary, promoted at second 100.
+/// A state with `leases` ten-second leases, and a lessor promoted at 100 s.
 fn promoted(leases: i64) -> (Machine, Lessor) {
     let mut m = Machine::new();
     for id in 1..=leases {
@@ -26,7 +26,7 @@ fn expired(lessor: &Lessor, m: &Machine, now: Micros) -> Vec<i64> {
 }
 
 #[test]
-fn a_lease_granted_to_a_primary_runs_out_after_its_time() {
+fn lease_expires_after_its_ttl() {
     let (mut m, lessor) = promoted(0);
     m.grant(7).unwrap();
     assert_eq!(expired(&lessor, &m, seconds(200)), [] as [i64; 0]);
@@ -42,7 +42,7 @@ fn a_lease_granted_to_a_primary_runs_out_after_its_time() {
 }
 
 #[test]
-fn a_new_primary_gives_every_lease_its_full_time_and_some_more() {
+fn promotion_gives_every_lease_its_ttl_plus_grace() {
     let (m, lessor) = promoted(1);
     let grace = Micros::from_millis(LEASE_PROMOTION_GRACE_MS);
     assert_eq!(
@@ -54,7 +54,7 @@ fn a_new_primary_gives_every_lease_its_full_time_and_some_more() {
 }
 
 #[test]
-fn a_renewal_gives_the_full_time_again() {
+fn renewal_resets_the_ttl() {
     let (m, lessor) = promoted(1);
     let view = m.state.view();
     assert_eq!(lessor.renew(1, &view, seconds(105)), Renewal::Renewed(10));
@@ -64,7 +64,7 @@ fn a_renewal_gives_the_full_time_again() {
 }
 
 #[test]
-fn a_lease_that_ran_out_is_not_renewed_any_more() {
+fn expired_lease_cannot_be_renewed() {
     let (mut m, lessor) = promoted(1);
     let view = m.state.view();
     assert_eq!(lessor.renew(1, &view, seconds(120)), Renewal::Expired);
@@ -73,7 +73,7 @@ fn a_lease_that_ran_out_is_not_renewed_any_more() {
 }
 
 #[test]
-fn an_expiry_that_was_refused_is_tried_again() {
+fn failed_revocation_is_retried() {
     let (m, lessor) = promoted(1);
     assert_eq!(expired(&lessor, &m, seconds(120)), [1]);
     assert_eq!(expired(&lessor, &m, seconds(121)), [] as [i64; 0]);
@@ -81,7 +81,7 @@ fn an_expiry_that_was_refused_is_tried_again() {
 }
 
 #[test]
-fn a_lease_granted_anew_under_its_id_has_a_time_of_its_own() {
+fn lease_that_reuses_an_id_gets_a_new_deadline() {
     let (mut m, lessor) = promoted(1);
     assert_eq!(expired(&lessor, &m, seconds(120)), [1]);
     m.run(command::revoke_lease(1));
@@ -94,7 +94,7 @@ fn a_lease_granted_anew_under_its_id_has_a_time_of_its_own() {
 }
 
 #[test]
-fn leases_do_not_all_run_out_in_the_same_second_after_a_promotion() {
+fn promotion_spreads_out_expiries() {
     let (m, lessor) = promoted(2_000);
     let counts: Vec<usize> = (111..115)
         .map(|at| {
@@ -106,12 +106,12 @@ fn leases_do_not_all_run_out_in_the_same_second_after_a_promotion() {
     assert_eq!(
         counts,
         [750, 750, 500, 750],
-        "the last are the first ones, tried again"
+        "the last count is retries of the first leases"
     );
 }
 
 #[test]
-fn nothing_runs_out_but_on_the_primary() {
+fn leases_expire_only_on_the_primary() {
     let (m, lessor) = promoted(1);
     lessor.demote();
     let view = m.state.view();
@@ -122,7 +122,7 @@ fn nothing_runs_out_but_on_the_primary() {
 }
 
 #[test]
-fn leases_are_listed_by_the_time_they_have() {
+fn leases_are_listed_by_deadline() {
     let (m, lessor) = promoted(3);
     let view = m.state.view();
     lessor.renew(1, &view, seconds(105));
@@ -131,7 +131,7 @@ fn leases_are_listed_by_the_time_they_have() {
 }
 
 #[test]
-fn a_lessor_that_fell_far_behind_looks_at_all_leases() {
+fn lessor_that_missed_changes_rescans_all_leases() {
     let (mut m, lessor) = promoted(1);
     m.run(command::revoke_lease(1));
     for id in 2..=i64::try_from(LEASE_CHANGES_KEPT).unwrap() + 10 {
@@ -143,7 +143,7 @@ fn a_lessor_that_fell_far_behind_looks_at_all_leases() {
 }
 
 #[test]
-fn a_renewal_that_read_the_clock_before_the_expiry_was_sent_promises_nothing() {
+fn renewal_fails_once_the_revocation_is_in_flight() {
     let (m, lessor) = promoted(1);
     assert_eq!(expired(&lessor, &m, seconds(111)), [1]);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! How long connections and streams may live. Never closes anything itself: it tells.
+//! Signals connections and streams to close. They do the closing themselves.
 
 use std::sync::Arc;
 
@@ -6,36 +6,37 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The ends of the connections that exist now. Cheap to clone.
+/// The close signals of the current connections. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Lifetimes {
+pub struct CloseSignals {
     current: Arc<Mutex<Generation>>,
 }
 
-/// Connections that end together.
+/// Connections that are closed together.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Generation {
-    /// Take no new request, finish those in flight, end streams.
+    /// Graceful close: accept no new requests, finish those in flight, and end streams.
     pub(super) closing: CancellationToken,
-    /// Go, whatever is in flight.
+    /// Forced close, regardless of requests in flight.
     pub(super) closed: CancellationToken,
-    /// Those that are not gone yet.
+    /// The connections that are still open.
     pub(super) connections: TaskTracker,
 }
 
-impl Lifetimes {
-    /// Cancelled when what exists now is to end: a stream that would go on for ever ends itself.
+impl CloseSignals {
+    /// Returns a token that is canceled when the current connections start closing. Long-lived
+    /// streams must end on it.
     #[must_use]
     pub fn closing(&self) -> CancellationToken {
         self.current.lock().closing.clone()
     }
 
-    /// What a new connection belongs to.
+    /// The generation that a new connection joins.
     pub(super) fn current(&self) -> Generation {
         self.current.lock().clone()
     }
 
-    /// Begins a new generation and returns the one before, for its end.
+    /// Starts a new generation and returns the previous one, for the caller to close.
     pub(super) fn next(&self) -> Generation {
         std::mem::take(&mut *self.current.lock())
     }

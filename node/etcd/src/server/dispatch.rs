@@ -1,6 +1,4 @@
-//! Which service a request belongs to: by its path, without a router in the way of the hot ones.
-//!
-//! Never answers for a service, but for those that there are not.
+//! Routes requests to services by path, without a general router on the hot path.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -39,7 +37,7 @@ pub struct GrpcServices<K, W, L, M, C> {
     pub cluster: C,
 }
 
-/// Takes each request to its service. Cheap to clone.
+/// Routes each request to its service. Cheap to clone.
 pub struct Dispatch<K, W, L, M, C, H> {
     servers: Arc<Servers<K, W, L, M, C, H>>,
 }
@@ -55,11 +53,11 @@ struct Servers<K, W, L, M, C, H> {
     forwarder: Forwarder,
 }
 
-/// Requests larger than this never reach a service.
+/// gRPC rejects larger requests before they reach a service.
 const MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, W, L, M, C, H> {
-    /// Dispatches to these services.
+    /// Creates a dispatcher for the given services.
     #[must_use]
     pub fn new(
         services: GrpcServices<K, W, L, M, C>,
@@ -100,37 +98,37 @@ impl<K, W, L, M, C, H> Clone for Dispatch<K, W, L, M, C, H> {
     }
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Incoming>>
     for Dispatch<K, W, L, M, C, H>
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = ResponseFuture;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Incoming>) -> Answer {
+    fn call(&mut self, request: Request<Incoming>) -> ResponseFuture {
         let servers = &self.servers;
         if !servers.forwarder.is_active() || !belongs_to_primary(&request) {
-            return servers.answer(request);
+            return servers.handle(request);
         }
         let servers = Arc::clone(servers);
         Box::pin(async move {
-            match servers.forwarder.answer(request).await {
+            match servers.forwarder.forward(request).await {
                 Ok(response) => Ok(response),
-                Err(request) => servers.answer(request).await,
+                Err(request) => servers.handle(request).await,
             }
         })
     }
 }
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, W, L, M, C, H> {
-    fn answer(&self, request: Request<Incoming>) -> Answer {
-        // A clone of the one server that answers; it costs a counter, not a lock.
+    fn handle(&self, request: Request<Incoming>) -> ResponseFuture {
+        // Cloning a server only increments a reference count.
         let servers = self;
         let path = request.uri().path();
         let service = path
@@ -145,19 +143,19 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
             _ if is_grpc(&request) => {
-                let what = format!("{path} is not served by this version of Standby");
-                Box::pin(async move { Ok(Status::unimplemented(what).into_http()) })
+                let message = format!("{path} is not served by this version of Standby");
+                Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })
             }
             _ => {
                 let http = Arc::clone(&servers.http);
-                Box::pin(async move { Ok(http.answer(&request).await) })
+                Box::pin(async move { Ok(http.handle(&request).await) })
             }
         }
     }
 }
 
-/// Whether a primary answers this, or answers it best: serializable reads go along, since what a request
-/// asks for is not looked at here. Watches stay where they are.
+/// Whether the request should be forwarded to the primary. This includes serializable reads,
+/// because request bodies are not parsed here. Watches stay local.
 fn belongs_to_primary(request: &Request<Incoming>) -> bool {
     let path = request.uri().path();
     path.starts_with("/etcdserverpb.KV/") || path.starts_with("/etcdserverpb.Lease/")

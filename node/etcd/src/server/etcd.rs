@@ -1,6 +1,5 @@
-//! The whole client side of a node, put together: services, health, HTTP, and the tasks beside them.
-//!
-//! Never decides anything; it only says what belongs to what.
+//! Assembles a node's client-facing server: the gRPC services, health checks, HTTP endpoints and
+//! background tasks.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-use super::connections::Lifetimes;
+use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
 use super::forward::Forwarder;
 use super::listen::{ClientServer, TlsSource};
@@ -30,54 +29,53 @@ use crate::services::watch::{HeaderSource, WatchService};
 use crate::state::Outcome;
 use crate::watch::WatchHub;
 
-/// What may be chosen about the client side.
+/// Server settings.
 #[derive(Clone, Debug, Default)]
 pub struct ServerOptions {
-    /// How often progress is told to watchers that want it, in milliseconds; at least 100. `None`
-    /// means every 5 s.
+    /// Interval of watch progress notifications in milliseconds; at least 100. `None` means 5 s.
     pub watch_progress_interval_ms: Option<u64>,
-    /// Where metrics are; `/metrics` shows it.
+    /// The registry that `/metrics` exposes.
     pub registry: Registry,
-    /// The way to the next primary.
+    /// Forwards requests to the new primary after a switchover.
     pub forwarder: Forwarder,
 }
 
-/// The client side of a node. Cheap to clone.
+/// A node's etcd-compatible server. Cheap to clone.
 #[derive(Clone)]
 pub struct EtcdServer<R> {
     node: Node<R>,
     hub: WatchHub,
     options: ServerOptions,
     connections: ClientServer,
-    lifetimes: Lifetimes,
+    close_signals: CloseSignals,
 }
 
 impl<R: Replication<Outcome>> EtcdServer<R> {
-    /// The client side of `node`. `hub` is the event sink of the same state.
+    /// Creates the server for `node`. `hub` must be the event sink of the same state.
     #[must_use]
     pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
-        let lifetimes = Lifetimes::default();
-        let connections = ClientServer::new(lifetimes.clone());
+        let close_signals = CloseSignals::default();
+        let connections = ClientServer::new(close_signals.clone());
         Self {
             node,
             hub,
             options,
             connections,
-            lifetimes,
+            close_signals,
         }
     }
 
-    /// The way to the next primary, for the time after a planned move.
+    /// Forwards requests to the new primary after a switchover.
     #[must_use]
     pub fn forwarder(&self) -> &Forwarder {
         &self.options.forwarder
     }
 
-    /// Serves the client port on every listener until `shutdown`; returns once all connections are
-    /// closed. Without `tls` the port is plain. Called once.
+    /// Serves on all `listeners` until `shutdown`, and returns once all connections are closed.
+    /// Without `tls` it serves plaintext. Call it only once.
     ///
     /// # Errors
-    /// When the registry already has metrics of a server.
+    /// If the registry already has a server's metrics.
     pub async fn serve(
         &self,
         listeners: Vec<TcpListener>,
@@ -87,20 +85,20 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let role = self.node.replication().role();
         let (health, follow_role) = grpc_health(role.clone());
         let service = self.service(health)?;
-        let mut beside = JoinSet::new();
-        beside.spawn(follow_role);
-        beside.spawn(self.node.clone().run_leases());
+        let mut background = JoinSet::new();
+        background.spawn(follow_role);
+        background.spawn(self.node.clone().run_leases());
         let serving = listeners.into_iter().map(|listener| {
             self.connections
                 .serve(listener, tls.clone(), service.clone(), shutdown.clone())
         });
         futures::future::join_all(serving).await;
-        beside.shutdown().await;
+        background.shutdown().await;
         Ok(())
     }
 
-    /// Ends every connection that there is now, and goes on serving new ones: for the loss of the
-    /// role. Requests in flight get a moment.
+    /// Closes all current connections after a grace period, and keeps accepting new ones. Call it
+    /// when the node loses its role.
     pub async fn close_all(&self) {
         self.connections.close_all().await;
     }
@@ -133,7 +131,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             Arc::new(node.view().clone()),
             header,
             role.clone(),
-            self.lifetimes.clone(),
+            self.close_signals.clone(),
             self.options.watch_progress_interval_ms,
         );
         let services = GrpcServices {

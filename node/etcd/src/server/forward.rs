@@ -1,8 +1,7 @@
-//! Passes requests on to the next primary after a planned move (V8). Clients are still connected here, and
-//! hosts take a moment to follow the Service: meanwhile nobody has to be refused.
+//! Forwards requests to the new primary after a switchover (V8), so that clients are not rejected
+//! while they are still connected here and hosts still route the Service here.
 //!
-//! Never decides who is primary and answers nothing itself: who is at the other end answers, as primary or
-//! not at all (V1). Never sends a request twice.
+//! The other node responds only if it is the primary (V1). A request is never sent twice.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,23 +18,23 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::limits::{
-    H2_SHARED_WINDOW_BYTES, H2_STREAM_WINDOW_BYTES, ONWARD_KEEPALIVE_MS,
-    ONWARD_KEEPALIVE_TIMEOUT_MS, REQUESTS_HELD_MAX, REQUESTS_HELD_MS,
+    FORWARD_KEEPALIVE_MS, FORWARD_KEEPALIVE_TIMEOUT_MS, H2_SHARED_WINDOW_BYTES,
+    H2_STREAM_WINDOW_BYTES, REQUESTS_HELD_MAX, REQUESTS_HELD_MS,
 };
 
-/// Where requests are answered.
+/// Where requests are handled.
 #[derive(Clone, Debug, Default)]
-enum Place {
-    /// Here, by whatever this node is.
+enum Destination {
+    /// On this node, whatever its role.
     #[default]
-    Here,
-    /// Not known yet: this node has stepped down, and the next view is awaited.
-    Awaited,
-    /// At the other end.
-    There(SendRequest<Incoming>),
+    Local,
+    /// Not known yet: this node has stepped down and is waiting for the next view.
+    Pending,
+    /// On the new primary.
+    Remote(SendRequest<Incoming>),
 }
 
-/// The way to the next primary. Cheap to clone.
+/// Holds or forwards requests around a switchover. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Forwarder {
     shared: Arc<Shared>,
@@ -43,39 +42,39 @@ pub struct Forwarder {
 
 #[derive(Debug)]
 struct Shared {
-    /// What every request looks at.
-    away: AtomicBool,
-    place: watch::Sender<Place>,
-    /// Bounds the requests that wait for it.
+    /// Whether requests are being held or forwarded. Checked by every request.
+    active: AtomicBool,
+    destination: watch::Sender<Destination>,
+    /// Limits the number of held requests.
     held: Semaphore,
 }
 
 impl Default for Shared {
     fn default() -> Self {
         Self {
-            away: AtomicBool::default(),
-            place: watch::Sender::default(),
+            active: AtomicBool::default(),
+            destination: watch::Sender::default(),
             held: Semaphore::new(REQUESTS_HELD_MAX),
         }
     }
 }
 
 impl Forwarder {
-    /// Holds requests: who will answer them is known in a moment.
+    /// Starts holding requests until their destination is known.
     pub fn hold(&self) {
-        self.set(Place::Awaited, true);
+        self.set(Destination::Pending, true);
     }
 
-    /// Answers requests here again, those that were held too.
+    /// Resumes handling requests locally, including the held ones.
     pub fn stop(&self) {
-        self.set(Place::Here, false);
+        self.set(Destination::Local, false);
     }
 
-    /// Passes requests on over `io`, a connection to the client port of the next primary. What is returned
-    /// ends with that connection.
+    /// Starts forwarding requests over `io`, a connection to the new primary's client port. The
+    /// returned task ends with that connection.
     ///
     /// # Errors
-    /// When the other end does not speak HTTP/2. Nothing has changed then.
+    /// If the HTTP/2 handshake fails. The destination is then unchanged.
     pub async fn forward_to<IO>(&self, io: IO) -> hyper::Result<JoinHandle<()>>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -83,40 +82,40 @@ impl Forwarder {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
-            // A host that vanishes must not keep what was passed on to it.
-            .keep_alive_interval(Some(Duration::from_millis(ONWARD_KEEPALIVE_MS)))
-            .keep_alive_timeout(Duration::from_millis(ONWARD_KEEPALIVE_TIMEOUT_MS))
+            // Fail forwarded requests if the other host vanishes.
+            .keep_alive_interval(Some(Duration::from_millis(FORWARD_KEEPALIVE_MS)))
+            .keep_alive_timeout(Duration::from_millis(FORWARD_KEEPALIVE_TIMEOUT_MS))
             .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
-            // Clients share it: one that does not read must not hold up the others.
+            // All clients share the window, so one that stops reading must not block the others.
             .initial_connection_window_size(H2_SHARED_WINDOW_BYTES);
         let (requests, connection) = builder.handshake(TokioIo::new(io)).await?;
-        // It ends with the last request once nothing more is passed on.
+        // Once forwarding stops, the connection closes after its last request.
         let running = tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "the connection to the next primary ended");
+                tracing::debug!(%error, "the connection to the new primary failed");
             }
         });
-        self.set(Place::There(requests), true);
+        self.set(Destination::Remote(requests), true);
         Ok(running)
     }
 
-    fn set(&self, place: Place, away: bool) {
-        self.shared.place.send_replace(place);
-        self.shared.away.store(away, Ordering::Release);
+    fn set(&self, destination: Destination, active: bool) {
+        self.shared.destination.send_replace(destination);
+        self.shared.active.store(active, Ordering::Release);
     }
 
-    /// Whether requests are for somebody else, or may be.
+    /// Whether requests are being held or forwarded.
     #[must_use]
     pub fn is_active(&self) -> bool {
-        self.shared.away.load(Ordering::Acquire)
+        self.shared.active.load(Ordering::Acquire)
     }
 
-    /// Has the next primary answer, or gives the request back: it is to be answered here.
-    pub(super) async fn answer(
+    /// Forwards the request, or returns it as the error if it must be handled locally.
+    pub(super) async fn forward(
         &self,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Request<Incoming>> {
-        let Some(mut requests) = self.there().await else {
+        let Some(mut requests) = self.await_destination().await else {
             return Err(request);
         };
         if requests.ready().await.is_err() {
@@ -124,24 +123,26 @@ impl Forwarder {
         }
         Ok(match requests.send_request(request).await {
             Ok(response) => response.map(Body::new),
-            // Whether it was done there is not known, as with any connection that breaks.
+            // The outcome is unknown, as with any broken connection.
             Err(error) => {
-                let text = format!("standby: the next primary's connection ended: {error}");
+                let text = format!("standby: the connection to the new primary failed: {error}");
                 Status::unavailable(text).into_http()
             }
         })
     }
 
-    /// The way there, once it is known; none: this is the place, or nobody knows for too long.
-    async fn there(&self) -> Option<SendRequest<Incoming>> {
-        let mut place = self.shared.place.subscribe();
+    /// Waits for the destination. Returns `None` if it is this node, too many requests are held, or
+    /// the wait times out.
+    async fn await_destination(&self) -> Option<SendRequest<Incoming>> {
+        let mut destination = self.shared.destination.subscribe();
         let _held = self.shared.held.try_acquire().ok()?;
-        let known = place.wait_for(|place| !matches!(place, Place::Awaited));
+        let known =
+            destination.wait_for(|destination| !matches!(destination, Destination::Pending));
         let known = tokio::time::timeout(Duration::from_millis(REQUESTS_HELD_MS), known).await;
         match known {
-            Ok(Ok(place)) => match &*place {
-                Place::There(requests) => Some(requests.clone()),
-                Place::Here | Place::Awaited => None,
+            Ok(Ok(destination)) => match &*destination {
+                Destination::Remote(requests) => Some(requests.clone()),
+                Destination::Local | Destination::Pending => None,
             },
             _ => None,
         }
@@ -152,41 +153,44 @@ impl Forwarder {
 mod tests {
     use super::*;
 
-    /// Lets a request that is waited for run until it waits.
-    async fn waits<T>(request: &mut (impl Future<Output = T> + Unpin)) -> bool {
+    /// Polls the request once, and returns whether it is still pending.
+    async fn is_pending<T>(request: &mut (impl Future<Output = T> + Unpin)) -> bool {
         futures::poll!(request).is_pending()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn so_many_requests_are_held_and_one_more_is_answered_here_at_once() {
+    async fn requests_over_the_hold_limit_are_handled_locally() {
         let forwarder = Forwarder::default();
         forwarder.hold();
         let mut held = Vec::new();
         for _ in 0..REQUESTS_HELD_MAX {
-            let mut request = Box::pin(forwarder.there());
-            assert!(waits(&mut request).await);
+            let mut request = Box::pin(forwarder.await_destination());
+            assert!(is_pending(&mut request).await);
             held.push(request);
         }
-        let mut more = Box::pin(forwarder.there());
-        assert!(!waits(&mut more).await, "it is told to go at once");
-        // A place that is given back is taken by the next.
+        let mut more = Box::pin(forwarder.await_destination());
+        assert!(
+            !is_pending(&mut more).await,
+            "a request over the limit is not held"
+        );
+        // A freed slot can be reused.
         held.pop();
-        let mut next = Box::pin(forwarder.there());
-        assert!(waits(&mut next).await);
+        let mut next = Box::pin(forwarder.await_destination());
+        assert!(is_pending(&mut next).await);
         forwarder.stop();
         assert!(next.await.is_none());
         for request in held {
-            assert!(request.await.is_none(), "this is the place again");
+            assert!(request.await.is_none(), "held requests are handled locally");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_is_held_for_so_long_and_then_answered_here() {
+    async fn held_request_is_handled_locally_after_the_timeout() {
         let forwarder = Forwarder::default();
         forwarder.hold();
-        let begun = tokio::time::Instant::now();
-        assert!(forwarder.there().await.is_none());
-        let waited = begun.elapsed().as_millis();
+        let start = tokio::time::Instant::now();
+        assert!(forwarder.await_destination().await.is_none());
+        let waited = start.elapsed().as_millis();
         assert!((u128::from(REQUESTS_HELD_MS)..u128::from(2 * REQUESTS_HELD_MS)).contains(&waited));
     }
 }

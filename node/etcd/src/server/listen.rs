@@ -1,7 +1,7 @@
-//! Listening, TLS, and one task for each connection.
+//! Accepts connections, performs TLS handshakes, and runs one task per connection.
 //!
-//! Never knows what is served. Bounds: connections, the time of a handshake and of a client's first bytes,
-//! the time that requests in flight get at the end.
+//! Bounds the number of connections, the handshake, the wait for a client's first bytes, and the
+//! grace period on close.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,42 +21,45 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-use super::connections::{Generation, Lifetimes};
+use super::connections::{CloseSignals, Generation};
 use super::not_primary;
-use super::ping_acks::HeldPongs;
-use super::preface::FirstBytes;
+use super::ping_acks::DelayedPingAcks;
+use super::preface::PrefaceTimeout;
 use crate::limits::{
-    ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_AGAIN_MS,
+    ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_INTERVAL_MS,
     CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX, CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES,
     H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX,
     H2_STREAM_WINDOW_BYTES,
 };
 
-/// What the TLS configuration must offer for both gRPC and HTTP/1.1 clients.
+/// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Gives the TLS configuration for the next connection: rotated certificates are used from the next
-/// connection on. It must offer [`ALPN_PROTOCOLS`].
+/// Returns the TLS configuration for each new connection, so that rotated certificates take effect.
+/// It must offer [`ALPN_PROTOCOLS`].
 pub type TlsSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
-/// The client port's connections. Cheap to clone.
+/// Manages the client port's connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClientServer {
-    lifetimes: Lifetimes,
+    close_signals: CloseSignals,
     slots: Arc<Semaphore>,
 }
 
 impl ClientServer {
-    /// A server whose connections and streams live as long as `lifetimes` says.
+    /// Creates a server whose connections and streams close on `close_signals`.
     #[must_use]
-    pub fn new(lifetimes: Lifetimes) -> Self {
+    pub fn new(close_signals: CloseSignals) -> Self {
         let slots = Arc::new(Semaphore::new(CLIENT_CONNECTIONS_MAX));
-        Self { lifetimes, slots }
+        Self {
+            close_signals,
+            slots,
+        }
     }
 
-    /// Serves `service` on `listener` until `shutdown`, then stops accepting, finishes what is in
-    /// flight (within the limit), and returns once every connection is closed. May run for several
-    /// listeners at once; the first one's shutdown ends all connections.
+    /// Serves `service` on `listener` until `shutdown`, then closes all connections gracefully and
+    /// returns. It may run on several listeners at once; the first shutdown closes the connections
+    /// of all.
     pub async fn serve<S>(
         &self,
         listener: TcpListener,
@@ -82,7 +85,7 @@ impl ClientServer {
                 service: service.clone(),
                 slot,
             };
-            let generation = self.lifetimes.current();
+            let generation = self.close_signals.current();
             let tracker = generation.connections.clone();
             tracker.spawn(connection.run(stream, tls.clone(), generation));
         }
@@ -91,11 +94,11 @@ impl ClientServer {
     }
 
     async fn accept(&self, listener: &TcpListener) -> Option<(TcpStream, OwnedSemaphorePermit)> {
-        // Connections beyond the bound wait in the kernel's queue.
+        // Connections over the limit wait in the kernel's accept queue.
         let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
         match listener.accept().await {
             Ok((stream, _)) => {
-                prepare(&stream);
+                set_socket_options(&stream);
                 Some((stream, slot))
             }
             Err(error) => {
@@ -106,14 +109,14 @@ impl ClientServer {
         }
     }
 
-    /// Ends every connection there is: clients are told to go, requests in flight get a moment, then
-    /// the sockets are closed. New connections are served meanwhile. For the loss of the role.
+    /// Closes all current connections: sends GOAWAY, waits a grace period for in-flight requests,
+    /// and then closes the sockets. New connections are served meanwhile.
     pub async fn close_all(&self) {
-        let generation = self.lifetimes.next();
+        let generation = self.close_signals.next();
         generation.connections.close();
         generation.closing.cancel();
         let limit = Duration::from_millis(CLOSE_GRACE_MS);
-        // Past the limit whatever is left goes.
+        // Connections still open after the grace period are closed forcibly.
         let _ = tokio::time::timeout(limit, generation.connections.wait()).await;
         generation.closed.cancel();
         generation.connections.wait().await;
@@ -135,7 +138,7 @@ where
 {
     async fn run(self, stream: TcpStream, tls: Option<TlsSource>, generation: Generation) {
         let Some(tls) = tls else {
-            return self.speak(stream, generation).await;
+            return self.serve_http(stream, generation).await;
         };
         let peer = stream.peer_addr().ok();
         let handshake = TlsAcceptor::from(tls()).accept(stream);
@@ -145,86 +148,88 @@ where
             handshake = tokio::time::timeout(limit, handshake) => handshake,
         };
         match handshake {
-            Ok(Ok(stream)) => self.speak(stream, generation).await,
+            Ok(Ok(stream)) => self.serve_http(stream, generation).await,
             Ok(Err(error)) if has_expired(&error) => {
                 tracing::warn!(
                     ?peer,
-                    "a client is refused: its certificate has expired, and it must read the Secret again"
+                    "rejected a client whose certificate has expired; it must reload the Secret"
                 );
             }
             Ok(Err(error)) => tracing::debug!(%error, "a client's TLS handshake failed"),
-            Err(_) => tracing::debug!("a client's TLS handshake took too long"),
+            Err(_) => tracing::debug!("a client's TLS handshake timed out"),
         }
     }
 
-    async fn speak<IO>(self, io: IO, generation: Generation)
+    async fn serve_http<IO>(self, io: IO, generation: Generation)
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let Self { service, slot } = self;
-        let misled = Arc::new(Notify::new());
-        let refused = Arc::clone(&misled);
+        let rejected = Arc::new(Notify::new());
+        let on_reject = Arc::clone(&rejected);
         let handler = hyper::service::service_fn(move |request| {
-            let (answer, refused) = (service.clone().call(request), Arc::clone(&refused));
+            let (response, on_reject) = (service.clone().call(request), Arc::clone(&on_reject));
             async move {
-                let answer = answer.await;
-                if answer.as_ref().is_ok_and(not_primary::is_misled) {
-                    refused.notify_one();
+                let response = response.await;
+                if response.as_ref().is_ok_and(not_primary::is_not_primary) {
+                    on_reject.notify_one();
                 }
-                answer
+                response
             }
         });
         let builder = http_settings();
-        let connection =
-            builder.serve_connection(TokioIo::new(HeldPongs::new(FirstBytes::new(io))), handler);
+        let connection = builder.serve_connection(
+            TokioIo::new(DelayedPingAcks::new(PrefaceTimeout::new(io))),
+            handler,
+        );
         tokio::pin!(connection);
-        let ended = tokio::select! {
+        let result = tokio::select! {
             biased;
             end = connection.as_mut() => Some(end),
             () = generation.closing.cancelled() => None,
-            () = not_primary::wait_after(&misled) => None,
+            () = not_primary::reconnect_delay(&rejected) => None,
         };
-        // Only who is told to end can be cut off afterwards.
-        let ended = if ended.is_none() {
+        // A forced close is always preceded by a graceful one.
+        let result = if result.is_none() {
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 end = connection.as_mut() => Some(end),
                 () = generation.closed.cancelled() => None,
             }
         } else {
-            ended
+            result
         };
-        if let Some(Err(error)) = ended {
-            tracing::debug!(%error, "a client connection ended");
+        if let Some(Err(error)) = result {
+            tracing::debug!(%error, "a client connection failed");
         }
         drop(slot);
     }
 }
 
-/// Answers are small and waited for; and a client whose host vanished must not keep its place, whatever it
-/// spoke.
-fn prepare(stream: &TcpStream) {
+/// Disables Nagle's algorithm, because responses are small and latency matters. Enables TCP
+/// keepalive, so that a vanished host frees its slot whatever the protocol.
+fn set_socket_options(stream: &TcpStream) {
     let keepalive = TcpKeepalive::new()
         .with_time(Duration::from_millis(CLIENT_KEEPALIVE_MS))
-        .with_interval(Duration::from_millis(CLIENT_KEEPALIVE_AGAIN_MS))
+        .with_interval(Duration::from_millis(CLIENT_KEEPALIVE_INTERVAL_MS))
         .with_retries(CLIENT_KEEPALIVES_MAX);
     let set = stream
         .set_nodelay(true)
         .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
     if let Err(error) = set {
-        // A socket that refuses is closed soon anyway.
-        tracing::debug!(%error, "a client's socket takes no options");
+        // A socket that rejects options is about to close anyway.
+        tracing::debug!(%error, "cannot set options on a client socket");
     }
 }
 
-/// Windows that let a thousand small requests and a large range travel without waiting, and
-/// keep-alives that notice a client whose host vanished.
+/// HTTP settings: windows large enough for a thousand small requests or a large range, and pings
+/// that detect a vanished client.
 fn http_settings() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
         .timer(TokioTimer::new())
-        // As etcd: for gRPC it says nothing.
+        // Like etcd, send no Date header with gRPC.
         .auto_date_header(false)
         .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
@@ -236,7 +241,7 @@ fn http_settings() -> Builder<TokioExecutor> {
     builder
 }
 
-/// Whether a handshake failed for the dates of the client's certificate.
+/// Whether the handshake failed because the client's certificate has expired.
 fn has_expired(error: &std::io::Error) -> bool {
     let error = error.get_ref().and_then(|error| error.downcast_ref());
     matches!(

@@ -1,8 +1,7 @@
-//! A client that asks a follower for what only a primary answers was led here before the primary changed:
-//! its connection stands since. Many client libraries keep such a connection for ever, and are refused for
-//! ever. So it is told to end, and the client asks the Service anew.
+//! Asks clients to reconnect when they send primary-only requests to a follower.
 //!
-//! Never decides what a follower answers.
+//! Such a connection dates from before a change of primary. Many client libraries would keep it,
+//! and be rejected, forever. Closing it makes them connect through the Service again.
 
 use std::time::Duration;
 
@@ -13,21 +12,21 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::error::EtcdError;
-use crate::limits::MISLED_AFTER_MS;
+use crate::limits::RECONNECT_DELAY_MS;
 
-/// Returns when the client is to be told, some time after it was first refused: hosts may still lead here, and
-/// every connection costs a handshake.
-pub(super) async fn wait_after(refused: &Notify) {
-    refused.notified().await;
-    sleep(Duration::from_millis(MISLED_AFTER_MS)).await;
+/// Resolves a short time after the first rejection. The delay is needed because hosts may still
+/// route the Service here, and each reconnect costs a handshake.
+pub(super) async fn reconnect_delay(rejected: &Notify) {
+    rejected.notified().await;
+    sleep(Duration::from_millis(RECONNECT_DELAY_MS)).await;
 }
 
-/// Whether this answer refuses what only a primary answers.
-pub(super) fn is_misled(answer: &Response<Body>) -> bool {
-    // A request that succeeds has its status behind the answer, not here.
-    answer.headers().contains_key(Status::GRPC_STATUS)
-        && Status::from_header_map(answer.headers()).is_some_and(|status| {
-            let refusal = EtcdError::NotSupportedForLearner;
-            status.code() == refusal.code() && status.message() == refusal.to_string()
+/// Whether the response rejects a primary-only request.
+pub(super) fn is_not_primary(response: &Response<Body>) -> bool {
+    // A successful response has its status in the trailers, not in the headers.
+    response.headers().contains_key(Status::GRPC_STATUS)
+        && Status::from_header_map(response.headers()).is_some_and(|status| {
+            let expected = EtcdError::NotSupportedForLearner;
+            status.code() == expected.code() && status.message() == expected.to_string()
         })
 }

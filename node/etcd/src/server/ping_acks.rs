@@ -1,11 +1,11 @@
-//! Answers to HTTP/2 pings take their time, and travel with a response.
+//! Delays HTTP/2 ping ACKs so that they share a packet with a response.
 //!
-//! Clients made with Go's gRPC measure the link: with a response they send a ping, unless one is still
-//! unanswered. Answered at once, ping and answer each cost a packet of their own beside every request,
-//! and with it about as much of both machines' time as the request did. So an answer waits for
-//! [`PONG_RIPE_MS`], then goes along with what is sent anyway, or alone after [`PONG_HELD_MS`]. While
-//! much is being sent ([`PONG_BESIDE_BYTES`]) it goes at once: then the client needs its measurement.
-//! Nothing else is ever held back.
+//! grpc-go clients estimate bandwidth by sending a ping on each response, unless one is
+//! outstanding. With immediate ACKs, every request costs two extra packets, about as much CPU on
+//! both sides as the request itself. So an ACK is held for [`PING_ACK_MIN_DELAY_MS`] and then sent
+//! with the next write, or alone after [`PING_ACK_MAX_DELAY_MS`]. Under heavy traffic
+//! ([`PING_ACK_FLUSH_BYTES`]) it is sent with the next write, because the client needs the
+//! measurement. No other frame is delayed.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -16,51 +16,51 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use super::frame_cursor::FrameCursor;
-use crate::limits::{PONG_BESIDE_BYTES, PONG_HELD_MS, PONG_RIPE_MS};
+use crate::limits::{PING_ACK_FLUSH_BYTES, PING_ACK_MAX_DELAY_MS, PING_ACK_MIN_DELAY_MS};
 
-/// A ping's answer: length 8, type 6, flag ACK, stream 0, eight bytes of the ping (RFC 9113 §6.7).
-const PONG_BYTES: usize = 17;
-const PONG_HEAD: [u8; 9] = [0, 0, 8, 6, 1, 0, 0, 0, 0];
+/// A ping ACK: length 8, type 6, flag ACK, stream 0, then the ping's eight bytes (RFC 9113 §6.7).
+const PING_ACK_BYTES: usize = 17;
+const PING_ACK_HEADER: [u8; 9] = [0, 0, 8, 6, 1, 0, 0, 0, 0];
 
-/// A connection whose ping answers wait for company.
-pub(super) struct HeldPongs<IO> {
+/// A connection that delays its ping ACKs.
+pub(super) struct DelayedPingAcks<IO> {
     io: IO,
-    /// An answer that waits, or what is left of one that is being sent.
+    /// The delayed ACK, or the rest of one that is partly sent.
     held: Vec<u8>,
     since: Instant,
-    /// Bytes that were sent while it waits.
-    beside: usize,
-    /// Where in the frames the caller is: an answer can go only between two of them.
+    /// Bytes sent since the ACK was delayed.
+    sent_since: usize,
+    /// Position in the outgoing frames. An ACK may be inserted only between two frames.
     cursor: FrameCursor,
     timer: Pin<Box<Sleep>>,
-    /// The timer will wake the connection; it is left to run when the answer has gone before.
+    /// Whether the timer is running. It is not canceled when an ACK is sent early.
     armed: bool,
 }
 
-fn is_pong(bytes: &[u8]) -> bool {
-    bytes.len() == PONG_BYTES && bytes.starts_with(&PONG_HEAD)
+fn is_ping_ack(bytes: &[u8]) -> bool {
+    bytes.len() == PING_ACK_BYTES && bytes.starts_with(&PING_ACK_HEADER)
 }
 
-impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
+impl<IO: AsyncWrite + Unpin> DelayedPingAcks<IO> {
     pub(super) fn new(io: IO) -> Self {
         Self {
             io,
-            held: Vec::with_capacity(PONG_BYTES),
+            held: Vec::with_capacity(PING_ACK_BYTES),
             since: Instant::now(),
-            beside: 0,
+            sent_since: 0,
             cursor: FrameCursor::default(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             armed: false,
         }
     }
 
-    /// Keeps what is just a ping's answer.
+    /// Holds back `bytes` if they are exactly one ping ACK. Returns whether it did.
     fn hold(&mut self, bytes: &[u8]) -> bool {
-        let keep = is_pong(bytes) && self.held.is_empty() && self.cursor.between_frames();
+        let keep = is_ping_ack(bytes) && self.held.is_empty() && self.cursor.between_frames();
         if keep {
             self.held.extend_from_slice(bytes);
             self.since = Instant::now();
-            self.beside = 0;
+            self.sent_since = 0;
             if !self.armed {
                 let due_at = self.due_at();
                 self.timer.as_mut().reset(due_at);
@@ -71,23 +71,23 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
     }
 
     fn due_at(&self) -> Instant {
-        self.since + Duration::from_millis(PONG_HELD_MS)
+        self.since + Duration::from_millis(PING_ACK_MAX_DELAY_MS)
     }
 
-    /// Whether what is held goes with `slices`.
-    fn goes_with(&self, slices: &[IoSlice<'_>]) -> bool {
-        let begun = self.held.len() < PONG_BYTES;
-        begun
-            // Answers keep their order.
-            || matches!(slices, [only] if is_pong(only))
-            || self.beside >= PONG_BESIDE_BYTES
-            || self.since.elapsed() >= Duration::from_millis(PONG_RIPE_MS)
+    /// Whether the held ACK should be sent together with `slices`.
+    fn should_piggyback(&self, slices: &[IoSlice<'_>]) -> bool {
+        let partly_sent = self.held.len() < PING_ACK_BYTES;
+        partly_sent
+            // Keep ACKs in order.
+            || matches!(slices, [only] if is_ping_ack(only))
+            || self.sent_since >= PING_ACK_FLUSH_BYTES
+            || self.since.elapsed() >= Duration::from_millis(PING_ACK_MIN_DELAY_MS)
     }
 
-    /// Whether what is held has to go by itself now. Has the connection woken when it will have to.
+    /// Whether the held ACK must now be sent alone. Otherwise schedules a wake-up for that time.
     fn is_due(&mut self, context: &mut Context<'_>) -> bool {
         while self.armed && self.timer.as_mut().poll(context).is_ready() {
-            // It may have been set for an answer that went before.
+            // The timer may have been set for an earlier ACK.
             self.armed = !self.held.is_empty() && Instant::now() < self.due_at();
             if self.armed {
                 let due_at = self.due_at();
@@ -97,7 +97,7 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
         !self.held.is_empty() && Instant::now() >= self.due_at()
     }
 
-    /// Sends what is held, if the last frame is all there.
+    /// Sends the held ACK, if the stream is at a frame boundary.
     fn send_held(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.held.is_empty() && self.cursor.between_frames() {
             let sent = ready!(Pin::new(&mut self.io).poll_write(context, &self.held))?;
@@ -109,7 +109,7 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// Sends what is held in front of `slices`, in one go; returns how much of `slices` went.
+    /// Sends the held ACK and `slices` in one write. Returns the bytes of `slices` sent.
     fn send_with_held(
         &mut self,
         context: &mut Context<'_>,
@@ -122,12 +122,12 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
         let of_held = sent.min(self.held.len());
         self.held.drain(..of_held);
         if sent > of_held {
-            return self.went(slices, sent - of_held);
+            return self.record_sent(slices, sent - of_held);
         }
-        // Only a part of what was held went: what is left goes first, then the caller's.
+        // None of `slices` was sent. Finish the ACK first, then write them.
         ready!(self.send_held(context))?;
         let sent = ready!(Pin::new(&mut self.io).poll_write_vectored(context, slices))?;
-        self.went(slices, sent)
+        self.record_sent(slices, sent)
     }
 
     fn send(
@@ -140,7 +140,7 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
         {
             return Poll::Ready(Ok(only.len()));
         }
-        if !self.held.is_empty() && self.cursor.between_frames() && self.goes_with(slices) {
+        if !self.held.is_empty() && self.cursor.between_frames() && self.should_piggyback(slices) {
             return self.send_with_held(context, slices);
         }
         let io = Pin::new(&mut self.io);
@@ -148,23 +148,23 @@ impl<IO: AsyncWrite + Unpin> HeldPongs<IO> {
             [only] => io.poll_write(context, only),
             several => io.poll_write_vectored(context, several),
         })?;
-        self.beside = self.beside.saturating_add(sent);
-        self.went(slices, sent)
+        self.sent_since = self.sent_since.saturating_add(sent);
+        self.record_sent(slices, sent)
     }
 
-    /// Notes that the first `sent` bytes of `slices` were sent.
-    fn went(&mut self, slices: &[IoSlice<'_>], sent: usize) -> Poll<io::Result<usize>> {
+    /// Advances the cursor over the first `sent` bytes of `slices`.
+    fn record_sent(&mut self, slices: &[IoSlice<'_>], sent: usize) -> Poll<io::Result<usize>> {
         let mut left = sent;
         for slice in slices {
             let taken = slice.len().min(left);
-            self.cursor.pass(&slice[..taken]);
+            self.cursor.advance(&slice[..taken]);
             left -= taken;
         }
         Poll::Ready(Ok(sent))
     }
 }
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for HeldPongs<IO> {
+impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for DelayedPingAcks<IO> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -174,7 +174,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for HeldPongs<IO> {
     }
 }
 
-impl<IO: AsyncWrite + Unpin> AsyncWrite for HeldPongs<IO> {
+impl<IO: AsyncWrite + Unpin> AsyncWrite for DelayedPingAcks<IO> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

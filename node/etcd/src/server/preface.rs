@@ -1,5 +1,5 @@
-//! A client has to say something. Which protocol it speaks shows in its first bytes, and whoever waits for
-//! those knows no time: one that connects and stays silent would keep its place for ever.
+//! Times out connections that send nothing. Protocol detection waits for the first bytes without a
+//! timeout, so a silent client would hold its connection slot forever.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,47 +11,47 @@ use tokio::time::Sleep;
 
 use crate::limits::CLIENT_FIRST_BYTES_MS;
 
-/// How HTTP/2 begins (RFC 9113 §3.4). What begins otherwise is HTTP/1.1.
+/// The HTTP/2 connection preface (RFC 9113 §3.4). Anything else is treated as HTTP/1.1.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A connection that fails when its first bytes are not there in time.
-pub(super) struct FirstBytes<IO> {
+/// A connection that fails unless its protocol can be detected in time.
+pub(super) struct PrefaceTimeout<IO> {
     io: IO,
-    /// Gone once the protocol is known: from then on its own limits hold.
-    awaited: Option<Awaited>,
+    /// `None` once the protocol is known and its own timeouts apply.
+    pending: Option<Pending>,
 }
 
-struct Awaited {
-    /// Bytes of the preface that have come.
-    came: usize,
-    limit: Pin<Box<Sleep>>,
+struct Pending {
+    /// Bytes of the preface received so far.
+    received: usize,
+    deadline: Pin<Box<Sleep>>,
 }
 
-impl Awaited {
-    /// Whether the protocol is known with these bytes.
-    fn knows_with(&mut self, bytes: &[u8]) -> bool {
-        let rest = &PREFACE[self.came..];
-        let begins = bytes.len() < rest.len() && rest.starts_with(bytes);
-        self.came += if begins { bytes.len() } else { 0 };
-        !begins
+impl Pending {
+    /// Consumes `bytes`, and returns whether the protocol is now known.
+    fn detect(&mut self, bytes: &[u8]) -> bool {
+        let rest = &PREFACE[self.received..];
+        let is_partial = bytes.len() < rest.len() && rest.starts_with(bytes);
+        self.received += if is_partial { bytes.len() } else { 0 };
+        !is_partial
     }
 }
 
-impl<IO> FirstBytes<IO> {
+impl<IO> PrefaceTimeout<IO> {
     pub(super) fn new(io: IO) -> Self {
-        let limit = Duration::from_millis(CLIENT_FIRST_BYTES_MS);
-        let awaited = Awaited {
-            came: 0,
-            limit: Box::pin(tokio::time::sleep(limit)),
+        let deadline = Duration::from_millis(CLIENT_FIRST_BYTES_MS);
+        let pending = Pending {
+            received: 0,
+            deadline: Box::pin(tokio::time::sleep(deadline)),
         };
         Self {
             io,
-            awaited: Some(awaited),
+            pending: Some(pending),
         }
     }
 }
 
-impl<IO: AsyncRead + Unpin> AsyncRead for FirstBytes<IO> {
+impl<IO: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<IO> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -60,22 +60,22 @@ impl<IO: AsyncRead + Unpin> AsyncRead for FirstBytes<IO> {
         let this = &mut *self;
         let before = buffer.filled().len();
         let read = Pin::new(&mut this.io).poll_read(context, buffer);
-        let Some(awaited) = &mut this.awaited else {
+        let Some(pending) = &mut this.pending else {
             return read;
         };
         if read.is_pending() {
-            ready!(awaited.limit.as_mut().poll(context));
-            let what = "the client did not say in time what it speaks";
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, what)));
+            ready!(pending.deadline.as_mut().poll(context));
+            let message = "timed out waiting for the client's first bytes";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
         }
-        if awaited.knows_with(&buffer.filled()[before..]) {
-            this.awaited = None;
+        if pending.detect(&buffer.filled()[before..]) {
+            this.pending = None;
         }
         read
     }
 }
 
-impl<IO: AsyncWrite + Unpin> AsyncWrite for FirstBytes<IO> {
+impl<IO: AsyncWrite + Unpin> AsyncWrite for PrefaceTimeout<IO> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -113,40 +113,44 @@ mod tests {
 
     const LONG: Duration = Duration::from_millis(10 * CLIENT_FIRST_BYTES_MS);
 
-    fn connection() -> (DuplexStream, FirstBytes<DuplexStream>) {
+    fn connection() -> (DuplexStream, PrefaceTimeout<DuplexStream>) {
         let (client, server) = duplex(1 << 10);
-        (client, FirstBytes::new(server))
+        (client, PrefaceTimeout::new(server))
     }
 
-    /// What the server's side says to everything that this client sends, one after the other.
-    async fn after(pieces: &[&[u8]]) -> io::Result<()> {
+    /// Sends `chunks`, stays silent, and returns the result of the server's next read.
+    async fn read_after(chunks: &[&[u8]]) -> io::Result<()> {
         let (mut client, mut server) = connection();
-        for piece in pieces {
-            client.write_all(piece).await.expect("it has room");
-            let mut read = vec![0; piece.len()];
+        for chunk in chunks {
+            client.write_all(chunk).await.expect("write to pipe");
+            let mut read = vec![0; chunk.len()];
             server.read_exact(&mut read).await?;
-            assert_eq!(&read, piece);
+            assert_eq!(&read, chunk);
         }
         let more = tokio::time::timeout(LONG, server.read_u8()).await;
-        more.map_or(Ok(()), |ended| ended.map(drop))
+        more.map_or(Ok(()), |result| result.map(drop))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_or_only_begins_is_let_go() {
+    async fn silent_client_or_partial_preface_times_out() {
         let too_little: [&[&[u8]]; 4] =
             [&[], &[b"P"], &[b"PRI"], &[b"P", b"R", b"I * HTTP/2.0\r\n"]];
-        for pieces in too_little {
-            let error = after(pieces).await.expect_err("it says too little");
-            assert_eq!(error.kind(), io::ErrorKind::TimedOut, "{pieces:?}");
+        for chunks in too_little {
+            let error = read_after(chunks)
+                .await
+                .expect_err("the protocol is still unknown");
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut, "{chunks:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_said_what_it_speaks_may_be_silent() {
+    async fn client_may_idle_once_its_protocol_is_known() {
         let (first, second) = PREFACE.split_at(5);
         let enough: [&[&[u8]]; 4] = [&[PREFACE], &[first, second], &[b"G"], &[b"P", b"OST"]];
-        for pieces in enough {
-            after(pieces).await.expect("other limits hold");
+        for chunks in enough {
+            read_after(chunks)
+                .await
+                .expect("no timeout once the protocol is known");
         }
     }
 }

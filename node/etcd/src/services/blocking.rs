@@ -1,16 +1,15 @@
-//! Work that may take long, or wait for the disk, on a thread that serves others too.
-//!
-//! Never used for a single key: handing the thread's other work over costs more than reading one.
+//! Runs slow or disk-bound work without blocking the async runtime. Not for single-key reads, which
+//! cost less than handing off the worker's tasks.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Does `act` while another thread takes over what this one would serve meanwhile.
-pub(super) fn aside<T>(act: impl FnOnce() -> T) -> T {
+/// Runs `work` while another thread takes over this worker's tasks.
+pub(super) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
     match flavor {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(act),
-        // One thread serves everything, or nobody is served from here.
-        _ => act(),
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        // Single-threaded runtime, or no runtime.
+        _ => work(),
     }
 }
 
@@ -19,23 +18,26 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
-    use super::aside;
+    use super::run_blocking;
 
-    /// Far longer than it takes; a test that hangs says nothing.
+    /// A generous timeout, so that a failure does not hang the test.
     const LIMIT: Duration = Duration::from_secs(10);
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn others_are_served_while_one_waits_for_the_disk() {
-        let (disk, answers) = mpsc::channel();
-        let slow = tokio::spawn(async move { aside(|| answers.recv_timeout(LIMIT)) });
-        // On the same, only thread: it is what ends the wait.
+    async fn other_tasks_run_during_blocking_work() {
+        let (disk, responses) = mpsc::channel();
+        let slow = tokio::spawn(async move { run_blocking(|| responses.recv_timeout(LIMIT)) });
+        // This task ends the wait, and the runtime has only one worker.
         let other = tokio::spawn(async move { disk.send("read") });
-        assert_eq!(slow.await.expect("it ends"), Ok("read"));
-        other.await.expect("it ends").expect("somebody waits");
+        assert_eq!(slow.await.expect("task finishes"), Ok("read"));
+        other
+            .await
+            .expect("task finishes")
+            .expect("receiver is alive");
     }
 
     #[tokio::test]
-    async fn with_a_single_thread_it_is_done_at_once() {
-        assert_eq!(aside(|| 1), 1);
+    async fn single_threaded_runtime_runs_the_work_inline() {
+        assert_eq!(run_blocking(|| 1), 1);
     }
 }

@@ -1,9 +1,9 @@
-//! The Cluster service: who is there. Membership belongs to the operator; nothing is changed here.
+//! The Cluster service. It only lists members, because the operator manages membership.
 
 use standby_interface::{MemberInfo, Replication};
 use tonic::{Request, Response, Status};
 
-use super::node::{Node, not_offered};
+use super::node::{Node, unsupported};
 use crate::pb::etcdserverpb::cluster_server::Cluster;
 use crate::pb::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -26,14 +26,14 @@ impl<R> Clone for ClusterService<R> {
 }
 
 impl<R: Replication<Outcome>> ClusterService<R> {
-    /// The service of this node.
+    /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
         Self { node }
     }
 }
 
-/// The primary is the one full member, with the address that follows the primary, so that clients
-/// which take their endpoints from this list stay with it. All others are learners.
+/// The primary is the only full member, and has the URL that follows the primary, so clients that
+/// sync their endpoints from this list stay with it. All other nodes are learners.
 fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     let id = node.member_id_of(&info.name);
     let MemberInfo {
@@ -58,7 +58,7 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     }
 }
 
-const BY_OPERATOR: &str = "the operator decides on members: change the StandbyCluster";
+const BY_OPERATOR: &str = "the operator manages members; edit the StandbyCluster";
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
@@ -84,27 +84,27 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
         &self,
         _: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        Err(not_offered("MemberAdd", BY_OPERATOR))
+        Err(unsupported("MemberAdd", BY_OPERATOR))
     }
 
     async fn member_remove(
         &self,
         _: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        Err(not_offered("MemberRemove", BY_OPERATOR))
+        Err(unsupported("MemberRemove", BY_OPERATOR))
     }
 
     async fn member_update(
         &self,
         _: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        Err(not_offered("MemberUpdate", BY_OPERATOR))
+        Err(unsupported("MemberUpdate", BY_OPERATOR))
     }
 
     async fn member_promote(
         &self,
         _: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        Err(not_offered("MemberPromote", BY_OPERATOR))
+        Err(unsupported("MemberPromote", BY_OPERATOR))
     }
 }

@@ -1,8 +1,8 @@
-//! A put with `ignore_value` is a few bytes long and writes its whole value again. So it goes to the log with the value that
-//! the key has now, and every limit counts it as the put that it is: what is committed can no longer be refused.
+//! Makes size limits and the quota count `ignore_value` puts correctly.
 //!
-//! Never changes what is written: whoever applies it takes the value that the key has then, or refuses one that has
-//! outgrown the weight meanwhile.
+//! Such a put is a few bytes long but rewrites the whole value, and it cannot be rejected once
+//! committed. So it is logged with the key's current value as padding. The padding is never stored:
+//! applying uses the key's value at that time, and fails if that has outgrown the padding.
 
 use crate::error::EtcdError;
 use crate::limits::MAX_REQUEST_BYTES;
@@ -10,8 +10,8 @@ use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
 use crate::state::ReadView;
 
-/// Gives a checked put its weight; returns the bytes that were added.
-pub(super) fn weigh_put(view: &ReadView, put: &mut PutRequest) -> Result<usize, EtcdError> {
+/// Pads a validated put with the key's current value. Returns the bytes added.
+pub(super) fn pad_put(view: &ReadView, put: &mut PutRequest) -> Result<usize, EtcdError> {
     if !put.ignore_value {
         return Ok(0);
     }
@@ -21,19 +21,19 @@ pub(super) fn weigh_put(view: &ReadView, put: &mut PutRequest) -> Result<usize, 
     };
     put.value = view.range(&get)?.kvs.pop().unwrap_or_default().value;
     if put.value.is_empty() {
-        // An entry without any was never weighed, and is not held to its weight.
+        // An empty value would mean an unpadded entry, whose size is not checked when applied.
         put.value = vec![0].into();
     }
     Ok(put.value.len())
 }
 
-/// The same for every put of a checked transaction.
-pub(super) fn weigh_txn(view: &ReadView, txn: &mut TxnRequest) -> Result<usize, EtcdError> {
+/// Pads every put of a validated transaction. Returns the bytes added.
+pub(super) fn pad_txn(view: &ReadView, txn: &mut TxnRequest) -> Result<usize, EtcdError> {
     let mut added_bytes = 0;
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         added_bytes += match &mut op.request {
-            Some(Request::RequestPut(put)) => weigh_put(view, put)?,
-            Some(Request::RequestTxn(nested)) => weigh_txn(view, nested)?,
+            Some(Request::RequestPut(put)) => pad_put(view, put)?,
+            Some(Request::RequestTxn(nested)) => pad_txn(view, nested)?,
             _ => 0,
         };
         if added_bytes > MAX_REQUEST_BYTES {

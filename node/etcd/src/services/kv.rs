@@ -1,6 +1,4 @@
-//! The KV service: checks requests, writes them to the log or reads them from the state.
-//!
-//! Never looks at keys itself.
+//! The KV service: validates requests, then logs writes or reads from the state.
 
 use std::pin::Pin;
 
@@ -13,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::blocking::aside;
-use super::node::{Node, mismatched};
+use super::blocking::run_blocking;
+use super::node::{Node, outcome_mismatch};
 use super::{ignore_value, validate};
 use crate::command;
 use crate::error::EtcdError;
@@ -45,18 +43,18 @@ impl<R> Clone for KvService<R> {
 }
 
 impl<R: Replication<Outcome>> KvService<R> {
-    /// The service of this node.
+    /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
         Self { node }
     }
 
-    /// A linearizable read asks for proof of primacy first; a serializable one is served anywhere, but where
-    /// nothing has come yet: that would look as if nothing had ever been written. A new cluster has the entry
-    /// that opens its first epoch.
-    async fn may_read(&self, serializable: bool) -> Result<(), EtcdError> {
+    /// Waits until a read may be served. A linearizable read needs proof of primacy. A serializable
+    /// read is served by any node that has applied an entry; otherwise the store would falsely look
+    /// empty. Even a new cluster has the entry that opens its first epoch.
+    async fn await_readable(&self, serializable: bool) -> Result<(), EtcdError> {
         if serializable {
-            let holds_nothing = self.node.view().applied() == Position::START;
-            return if holds_nothing {
+            let is_empty = self.node.view().applied() == Position::START;
+            return if is_empty {
                 Err(EtcdError::NotApplied)
             } else {
                 Ok(())
@@ -66,7 +64,7 @@ impl<R: Replication<Outcome>> KvService<R> {
         self.node.barrier().await
     }
 
-    /// Carries a compaction's deletions to their end.
+    /// Logs sweep entries until the compaction's deletions are done.
     pub(super) async fn sweep(&self) -> Result<(), EtcdError> {
         for _ in 0..SWEEP_ENTRIES_MAX {
             if !self.node.view().is_sweeping() {
@@ -94,11 +92,11 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.check_primary()?;
         }
         validate::range(&request)?;
-        self.may_read(request.serializable).await?;
+        self.await_readable(request.serializable).await?;
         let mut response = if request.range_end.is_empty() {
             self.node.view().range(&request)?
         } else {
-            aside(|| self.node.view().range(&request))?
+            run_blocking(|| self.node.view().range(&request))?
         };
         self.node.complete(&mut response.header);
         Ok(Response::new(response))
@@ -121,7 +119,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 "RangeStream does not support revision filters",
             ));
         }
-        self.may_read(request.serializable).await?;
+        self.await_readable(request.serializable).await?;
         let (sender, receiver) = mpsc::channel(RANGE_STREAM_QUEUE);
         let chunks = ChunkReader::new(self.node.view().clone(), request);
         let header = self.node.header(0);
@@ -134,7 +132,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_primary()?;
         let mut request = request.into_inner();
         validate::put(&request)?;
-        ignore_value::weigh_put(self.node.view(), &mut request)?;
+        ignore_value::pad_put(self.node.view(), &mut request)?;
         self.node.check_quota(validate::put_cost(&request))?;
         match self.node.write(request.into()).await? {
             Outcome::Put(response) => {
@@ -142,7 +140,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 self.node.complete(&mut response.header);
                 Ok(Response::new(response))
             }
-            other => Err(mismatched(&other)),
+            other => Err(outcome_mismatch(&other)),
         }
     }
 
@@ -160,7 +158,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 self.node.complete(&mut response.header);
                 Ok(Response::new(response))
             }
-            other => Err(mismatched(&other)),
+            other => Err(outcome_mismatch(&other)),
         }
     }
 
@@ -169,11 +167,11 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_primary()?;
         let mut request = request.into_inner();
         validate::txn(&request)?;
-        ignore_value::weigh_txn(self.node.view(), &mut request)?;
+        ignore_value::pad_txn(self.node.view(), &mut request)?;
         self.node.check_quota(validate::txn_cost(&request))?;
         if is_read_only(&request) {
-            self.may_read(is_serializable(&request)).await?;
-            let mut response = aside(|| self.node.view().txn(&request))?;
+            self.await_readable(is_serializable(&request)).await?;
+            let mut response = run_blocking(|| self.node.view().txn(&request))?;
             self.node.complete(&mut response.header);
             return Ok(Response::new(response));
         }
@@ -183,7 +181,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 self.node.complete(&mut response.header);
                 Ok(Response::new(response))
             }
-            other => Err(mismatched(&other)),
+            other => Err(outcome_mismatch(&other)),
         }
     }
 
@@ -196,7 +194,8 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let CompactionRequest { revision, physical } = request.into_inner();
         self.node.compact(revision).await?;
         if physical && let Err(error) = self.sweep().await {
-            // It is compacted. Whoever leads by now deletes the rest, and must not be asked to compact again.
+            // The compaction is committed. If the role was lost, the new primary finishes the
+            // deletions, and the client must not retry.
             if self.node.check_primary().is_ok() {
                 return Err(error.into());
             }
@@ -206,14 +205,14 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     }
 }
 
-/// Reads a range piece by piece, all at one revision.
+/// Reads a range in chunks, all at one revision.
 struct ChunkReader {
     view: ReadView,
     request: RangeRequest,
-    /// The whole stream's limit; 0 for none.
+    /// The limit for the whole stream; 0 for none.
     limit: i64,
     sent: i64,
-    /// The header's revision, once known.
+    /// The revision for the header, set by the first chunk.
     newest: Option<i64>,
     done: bool,
 }
@@ -238,7 +237,7 @@ impl ChunkReader {
         }
     }
 
-    /// The next piece. The last one has a header with the revision, `more` and the count of all keys.
+    /// Reads the next chunk. The last one has the header, `more` and the total count.
     fn next(&mut self) -> Result<RangeResponse, EtcdError> {
         let mut chunk = self.view.range(&self.request)?;
         let revision = chunk.header.take().map_or(0, |header| header.revision);
@@ -246,8 +245,8 @@ impl ChunkReader {
         if self.request.revision <= 0 {
             self.request.revision = newest;
         }
-        let keys = i64::try_from(chunk.kvs.len()).expect("a count of keys in memory fits");
-        // The count of this piece is of all keys from its first on.
+        let keys = i64::try_from(chunk.kvs.len()).expect("the key count fits in i64");
+        // A chunk's count covers all keys from its first one to the end of the range.
         let count = self.sent + chunk.count;
         self.sent += keys;
         self.done =
@@ -260,22 +259,22 @@ impl ChunkReader {
             chunk.count = count;
             return Ok(chunk);
         }
-        self.go_on_after(&chunk);
+        self.advance_past(&chunk);
         chunk.count = 0;
         chunk.more = false;
         Ok(chunk)
     }
 
-    fn go_on_after(&mut self, chunk: &RangeResponse) {
+    fn advance_past(&mut self, chunk: &RangeResponse) {
         let last = chunk
             .kvs
             .last()
-            .expect("a piece that more follow has a key");
+            .expect("a chunk with `more` set is not empty");
         let mut next = Vec::with_capacity(last.key.len() + 1);
         next.extend_from_slice(&last.key);
         next.push(0);
         self.request.key = Bytes::from(next);
-        // Pieces are to come near the largest request: not many round trips, not too much at once.
+        // Aim for chunks near the request size limit, balancing round trips against memory.
         let bytes = chunk.encoded_len();
         if bytes < MAX_REQUEST_BYTES / 2 {
             self.request.limit = self.request.limit.saturating_mul(2);
@@ -294,7 +293,7 @@ async fn stream_chunks(
     sender: mpsc::Sender<Result<RangeStreamResponse, Status>>,
 ) {
     while !chunks.done {
-        let message = match aside(|| chunks.next()) {
+        let message = match run_blocking(|| chunks.next()) {
             Ok(mut chunk) => {
                 if let Some(own) = &mut chunk.header {
                     *own = ResponseHeader {
@@ -311,7 +310,7 @@ async fn stream_chunks(
                 Err(error.into())
             }
         };
-        // Nobody listens any more: there is nobody to tell.
+        // The client has disconnected.
         if sender.send(message).await.is_err() {
             return;
         }

@@ -1,6 +1,4 @@
-//! The Lease service, and the task that lets leases run out.
-//!
-//! Never reads the time itself but through the node's clock.
+//! The Lease service and the task that expires leases. All times come from the node's clock.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -11,14 +9,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::node::{Node, mismatched};
+use super::node::{Node, outcome_mismatch};
 use crate::command;
 use crate::error::EtcdError;
 use crate::lessor::{Expired, Renewal};
 use crate::limits::{
     KEEP_ALIVE_QUEUE, LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S, LEASE_REVOKE_WAIT_MS,
-    LEASE_TICK_MS, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, QUOTA_LEASE_OVERHEAD_BYTES, ROLE_TOLD_MS,
-    SWEEPS_PER_TICK,
+    LEASE_TICK_MS, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, QUOTA_LEASE_OVERHEAD_BYTES,
+    ROLE_UPDATE_WAIT_MS, SWEEPS_PER_TICK,
 };
 use crate::pb::etcdserverpb::lease_server::Lease;
 use crate::pb::etcdserverpb::{
@@ -41,21 +39,21 @@ impl<R> Clone for LeaseService<R> {
     }
 }
 
-/// A random lease id: positive, as clients expect.
+/// A random lease ID. Clients expect it to be positive.
 fn random_id() -> i64 {
     rand::random_range(1..=i64::MAX)
 }
 
 impl<R: Replication<Outcome>> LeaseService<R> {
-    /// The service of this node.
+    /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
         Self { node }
     }
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Brings the lessor in line with the role.
-    fn attend_lessor(&self) {
+    /// Promotes or demotes the lessor to match the node's role.
+    fn sync_lessor_role(&self) {
         let role = self.role();
         if role.role == Role::Primary {
             self.lessor().promote(role.epoch, self.view(), self.now());
@@ -64,49 +62,51 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Resolves under proof of primacy (V5), with a lessor that has heard of it.
-    async fn lead_leases(&self) -> Result<(), EtcdError> {
+    /// Waits for proof of primacy (V5) and promotes the lessor.
+    async fn await_lessor(&self) -> Result<(), EtcdError> {
         self.barrier().await?;
         if self.role().role == Role::PrimaryWaiting {
-            // The proof may come before the role is told. It does not last, so that it is asked for again.
+            // The proof can arrive before the role update. It does not last, so get another after
+            // waiting.
             let mut role = self.replication().role();
-            let told = role.wait_for(|info| info.role != Role::PrimaryWaiting);
-            let limit = Duration::from_millis(ROLE_TOLD_MS);
-            if tokio::time::timeout(limit, told).await.is_err() {
+            let updated = role.wait_for(|info| info.role != Role::PrimaryWaiting);
+            let limit = Duration::from_millis(ROLE_UPDATE_WAIT_MS);
+            if tokio::time::timeout(limit, updated).await.is_err() {
                 return Err(EtcdError::NoLeader);
             }
             self.barrier().await?;
         }
-        self.attend_lessor();
+        self.sync_lessor_role();
         Ok(())
     }
 
-    /// One look at the leases: those that ran out are ended by an entry each.
+    /// Checks for expired leases once, and logs a revocation for each.
     pub(crate) async fn tick_leases(&self) {
-        self.attend_lessor();
-        if self.role().role == Role::Primary && !self.may_end_leases().await {
+        self.sync_lessor_role();
+        if self.role().role == Role::Primary && !self.prove_primacy().await {
             return;
         }
-        // A write may hang, and with it every keep-alive.
+        // Keep proving primacy while revoking, because a write may hang and block keep-alives too.
         tokio::select! {
-            () = self.end_leases() => {}
+            () = self.expire_leases() => {}
             () = self.keep_proving() => {}
         }
     }
 
-    /// Never ends by itself.
+    /// Proves primacy on every tick. Never returns.
     async fn keep_proving(&self) {
         loop {
             tokio::time::sleep(Duration::from_millis(LEASE_TICK_MS)).await;
-            self.may_end_leases().await;
+            self.prove_primacy().await;
         }
     }
 
-    /// Ends the leases that ran out, and goes on with a compaction's deletions.
-    async fn end_leases(&self) {
-        let ticks_per_s = usize::try_from(1_000 / LEASE_TICK_MS).expect("a few ticks a second");
-        let most = LEASE_EXPIRIES_PER_S / ticks_per_s;
-        let expired = self.lessor().take_expired(self.view(), self.now(), most);
+    /// Revokes expired leases and continues a compaction's deletions.
+    async fn expire_leases(&self) {
+        let ticks_per_s =
+            usize::try_from(1_000 / LEASE_TICK_MS).expect("the tick rate fits in usize");
+        let max = LEASE_EXPIRIES_PER_S / ticks_per_s;
+        let expired = self.lessor().take_expired(self.view(), self.now(), max);
         let node = &self;
         futures::stream::iter(expired)
             .for_each_concurrent(LEASE_EXPIRIES_IN_FLIGHT, |expired| async move {
@@ -117,9 +117,9 @@ impl<R: Replication<Outcome>> Node<R> {
                 } = expired;
                 let expire = command::expire_lease(id, granted_index, epoch);
                 if let Err(error) = node.write(expire).await {
-                    tracing::debug!(lease = id, %error, "expiry refused; it is tried again");
+                    tracing::debug!(lease = id, %error, "cannot revoke an expired lease; will retry");
                 }
-                node.lessor().gone.notify_waiters();
+                node.lessor().revoked.notify_waiters();
             })
             .await;
         for _ in 0..SWEEPS_PER_TICK {
@@ -127,23 +127,23 @@ impl<R: Replication<Outcome>> Node<R> {
                 break;
             }
             if let Err(error) = self.write(command::sweep()).await {
-                tracing::debug!(%error, "the compaction goes on later");
+                tracing::debug!(%error, "cannot continue the compaction; will retry");
                 break;
             }
         }
     }
 
-    /// While nothing proves that this node still leads, no keep-alive is answered. So no lease runs out then either,
-    /// and afterwards each has the time back.
-    async fn may_end_leases(&self) -> bool {
+    /// Tries to prove primacy. Without proof no keep-alive is served, so no lease may expire
+    /// either, and the lessor later adds the lost time back.
+    async fn prove_primacy(&self) -> bool {
         let proven = self.barrier().await.is_ok();
         if proven {
-            self.lessor().proven(self.view(), self.now());
+            self.lessor().record_proof(self.view(), self.now());
         }
         proven
     }
 
-    /// Lets leases run out, and a compaction's deletions go on, until the future is dropped.
+    /// Expires leases and continues compactions until the future is dropped.
     pub async fn run_leases(self) {
         let mut role = self.replication().role();
         let mut ticks = tokio::time::interval(Duration::from_millis(LEASE_TICK_MS));
@@ -155,46 +155,47 @@ impl<R: Replication<Outcome>> Node<R> {
                     if changed.is_err() {
                         return;
                     }
-                    self.attend_lessor();
+                    self.sync_lessor_role();
                 }
             }
         }
     }
 
-    /// Renews a lease; returns its time to live in seconds, 0 for one that is gone.
+    /// Renews a lease. Returns its TTL in seconds, or 0 if it does not exist.
     async fn renew(&self, id: i64) -> Result<i64, EtcdError> {
         let limit = Duration::from_millis(LEASE_REVOKE_WAIT_MS);
-        tokio::time::timeout(limit, self.renew_when_settled(id))
+        tokio::time::timeout(limit, self.try_renew(id))
             .await
             .unwrap_or(Err(EtcdError::Timeout))
     }
 
-    async fn renew_when_settled(&self, id: i64) -> Result<i64, EtcdError> {
+    async fn try_renew(&self, id: i64) -> Result<i64, EtcdError> {
         loop {
             self.check_primary()?;
-            self.lead_leases().await?;
-            let gone = self.lessor().gone.notified();
-            tokio::pin!(gone);
-            // Registered before the look, so that nothing is missed in between.
-            gone.as_mut().enable();
+            self.await_lessor().await?;
+            let revoked = self.lessor().revoked.notified();
+            tokio::pin!(revoked);
+            // Register before checking, so that no notification is missed.
+            revoked.as_mut().enable();
             match self.lessor().renew(id, self.view(), self.now()) {
                 Renewal::Renewed(ttl_s) => return Ok(ttl_s),
                 Renewal::Unknown => return Ok(0),
                 Renewal::NotPrimary => return Err(EtcdError::LeaderChanged),
-                Renewal::Expired => gone.await,
+                Renewal::Expired => revoked.await,
             }
         }
     }
 
-    /// Answers on a stream that was accepted once.
+    /// Handles one request of an accepted keep-alive stream.
     pub(super) async fn keep_alive(
         &self,
         request: &LeaseKeepAliveRequest,
     ) -> Result<LeaseKeepAliveResponse, EtcdError> {
-        // Taken before the renewal, so that a revocation is never older than a renewal's revision.
+        // Read the revision first, so that a later revocation never has an older revision than this
+        // response.
         let header = Some(self.current_header());
         let renewed = self.renew(request.id).await;
-        let ttl = renewed.map_err(|error| self.moved_on(error))?;
+        let ttl = renewed.map_err(|error| self.keep_alive_error(error))?;
         Ok(LeaseKeepAliveResponse {
             header,
             id: request.id,
@@ -202,9 +203,10 @@ impl<R: Replication<Outcome>> Node<R> {
         })
     }
 
-    /// What a keep-alive is refused with when another node leads now, or is about to: clients come again. For
-    /// "not supported" some do not, and at "no leader" those that need one give their leases up.
-    fn moved_on(&self, error: EtcdError) -> EtcdError {
+    /// Maps errors to "leader changed" when another node is or is becoming primary, because clients
+    /// retry on it. Some do not retry on "not supported", and clients that require a leader abandon
+    /// their leases on "no leader".
+    fn keep_alive_error(&self, error: EtcdError) -> EtcdError {
         match (&error, self.role().role) {
             (EtcdError::NotSupportedForLearner, _) | (EtcdError::NoLeader, Role::SteppedDown) => {
                 EtcdError::LeaderChanged
@@ -214,11 +216,12 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 }
 
-type Answers = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+type KeepAliveResponses =
+    Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Lease for LeaseService<R> {
-    type LeaseKeepAliveStream = Answers;
+    type LeaseKeepAliveStream = KeepAliveResponses;
 
     async fn lease_grant(
         &self,
@@ -239,7 +242,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
                 self.node.complete(&mut response.header);
                 Ok(Response::new(response))
             }
-            other => Err(mismatched(&other)),
+            other => Err(outcome_mismatch(&other)),
         }
     }
 
@@ -254,17 +257,17 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
             Outcome::RevokeLease(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                self.node.lessor().gone.notify_waiters();
+                self.node.lessor().revoked.notify_waiters();
                 Ok(Response::new(response))
             }
-            other => Err(mismatched(&other)),
+            other => Err(outcome_mismatch(&other)),
         }
     }
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Answers>, Status> {
+    ) -> Result<Response<KeepAliveResponses>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let (sender, receiver) = mpsc::channel(KEEP_ALIVE_QUEUE);
@@ -278,7 +281,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        self.node.lead_leases().await?;
+        self.node.await_lessor().await?;
         let LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let view = self.node.view();
         let Some(lease) = view.lease(id) else {
@@ -316,7 +319,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        self.node.lead_leases().await?;
+        self.node.await_lessor().await?;
         let leases = self
             .node
             .lessor()
@@ -328,22 +331,22 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     }
 }
 
-/// Answers keep-alives in their order until the client ends the stream or one fails.
+/// Serves keep-alives in order until the client closes the stream or one fails.
 async fn keep_alives<R: Replication<Outcome>>(
     node: Node<R>,
     mut requests: Streaming<LeaseKeepAliveRequest>,
-    answers: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
+    responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) {
     loop {
         let request = tokio::select! {
             request = requests.next() => request,
-            () = answers.closed() => return,
+            () = responses.closed() => return,
         };
-        // An error of the stream is the client's going away: there is nobody to tell.
+        // A stream error means that the client has disconnected.
         let Some(Ok(request)) = request else { return };
-        let answer = node.keep_alive(&request).await.map_err(Status::from);
-        let failed = answer.is_err();
-        if answers.send(answer).await.is_err() || failed {
+        let response = node.keep_alive(&request).await.map_err(Status::from);
+        let failed = response.is_err();
+        if responses.send(response).await.is_err() || failed {
             return;
         }
     }

@@ -1,5 +1,4 @@
-//! The Maintenance service: the state of this node. What belongs to the operator is refused with a
-//! sentence that says where to go.
+//! The Maintenance service. Unsupported calls are rejected with a hint at the alternative.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use super::kv::KvService;
-use super::node::{Node, not_offered};
+use super::node::{Node, unsupported};
 use crate::error::EtcdError;
 use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::limits::LEASE_TICK_MS;
@@ -39,15 +38,15 @@ impl<R> Clone for MaintenanceService<R> {
 }
 
 impl<R: Replication<Outcome>> MaintenanceService<R> {
-    /// The service of this node.
+    /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
         Self { node }
     }
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Whether writes are refused for want of space: etcd's NOSPACE alarm, which here ends by itself
-    /// once there is space again.
+    /// Whether writes are rejected for lack of space. This is etcd's NOSPACE alarm, except that it
+    /// clears automatically.
     pub fn is_out_of_space(&self) -> bool {
         self.replication().status().disk_full || self.check_quota(1).is_err()
     }
@@ -98,25 +97,26 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         }))
     }
 
-    /// What this node has to say of itself: `etcdctl endpoint health` asks it.
+    /// Lists this node's alarms. `etcdctl endpoint health` calls this.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
         let request = request.into_inner();
-        // There is never anything to disarm, and whoever follows etcd's steps out of NOSPACE asks for it.
-        let asks = match request.action() {
+        // There is nothing to disarm, but etcd's NOSPACE recovery procedure does it, so it
+        // succeeds.
+        let is_query = match request.action() {
             AlarmAction::Get => true,
             AlarmAction::Deactivate => false,
             AlarmAction::Activate => {
-                return Err(not_offered(
+                return Err(unsupported(
                     "Alarm ACTIVATE",
-                    "NOSPACE is raised while there is no space, and ends by itself",
+                    "NOSPACE is raised and cleared automatically",
                 ));
             }
         };
         let header = self.node.current_header();
-        let wanted = asks && matches!(request.alarm(), AlarmType::None | AlarmType::Nospace);
+        let wanted = is_query && matches!(request.alarm(), AlarmType::None | AlarmType::Nospace);
         let alarms = (wanted && self.node.is_out_of_space()).then(|| AlarmMember {
             member_id: header.member_id,
             alarm: AlarmType::Nospace.into(),
@@ -127,12 +127,13 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         }))
     }
 
-    /// Gives back what is dead, however little it is. Compactions lead to that by themselves when it matters.
+    /// Reclaims all dead space, however little. Compactions trigger this automatically when it is
+    /// worthwhile.
     async fn defragment(
         &self,
         _: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        // What the last compaction has yet to delete is not dead.
+        // Finish the last compaction first: versions it has not deleted yet cannot be reclaimed.
         if self.node.check_primary().is_ok() {
             KvService::new(self.node.clone()).sweep().await?;
         }
@@ -147,21 +148,21 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
                 needed_bytes,
                 free_bytes,
             } => Err(Status::failed_precondition(format!(
-                "standby: what is left of the state is written anew first: that takes {needed_bytes} bytes of \
-                 disk, and {free_bytes} can be spared; a larger volume helps"
+                "standby: defragmenting rewrites the live data, which needs {needed_bytes} bytes \
+                 of disk space, but only {free_bytes} are available; use a larger volume"
             ))),
         }
     }
 
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        Err(not_offered(
+        Err(unsupported(
             "Hash",
             "compare nodes by their applied index in Status",
         ))
     }
 
     async fn hash_kv(&self, _: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        Err(not_offered(
+        Err(unsupported(
             "HashKV",
             "compare nodes by their applied index in Status",
         ))
@@ -171,7 +172,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         _: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        Err(not_offered(
+        Err(unsupported(
             "Snapshot",
             "read all keys with a Range at one revision",
         ))
@@ -203,7 +204,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         _: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
-        Err(not_offered(
+        Err(unsupported(
             "Downgrade",
             "set the image in the StandbyCluster",
         ))

@@ -1,5 +1,5 @@
-//! The services that clients call. They translate between the wire and the parts; they decide nothing
-//! about keys.
+//! The gRPC services that clients call. They validate requests and hand them to the log, the state
+//! or the watch hub.
 
 mod blocking;
 pub mod cluster;

@@ -1,6 +1,5 @@
-//! What every service stands on: the way to write and to read, who this node is, and the headers.
-//!
-//! Refuses what this node may not answer; never decides what replication decides.
+//! What the services share: proposing writes, read barriers, role and quota checks, member IDs and
+//! response headers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,9 +18,9 @@ use crate::limits::{DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, QUOTA_KEY_OVERHEAD_B
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::state::{Outcome, ReadView};
 
-/// A monotonic clock. Tests bring their own.
+/// A monotonic clock, replaceable in tests.
 pub trait Clock: Send + Sync + 'static {
-    /// The time since some moment before.
+    /// The time since an arbitrary starting point.
     fn now(&self) -> Micros;
 }
 
@@ -44,23 +43,23 @@ impl MonotonicClock {
 impl Clock for MonotonicClock {
     fn now(&self) -> Micros {
         let micros = self.start.elapsed().as_micros();
-        Micros(u64::try_from(micros).expect("a process does not run for 500,000 years"))
+        Micros(u64::try_from(micros).expect("uptime in microseconds fits in u64"))
     }
 }
 
-/// The parts of a [`Node`].
+/// The dependencies of a [`Node`].
 pub struct NodeParts<R> {
-    /// Replication.
+    /// The handle to the replicated log.
     pub replication: R,
-    /// The state as it can be read.
+    /// The read handle to the state.
     pub view: ReadView,
     /// The space quota in bytes; 0 means etcd's default, `None` no quota.
     pub quota_backend_bytes: Option<u64>,
-    /// The clock that leases run by.
+    /// The clock for lease deadlines.
     pub clock: Arc<dyn Clock>,
 }
 
-/// What the services share. Cheap to clone.
+/// The context shared by the services. Cheap to clone.
 pub struct Node<R> {
     shared: Arc<Shared<R>>,
 }
@@ -71,7 +70,7 @@ struct Shared<R> {
     view: ReadView,
     lessor: Lessor,
     clock: Arc<dyn Clock>,
-    /// `u64::MAX`: none.
+    /// `u64::MAX` means no quota.
     quota_bytes: AtomicU64,
     cluster_id: u64,
     member_id: u64,
@@ -85,29 +84,29 @@ impl<R> Clone for Node<R> {
     }
 }
 
-/// The number clients know a node by, as long as nothing was given up. Stable, never 0. Its volume has no
-/// part in it: not every node knows those of all others.
+/// A node's etcd member ID before any data loss. It is stable and never 0. It does not depend on
+/// the volume ID, because nodes do not know all of each other's.
 #[must_use]
 pub fn member_id(name: &str) -> u64 {
     hash(&[name.as_bytes()])
 }
 
-/// The number clients know a cluster by, as long as nothing was given up. Stable, never 0.
+/// A cluster's etcd cluster ID before any data loss. It is stable and never 0.
 #[must_use]
-pub fn cluster_number(cluster: &ClusterId) -> u64 {
+pub fn cluster_id(cluster: &ClusterId) -> u64 {
     hash(&[cluster.0.as_bytes()])
 }
 
-/// A number in the history that is named by `history`: another one after acknowledged writes were given
-/// up, so that clients can see it.
-fn in_history(number: u64, history: u64) -> u64 {
+/// Derives an ID for the given history. IDs change after acknowledged writes were discarded, so
+/// that clients can detect it.
+fn id_in_history(number: u64, history: u64) -> u64 {
     if history == 0 {
         return number;
     }
     hash(&[&number.to_le_bytes(), &history.to_le_bytes()])
 }
 
-/// FNV-1a with 64 bits: the same in every version, and there is nobody to collide on purpose with.
+/// 64-bit FNV-1a: stable across versions, and the inputs are not adversarial.
 pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
@@ -121,7 +120,7 @@ pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Puts the parts together.
+    /// Creates the shared context.
     pub fn new(parts: NodeParts<R>) -> Self {
         let status = parts.replication.status();
         let quota_bytes = match parts.quota_backend_bytes {
@@ -131,7 +130,7 @@ impl<R: Replication<Outcome>> Node<R> {
         let quota_bytes = quota_bytes.unwrap_or(u64::MAX);
         parts.view.set_quota(quota_bytes);
         let shared = Shared {
-            cluster_id: cluster_number(&status.cluster_id),
+            cluster_id: cluster_id(&status.cluster_id),
             member_id: member_id(&status.node.name),
             role: parts.replication.role(),
             replication: parts.replication,
@@ -145,34 +144,34 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Replication.
+    /// The handle to the replicated log.
     pub fn replication(&self) -> &R {
         &self.shared.replication
     }
 
-    /// The state as it can be read.
+    /// The read handle to the state.
     pub fn view(&self) -> &ReadView {
         &self.shared.view
     }
 
-    /// The leases' times.
+    /// The tracker of lease deadlines.
     pub fn lessor(&self) -> &Lessor {
         &self.shared.lessor
     }
 
-    /// The time.
+    /// The current time on the lease clock.
     pub fn now(&self) -> Micros {
         self.shared.clock.now()
     }
 
-    /// The number clients know this node by.
+    /// This node's etcd member ID.
     pub fn member_id(&self) -> u64 {
-        in_history(self.shared.member_id, self.shared.view.history())
+        id_in_history(self.shared.member_id, self.shared.view.history())
     }
 
-    /// The number clients know the node `name` by.
+    /// The etcd member ID of the node `name`.
     pub fn member_id_of(&self, name: &str) -> u64 {
-        in_history(member_id(name), self.shared.view.history())
+        id_in_history(member_id(name), self.shared.view.history())
     }
 
     /// The space quota in bytes, if there is one.
@@ -181,7 +180,7 @@ impl<R: Replication<Outcome>> Node<R> {
         (quota != u64::MAX).then_some(quota)
     }
 
-    /// Sets another space quota, in bytes: the disk has another size.
+    /// Changes the quota, after the disk was resized.
     pub fn set_quota(&self, quota_bytes: u64) {
         let before = self.shared.quota_bytes.swap(quota_bytes, Ordering::Relaxed);
         if before != quota_bytes {
@@ -189,7 +188,7 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// The role now.
+    /// The node's current role.
     pub fn role(&self) -> RoleInfo {
         self.shared.role.borrow().clone()
     }
@@ -198,22 +197,22 @@ impl<R: Replication<Outcome>> Node<R> {
         self.shared.role.borrow().epoch
     }
 
-    /// A header with `revision`.
+    /// Builds a response header for `revision`.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
-            cluster_id: in_history(self.shared.cluster_id, self.shared.view.history()),
+            cluster_id: id_in_history(self.shared.cluster_id, self.shared.view.history()),
             member_id: self.member_id(),
             revision,
             raft_term: self.epoch().0,
         }
     }
 
-    /// A header with the newest revision that can be read.
+    /// Builds a response header for the current revision.
     pub fn current_header(&self) -> ResponseHeader {
         self.header(self.shared.view.current_revision())
     }
 
-    /// Completes a header that carries a revision.
+    /// Fills in a header's IDs and term, and its revision if that is unset.
     pub fn complete(&self, header: &mut Option<ResponseHeader>) {
         let revision = header.as_ref().map_or(0, |header| header.revision);
         let revision = if revision == 0 {
@@ -224,20 +223,20 @@ impl<R: Replication<Outcome>> Node<R> {
         *header = Some(self.header(revision));
     }
 
-    /// Refuses requests that ask for a known primary (`hasleader`) while there is none.
+    /// Rejects a request with `hasleader` metadata while no primary is known.
     pub fn check_leader(&self, metadata: &MetadataMap) -> Result<(), EtcdError> {
         let wants_leader = metadata
             .get("hasleader")
             .is_some_and(|value| value == "true");
         let role = self.shared.role.borrow();
-        // A new primary serves in a moment.
+        // A new primary is about to serve.
         if wants_leader && !role.primary_alive && role.role != Role::PrimaryWaiting {
             return Err(EtcdError::NoLeader);
         }
         Ok(())
     }
 
-    /// Refuses what only a primary answers.
+    /// Rejects a primary-only request on other nodes.
     pub fn check_primary(&self) -> Result<(), EtcdError> {
         match self.shared.role.borrow().role {
             Role::Primary | Role::PrimaryWaiting | Role::SteppedDown => Ok(()),
@@ -246,7 +245,7 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Refuses to write more while `cost_bytes` more would exceed the quota.
+    /// Rejects a write if `cost_bytes` more would exceed the quota.
     pub fn check_quota(&self, cost_bytes: u64) -> Result<(), EtcdError> {
         match self.quota_bytes() {
             Some(quota) if cost_bytes > 0 && self.view().disk_bytes() + cost_bytes >= quota => {
@@ -256,13 +255,13 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Whether the largest request there may be would exceed the quota. Smaller ones may still be taken.
+    /// Whether a request of the maximum size would exceed the quota. Smaller ones may still fit.
     pub fn is_near_quota(&self) -> bool {
         self.check_quota(QUOTA_KEY_OVERHEAD_BYTES + MAX_REQUEST_BYTES as u64)
             .is_err()
     }
 
-    /// Writes a command to the log; resolves with what it did.
+    /// Proposes a command and waits for its outcome.
     pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
         let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
@@ -270,56 +269,56 @@ impl<R: Replication<Outcome>> Node<R> {
         if payload.len() > MAX_REQUEST_BYTES {
             return Err(EtcdError::RequestTooLarge);
         }
-        // An entry that cannot be read back ends every node that applies it, at every start.
+        // An undecodable entry would crash every node that applies it, on every start.
         if nests && command::decode(payload.clone()).is_err() {
             return Err(EtcdError::TxnTooDeep);
         }
         match self.shared.replication.propose(payload, frees_space).await {
             Ok((_, outcome)) => Ok(outcome),
-            // It may stand in the log and be committed yet: no answer may sound as if nothing had happened.
+            // The entry may still commit, so the error must not imply that nothing happened.
             Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
-            Err(refusal) => Err(self.refused(refusal)),
+            Err(error) => Err(self.client_error(error)),
         }
     }
 
-    /// Gives up the history before `revision`. What that frees is deleted bit by bit.
+    /// Compacts the history before `revision`. Old versions are deleted incrementally.
     pub async fn compact(&self, revision: i64) -> Result<(), Status> {
         match self.write(command::compact(revision)).await? {
             Outcome::Compact(response) => Ok(response.map(drop)?),
-            outcome => Err(mismatched(&outcome)),
+            outcome => Err(outcome_mismatch(&outcome)),
         }
     }
 
-    /// Resolves once reads are linearizable (V5).
+    /// Waits until reads are linearizable (V5).
     pub async fn barrier(&self) -> Result<(), EtcdError> {
         self.shared
             .replication
             .read_barrier()
             .await
-            .map_err(|refusal| self.refused(refusal))
+            .map_err(|error| self.client_error(error))
     }
 
-    fn refused(&self, refusal: ReplicationError) -> EtcdError {
-        match (&refusal, self.role().role) {
-            // Held for want of a view that can acknowledge, or of proof of primacy, or refused between two
-            // primaries: to a client that is a cluster without a leader.
+    fn client_error(&self, error: ReplicationError) -> EtcdError {
+        match (&error, self.role().role) {
+            // The request timed out waiting for a view that can acknowledge or for proof of
+            // primacy, or arrived between two primaries. To a client, the cluster has no leader.
             (ReplicationError::Timeout { .. }, Role::PrimaryWaiting | Role::SteppedDown)
             | (ReplicationError::NotPrimary, Role::SteppedDown | Role::Unassigned) => {
                 EtcdError::NoLeader
             }
-            _ => refusal.into(),
+            _ => error.into(),
         }
     }
 }
 
-/// An outcome of another command than the one that was written.
-pub(super) fn mismatched(outcome: &Outcome) -> Status {
+/// The error for an outcome that does not match the proposed command.
+pub(super) fn outcome_mismatch(outcome: &Outcome) -> Status {
     Status::internal(format!(
-        "standby: the log answered another command: {outcome:?}"
+        "standby: the outcome does not match the command: {outcome:?}"
     ))
 }
 
-/// A call that Standby does not offer, with what to do instead.
-pub(super) fn not_offered(call: &str, instead: &str) -> Status {
-    Status::unimplemented(format!("standby: {call} is not offered: {instead}"))
+/// The error for an unsupported call, with a hint at the alternative.
+pub(super) fn unsupported(call: &str, instead: &str) -> Status {
+    Status::unimplemented(format!("standby: {call} is not supported: {instead}"))
 }

@@ -1,4 +1,4 @@
-//! What a request must be before it is looked at further. Order and texts are etcd's.
+//! Request validation. The order of checks and the errors match etcd's.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -47,7 +47,7 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), EtcdError
 }
 
 pub(super) fn txn(request: &TxnRequest) -> Result<(), EtcdError> {
-    shape(request, MAX_TXN_OPS, MAX_TXN_LEVELS)?;
+    check_structure(request, MAX_TXN_OPS, MAX_TXN_LEVELS)?;
     if scans(request) > MAX_TXN_SCANS {
         return Err(EtcdError::TooManyOps);
     }
@@ -56,7 +56,7 @@ pub(super) fn txn(request: &TxnRequest) -> Result<(), EtcdError> {
     Ok(())
 }
 
-/// How many ranges of keys it may go through, on its longest way.
+/// The number of key ranges that the transaction scans in the worst case.
 fn scans(request: &TxnRequest) -> usize {
     let of = |op: &RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => usize::from(!range.range_end.is_empty()),
@@ -72,14 +72,19 @@ fn scans(request: &TxnRequest) -> usize {
     compares.count() + branch(&request.success).max(branch(&request.failure))
 }
 
-/// Whether there is a transaction within this one.
+/// Whether the transaction contains another one.
 pub(super) fn nests(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.any(|op| matches!(op.request, Some(Request::RequestTxn(_))))
 }
 
-/// A nested transaction gets the operations and levels that the one around it leaves over.
-fn shape(request: &TxnRequest, max_ops: usize, max_levels: usize) -> Result<(), EtcdError> {
+/// Checks size, depth and each operation. A nested transaction gets the operations and levels that
+/// its parent leaves unused.
+fn check_structure(
+    request: &TxnRequest,
+    max_ops: usize,
+    max_levels: usize,
+) -> Result<(), EtcdError> {
     let Some(levels_left) = max_levels.checked_sub(1) else {
         return Err(EtcdError::TxnTooDeep);
     };
@@ -99,20 +104,20 @@ fn shape(request: &TxnRequest, max_ops: usize, max_levels: usize) -> Result<(), 
             Some(Request::RequestRange(request)) => range(request)?,
             Some(Request::RequestPut(request)) => put(request)?,
             Some(Request::RequestDeleteRange(request)) => delete_range(request)?,
-            Some(Request::RequestTxn(request)) => shape(request, left, levels_left)?,
+            Some(Request::RequestTxn(request)) => check_structure(request, left, levels_left)?,
             None => return Err(EtcdError::KeyNotFound),
         }
     }
     Ok(())
 }
 
-/// What one branch changes, for the rule that no key may be changed twice.
+/// The changes made by one branch, for the rule that no key may be changed twice.
 #[derive(Default)]
 struct Changes {
     puts: HashSet<Bytes>,
-    /// Begin and end as the requests have them; an empty end means the one key.
+    /// The `key` and `range_end` of each range deletion.
     deletions: Vec<(Bytes, Bytes)>,
-    /// The deletions of single keys, of which there may be many.
+    /// Single-key deletions, kept in a set because there may be many.
     deleted_keys: BTreeSet<Bytes>,
 }
 
@@ -126,8 +131,8 @@ impl Changes {
         }
     }
 
-    /// As in etcd an end of one zero byte is taken as it stands here, so that a deletion of everything
-    /// from a key overlaps no put.
+    /// As in etcd, a `range_end` of one zero byte is compared literally here, so an open-ended
+    /// deletion overlaps no put.
     fn deletes(&self, key: &Bytes) -> bool {
         self.deleted_keys.contains(key)
             || self
@@ -143,8 +148,8 @@ impl Changes {
         Ok(())
     }
 
-    /// Takes in the branches of a nested transaction. Only one of them will be run, so that both may
-    /// put the same key.
+    /// Adds the branches of a nested transaction. Only one of them runs, so both may put the same
+    /// key.
     fn nested(&mut self, then: Self, otherwise: Self) -> Result<(), EtcdError> {
         for key in &then.puts {
             self.put(key)?;
@@ -183,12 +188,12 @@ fn changes(ops: &[RequestOp]) -> Result<Changes, EtcdError> {
     Ok(all)
 }
 
-/// What a put counts towards the quota, in bytes.
+/// The quota cost of a put in bytes.
 pub(super) fn put_cost(request: &PutRequest) -> u64 {
     QUOTA_KEY_OVERHEAD_BYTES + (request.key.len() + request.value.len()) as u64
 }
 
-/// What a transaction counts towards the quota: its dearer branch, in bytes.
+/// The quota cost of a transaction in bytes: that of its more expensive branch.
 pub(super) fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| -> u64 {
         ops.iter()

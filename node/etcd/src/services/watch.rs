@@ -1,6 +1,5 @@
-//! The Watch service: one task for each stream between its connection and the hub.
-//!
-//! Never decides what a watcher gets: that is [`crate::watch`].
+//! The Watch service: one task per stream connects the client to the hub. The watch rules are in
+//! [`crate::watch`].
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,21 +17,21 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::error::EtcdError;
 use crate::limits::{
-    LEADER_LOST_CUT_MS, WATCH_HISTORY_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
+    NO_LEADER_TIMEOUT_MS, WATCH_HISTORY_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
     WATCH_PROGRESS_INTERVAL_MS, WATCH_READERS_MAX, WATCH_RESPONSES_READY,
 };
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::watch_server::Watch;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest, WatchResponse};
-use crate::server::Lifetimes;
+use crate::server::CloseSignals;
 use crate::watch::{
     History, HistoryChunk, HistoryError, ReadPlan, WatchHub, WatchStream, responses,
 };
 
-/// Makes response headers, complete but for the revision.
+/// Builds response headers with everything but the revision.
 pub type HeaderSource = Arc<dyn Fn() -> ResponseHeader + Send + Sync>;
 
-/// What the service stands on.
+/// etcdserverpb.Watch
 #[derive(Clone)]
 pub struct WatchService {
     parts: Arc<Parts>,
@@ -43,22 +42,22 @@ struct Parts {
     history: Arc<dyn History>,
     header: HeaderSource,
     role: watch::Receiver<RoleInfo>,
-    lifetimes: Lifetimes,
+    close_signals: CloseSignals,
     progress_interval: Duration,
-    /// Who may read history now.
+    /// Limits concurrent history reads.
     readers: Arc<Semaphore>,
 }
 
 impl WatchService {
-    /// A service over `hub` and the `history` of the same state. `progress_interval_ms` is raised to
-    /// the least allowed; `None` means [`WATCH_PROGRESS_INTERVAL_MS`].
+    /// Creates the service for `hub` and the `history` of the same state. `progress_interval_ms` is
+    /// raised to the minimum; `None` means [`WATCH_PROGRESS_INTERVAL_MS`].
     #[must_use]
     pub fn new(
         hub: WatchHub,
         history: Arc<dyn History>,
         header: HeaderSource,
         role: watch::Receiver<RoleInfo>,
-        lifetimes: Lifetimes,
+        close_signals: CloseSignals,
         progress_interval_ms: Option<u64>,
     ) -> Self {
         let interval_ms = progress_interval_ms
@@ -70,7 +69,7 @@ impl WatchService {
             history,
             header,
             role,
-            lifetimes,
+            close_signals,
             progress_interval,
             readers: Arc::new(Semaphore::new(WATCH_READERS_MAX)),
         };
@@ -95,25 +94,26 @@ impl Watch for WatchService {
             .get("hasleader")
             .is_some_and(|value| value == "true");
         let may_open = |role: &RoleInfo| knows_leader(role) || role.role == Role::PrimaryWaiting;
-        // Clients take that for the end of their watch. A new primary serves in a moment, or cuts the stream.
+        // Clients treat "no leader" as the end of their watch, so a waiting primary accepts the
+        // stream. It will soon either serve or close it.
         if needs_leader && !may_open(&self.parts.role.borrow()) {
             return Err(EtcdError::NoLeader.into());
         }
         let (sender, receiver) = mpsc::channel(WATCH_RESPONSES_READY);
-        let (last, ended) = oneshot::channel();
+        let (final_status, ended) = oneshot::channel();
         let task = StreamTask {
             parts: Arc::clone(&self.parts),
             stream: self.parts.hub.open(),
             ready: VecDeque::new(),
         };
-        let closing = self.parts.lifetimes.closing();
+        let closing = self.parts.close_signals.closing();
         tokio::spawn(async move {
             if let Some(status) = task
                 .run(request.into_inner(), sender, closing, needs_leader)
                 .await
             {
-                // The client is gone if nobody takes it.
-                let _ = last.send(status);
+                // Sending fails if the client has disconnected.
+                let _ = final_status.send(status);
             }
         });
         let end = futures::stream::once(ended).filter_map(async |status| status.ok().map(Err));
@@ -127,9 +127,9 @@ fn knows_leader(role: &RoleInfo) -> bool {
     role.primary.is_some() && role.primary_alive
 }
 
-/// Resolves once no primary was known for so long that clients which need one are better elsewhere.
+/// Resolves once no primary has been known for [`NO_LEADER_TIMEOUT_MS`].
 async fn leader_lost(mut role: watch::Receiver<RoleInfo>) {
-    let limit = Duration::from_millis(LEADER_LOST_CUT_MS);
+    let limit = Duration::from_millis(NO_LEADER_TIMEOUT_MS);
     loop {
         if role.wait_for(|role| !knows_leader(role)).await.is_err() {
             return;
@@ -141,8 +141,8 @@ async fn leader_lost(mut role: watch::Receiver<RoleInfo>) {
     }
 }
 
-/// What ends a stream from our side, as the status that the client gets.
-async fn end_of(
+/// Resolves when the server must close the stream, with the status for the client.
+async fn close_status(
     closing: CancellationToken,
     role: watch::Receiver<RoleInfo>,
     needs_leader: bool,
@@ -160,17 +160,18 @@ async fn end_of(
     }
 }
 
-type Reading = AbortOnDropHandle<Option<(ReadPlan, Result<HistoryChunk, HistoryError>)>>;
+type HistoryRead = AbortOnDropHandle<Option<(ReadPlan, Result<HistoryChunk, HistoryError>)>>;
 
 struct StreamTask {
     parts: Arc<Parts>,
     stream: WatchStream,
-    /// Pieces of the item being sent.
+    /// The unsent responses of the current item.
     ready: VecDeque<WatchResponse>,
 }
 
 impl StreamTask {
-    /// Serves the stream to its end. `None` when the client is gone.
+    /// Serves the stream until it ends. Returns the final status, or `None` if the client has
+    /// disconnected.
     async fn run(
         mut self,
         mut inbound: Streaming<WatchRequest>,
@@ -179,37 +180,37 @@ impl StreamTask {
         needs_leader: bool,
     ) -> Option<Status> {
         let interval = self.parts.progress_interval;
-        // Not all at once, though many streams opened at once.
-        let spread = rand::rng().random_range(Duration::ZERO..=interval / 10);
-        let mut ticker = tokio::time::interval(interval + spread);
+        // Add jitter, so that streams opened together do not tick together.
+        let jitter = rand::rng().random_range(Duration::ZERO..=interval / 10);
+        let mut ticker = tokio::time::interval(interval + jitter);
         ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         ticker.reset();
-        let end = end_of(closing, self.parts.role.clone(), needs_leader);
+        let end = close_status(closing, self.parts.role.clone(), needs_leader);
         tokio::pin!(end);
-        let mut asking = true;
-        let mut reading: Option<Reading> = None;
+        let mut receiving = true;
+        let mut pending_read: Option<HistoryRead> = None;
         loop {
-            self.refill();
-            if reading.is_none() {
-                reading = self.stream.plan().map(|plan| self.read(plan));
+            self.load_next_item();
+            if pending_read.is_none() {
+                pending_read = self.stream.plan().map(|plan| self.read(plan));
             }
-            let may_ask = asking && self.stream.has_room();
+            let may_receive = receiving && self.stream.has_capacity();
             tokio::select! {
                 status = &mut end => return Some(status),
                 permit = out.reserve(), if !self.ready.is_empty() => {
                     let response = self.ready.pop_front()?;
                     permit.ok()?.send(Ok(response));
                 }
-                read = joined(&mut reading) => {
-                    reading = None;
-                    if let Some(status) = self.take_in(read) {
+                read = await_read(&mut pending_read) => {
+                    pending_read = None;
+                    if let Some(status) = self.handle_history(read) {
                         return Some(status);
                     }
                 }
-                request = inbound.message(), if may_ask => match request {
-                    Ok(Some(request)) => self.obey(request),
-                    // Half closed: the client asks for nothing more and goes on listening.
-                    Ok(None) => asking = false,
+                request = inbound.message(), if may_receive => match request {
+                    Ok(Some(request)) => self.handle_request(request),
+                    // Half-closed: the client sends no more requests but still receives.
+                    Ok(None) => receiving = false,
                     Err(_) => return Some(Status::new(Code::Cancelled, "etcdserver: watch canceled")),
                 },
                 () = self.stream.woken() => {}
@@ -219,7 +220,7 @@ impl StreamTask {
         }
     }
 
-    fn refill(&mut self) {
+    fn load_next_item(&mut self) {
         if self.ready.is_empty()
             && let Some(item) = self.stream.take()
         {
@@ -227,54 +228,55 @@ impl StreamTask {
         }
     }
 
-    fn obey(&self, request: WatchRequest) {
+    fn handle_request(&self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => self.stream.create(&create),
             Some(RequestUnion::CancelRequest(cancel)) => self.stream.cancel(cancel.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => self.stream.progress(),
-            // A kind that we do not know is passed over.
+            // Ignore unknown request types.
             None => {}
         }
     }
 
-    fn read(&self, mut plan: ReadPlan) -> Reading {
+    fn read(&self, mut plan: ReadPlan) -> HistoryRead {
         let parts = Arc::clone(&self.parts);
         AbortOnDropHandle::new(tokio::spawn(async move {
-            // Never closed.
+            // The semaphore is never closed.
             let permit = Arc::clone(&parts.readers).acquire_owned().await.ok()?;
-            // As far as there is by now: otherwise whoever waited long would be behind again.
+            // Extend the read to the current revision, or a stream that waited long would still be
+            // behind afterwards.
             plan.to = parts.hub.revision();
-            let reading = tokio::task::spawn_blocking(move || {
+            let pending_read = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 let read = parts
                     .history
                     .read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
                 (plan, read)
             });
-            reading.await.ok()
+            pending_read.await.ok()
         }))
     }
 
-    fn take_in(
+    fn handle_history(
         &self,
         read: Option<(ReadPlan, Result<HistoryChunk, HistoryError>)>,
     ) -> Option<Status> {
-        // The runtime is ending.
+        // The runtime is shutting down.
         let Some((plan, read)) = read else {
             return Some(EtcdError::Stopped.into());
         };
-        if let Err(HistoryError::Storage(what)) = read {
-            return Some(EtcdError::Storage(what).into());
+        if let Err(HistoryError::Storage(reason)) = read {
+            return Some(EtcdError::Storage(reason).into());
         }
         self.stream.complete_read(&plan, read);
         None
     }
 }
 
-/// The reading's end, or never without one.
-async fn joined<T>(reading: &mut Option<AbortOnDropHandle<Option<T>>>) -> Option<T> {
-    match reading {
-        Some(reading) => reading.await.ok().flatten(),
+/// Waits for the history read to finish, or forever if there is none.
+async fn await_read<T>(pending_read: &mut Option<AbortOnDropHandle<Option<T>>>) -> Option<T> {
+    match pending_read {
+        Some(pending_read) => pending_read.await.ok().flatten(),
         None => std::future::pending().await,
     }
 }
@@ -303,33 +305,33 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_that_needs_a_leader_is_cut_after_the_limit_and_not_before() {
+    async fn hasleader_stream_closes_exactly_at_the_no_leader_timeout() {
         let (sender, receiver) = watch::channel(role(true));
-        let cut = tokio::spawn(end_of(CancellationToken::new(), receiver, true));
-        let almost = Duration::from_millis(LEADER_LOST_CUT_MS - 1);
-        // A primary that returns in time starts the limit anew.
+        let closed = tokio::spawn(close_status(CancellationToken::new(), receiver, true));
+        let almost = Duration::from_millis(NO_LEADER_TIMEOUT_MS - 1);
+        // A primary that returns in time resets the timeout.
         for _ in 0..2 {
             sender.send_replace(role(false));
             settle().await;
             advance(almost).await;
             settle().await;
-            assert!(!cut.is_finished());
+            assert!(!closed.is_finished());
             sender.send_replace(role(true));
             settle().await;
         }
-        let begun = Instant::now();
+        let start = Instant::now();
         sender.send_replace(role(false));
-        let status = cut.await.unwrap();
-        assert_eq!(begun.elapsed(), Duration::from_millis(LEADER_LOST_CUT_MS));
+        let status = closed.await.unwrap();
+        assert_eq!(start.elapsed(), Duration::from_millis(NO_LEADER_TIMEOUT_MS));
         assert_eq!(status.message(), "etcdserver: no leader");
         assert_eq!(status.code(), Code::Unavailable);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_that_needs_no_leader_ends_only_with_its_connection() {
+    async fn stream_without_hasleader_closes_only_with_its_connection() {
         let (_sender, receiver) = watch::channel(role(false));
         let closing = CancellationToken::new();
-        let end = tokio::spawn(end_of(closing.clone(), receiver, false));
+        let end = tokio::spawn(close_status(closing.clone(), receiver, false));
         advance(Duration::from_hours(1)).await;
         settle().await;
         assert!(!end.is_finished());

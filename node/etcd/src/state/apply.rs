@@ -1,4 +1,5 @@
-//! Applying: a group of entries becomes one batch of the engine, with the position of the last one.
+//! Applies log entries. Each group of entries becomes one engine batch, which includes the position
+//! of the last entry.
 
 use std::sync::atomic::Ordering;
 
@@ -7,13 +8,13 @@ use standby_interface::MachineError;
 
 use super::core::{Core, Sweep};
 use super::index::Swept;
-use super::responses::Answers;
+use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
-use super::{EtcdState, Outcome, incomprehensible, records, storage, txn};
+use super::{EtcdState, Outcome, records, storage, txn, undecodable};
 use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::limits::{
-    ANSWERS_PER_APPLY_BYTES, CHANGES_PER_APPLY, MAX_LEASE_TTL_S, RECORDS_PER_APPLY_BYTES,
+    CHANGES_PER_APPLY, MAX_LEASE_TTL_S, RECORDS_PER_APPLY_BYTES, RESPONSES_PER_APPLY_BYTES,
     SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY,
 };
 use crate::pb::commandpb::{GrantLease, RevokeLease};
@@ -25,32 +26,32 @@ use crate::pb::statepb;
 use prost::Message;
 
 impl EtcdState {
-    /// Applies the entries to memory and engine, up to the one that makes them too large together. Nothing of
-    /// them is readable before the group is published.
+    /// Applies entries to memory and the engine, stopping once the group reaches a size limit. The
+    /// changes are not readable until the group is published.
     pub(super) fn apply_group(
         &mut self,
         entries: &[Entry],
-        answers: Answers,
+        responses: Responses,
     ) -> Result<(Vec<Outcome>, Group), MachineError> {
         let before = self.head;
         let mut group = Group {
             events: self
                 .sink
                 .as_ref()
-                .filter(|sink| sink.listens())
+                .filter(|sink| sink.has_synced_watchers())
                 .map(|_| Vec::with_capacity(entries.len())),
-            begins: before.revision,
+            base_revision: before.revision,
             ..Group::default()
         };
         self.sweep(&mut group);
         let mut outcomes = Vec::with_capacity(entries.len());
-        let mut answers_bytes = 0;
+        let mut responses_bytes = 0;
         for entry in entries {
-            let outcome = self.apply_entry(entry, answers, &mut group)?;
-            answers_bytes += outcome.answer_bytes();
+            let outcome = self.apply_entry(entry, responses, &mut group)?;
+            responses_bytes += outcome.response_bytes();
             outcomes.push(outcome);
             let changes = group.batch.changes.len();
-            if answers_bytes >= ANSWERS_PER_APPLY_BYTES
+            if responses_bytes >= RESPONSES_PER_APPLY_BYTES
                 || changes >= CHANGES_PER_APPLY
                 || group.records_bytes >= RECORDS_PER_APPLY_BYTES
             {
@@ -82,7 +83,8 @@ impl EtcdState {
             self.shared.reclaim_if_due();
         }
         if self.head.compacted != before.compacted {
-            // Only now: until the group is readable, readers are below the compacted revision.
+            // Start the sweep only now: until the group is published, readers are below the
+            // compacted revision.
             self.shared.core.write().sweep = Some(Sweep {
                 revision: self.head.compacted,
                 after: None,
@@ -94,13 +96,13 @@ impl EtcdState {
     fn apply_entry(
         &mut self,
         entry: &Entry,
-        answers: Answers,
+        responses: Responses,
         group: &mut Group,
     ) -> Result<Outcome, MachineError> {
         let position = entry.position;
         assert!(
             position.index == self.applied.index.next() && position.epoch >= self.applied.epoch,
-            "entry {position} does not follow {}: none may be skipped or applied twice",
+            "entry {position} does not follow {}: entries must be applied exactly once, in order",
             self.applied
         );
         let outcome = match entry.kind {
@@ -110,8 +112,8 @@ impl EtcdState {
             }
             EntryKind::Data => {
                 let command = command::decode(entry.payload.clone())
-                    .map_err(|error| incomprehensible(position, error.to_string()))?;
-                self.run(answers.fit(command), position, group)
+                    .map_err(|error| undecodable(position, error.to_string()))?;
+                self.run(responses.prepare(command), position, group)
                     .map_err(|error| MachineError::Storage(Box::new(error)))?
             }
         };
@@ -119,10 +121,9 @@ impl EtcdState {
         Ok(outcome)
     }
 
-    /// What etcd does with a store that was restored from a backup, with the same means: the revision
-    /// jumps above every one that a client may have seen in a history that was given up, so that none
-    /// is given twice, and all below is compacted, so that no watch or read goes on as if nothing had
-    /// happened.
+    /// Starts a new history after data loss, as etcd does when restoring a backup. The revision
+    /// jumps above any that clients may have seen, so none is reused, and everything below is
+    /// compacted, so no watch or read continues unaware.
     fn begin_history(&mut self, entry: &Entry, group: &mut Group) -> Result<(), MachineError> {
         let Some(history) = new_history(entry)? else {
             return Ok(());
@@ -130,27 +131,27 @@ impl EtcdState {
         if history.epoch.0 <= self.shared.history.load(Ordering::Relaxed) {
             return Ok(());
         }
-        // An entry adds one revision at most. One more, so that what is read at the jump itself, and
-        // watched from behind it, can only be of the new history.
+        // Each entry adds at most one revision. Add one more, so that a read at the new revision,
+        // and a watch after it, can only belong to the new history.
         let jump = i64::try_from(history.beyond).ok();
         let jumped = jump.and_then(|jump| self.head.revision.checked_add(jump)?.checked_add(1));
         let revision = jumped.ok_or_else(|| {
-            let what = format!("a jump by {} is too far", history.beyond);
-            incomprehensible(entry.position, what)
+            let message = format!("a revision jump of {} overflows", history.beyond);
+            undecodable(entry.position, message)
         })?;
         self.head = Head {
             revision,
             compacted: revision,
         };
         let epoch = i64::try_from(history.epoch.0)
-            .map_err(|_| incomprehensible(entry.position, "an epoch beyond 63 bits"))?;
+            .map_err(|_| undecodable(entry.position, "the epoch exceeds 63 bits"))?;
         let number = records::encode_number(epoch);
         group.batch.put(records::META_HISTORY, number);
         group.history = Some(history.epoch.0);
         Ok(())
     }
 
-    /// Runs one command. An error is the storage's; what a client is refused is an outcome.
+    /// Runs one command. Only storage failures are errors; a rejected request is an outcome.
     fn run(
         &mut self,
         command: Command,
@@ -192,8 +193,8 @@ impl EtcdState {
         Ok(outcome)
     }
 
-    /// Does a bounded part of the deletions a compaction left to do. What is deleted can no longer be
-    /// asked for, so that it does not matter when it happens.
+    /// Performs a bounded part of a compaction's deletions. The deleted versions are already
+    /// unreadable, so the timing does not matter.
     fn sweep(&self, group: &mut Group) {
         let mut dropped = Vec::new();
         {
@@ -217,26 +218,31 @@ impl EtcdState {
     }
 }
 
-/// What an entry that opens an epoch says of a new history.
+/// Decodes the new history recorded in an epoch's opening entry, if any.
 pub(super) fn new_history(entry: &Entry) -> Result<Option<NewHistory>, MachineError> {
     if entry.kind != EntryKind::Open || entry.payload.is_empty() {
         return Ok(None);
     }
     let history = NewHistory::decode(&entry.payload);
-    let unknown = || incomprehensible(entry.position, "what opens the epoch: it is newer");
+    let unknown = || {
+        undecodable(
+            entry.position,
+            "the epoch's opening entry has a newer format",
+        )
+    };
     history.map(Some).ok_or_else(unknown)
 }
 
 impl Head {
-    /// Of an empty store.
+    /// The head of an empty store.
     pub(super) const EMPTY: Self = Self {
         revision: super::core::FIRST_REVISION,
         compacted: super::core::NOT_COMPACTED,
     };
 }
 
-/// Keeps storage failures apart from what a client is refused.
-fn refusal<T>(result: Result<T, EtcdError>) -> Result<Result<T, EtcdError>, EtcdError> {
+/// Separates storage failures (the outer error) from rejected requests (the inner one).
+fn split_storage_error<T>(result: Result<T, EtcdError>) -> Result<Result<T, EtcdError>, EtcdError> {
     match result {
         Err(error @ EtcdError::Storage(_)) => Err(error),
         result => Ok(result),
@@ -246,8 +252,8 @@ fn refusal<T>(result: Result<T, EtcdError>) -> Result<Result<T, EtcdError>, Etcd
 type Run<T> = Result<(Result<T, EtcdError>, i64), EtcdError>;
 
 fn put(mut txn: WriteTxn<'_>, request: PutRequest) -> Run<PutResponse> {
-    if let Err(refused) = refusal(txn::check_put(&txn, &request))? {
-        return Ok((Err(refused), txn.base()));
+    if let Err(rejection) = split_storage_error(txn::check_put(&txn, &request))? {
+        return Ok((Err(rejection), txn.base()));
     }
     let response = txn::put(&mut txn, request)?;
     Ok((Ok(response), txn.finish()))
@@ -255,8 +261,8 @@ fn put(mut txn: WriteTxn<'_>, request: PutRequest) -> Run<PutResponse> {
 
 fn transaction(mut txn: WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
     let mut path = txn::path(&txn, &request)?;
-    if let Err(refused) = refusal(txn::check(&txn, &request, &mut path.clone()))? {
-        return Ok((Err(refused), txn.base()));
+    if let Err(rejection) = split_storage_error(txn::check(&txn, &request, &mut path.clone()))? {
+        return Ok((Err(rejection), txn.base()));
     }
     let mut response = txn::run(&mut txn, request, &mut path)?;
     let revision = txn.finish();
@@ -264,30 +270,30 @@ fn transaction(mut txn: WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
     Ok((Ok(response), revision))
 }
 
-/// Deletes the keys of the lease, sorted, in one revision, and the lease. What is to end it because it ran
-/// out must have been written in the `epoch` in which it did: in a later one it may have been renewed.
+/// Deletes the lease and its keys, in key order and in one revision. An expiry takes effect only in
+/// the `epoch` in which the lease expired, because it may have been renewed in a later one.
 fn revoke(mut txn: WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<LeaseRevokeResponse> {
-    let in_time = request.epoch == 0 || request.epoch == epoch.0;
-    let meant = |index| index == request.granted_index && in_time;
+    let same_epoch = request.epoch == 0 || request.epoch == epoch.0;
+    let matches_grant = |index| index == request.granted_index && same_epoch;
     let lease = txn.core.leases.get(request.id);
-    let lease = lease.filter(|lease| !request.expired || meant(lease.granted_index));
+    let lease = lease.filter(|lease| !request.expired || matches_grant(lease.granted_index));
     let Some(lease) = lease else {
         let revision = txn.base();
-        let gone = LeaseRevokeResponse {
+        let no_op = LeaseRevokeResponse {
             header: txn::header(revision),
         };
-        let answer = if request.expired {
-            Ok(gone)
+        let response = if request.expired {
+            Ok(no_op)
         } else {
             Err(EtcdError::LeaseNotFound)
         };
-        return Ok((answer, revision));
+        return Ok((response, revision));
     };
     let keys: Vec<_> = lease.keys.iter().cloned().collect();
     for key in keys {
         txn.delete_range(&key, &[])?;
     }
-    txn.forget_lease(request.id);
+    txn.remove_lease(request.id);
     let revision = txn.finish();
     Ok((
         Ok(LeaseRevokeResponse {

@@ -1,4 +1,4 @@
-//! What readers and the applying thread share in memory, and how records are fetched.
+//! The in-memory state shared by readers and the apply thread, and helpers for fetching records.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -11,43 +11,43 @@ use standby_store::engine::{Engine, EngineSnapshot};
 
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
-use super::record_cache::Recent;
+use super::record_cache::RecordCache;
 use super::records;
 use super::space::Space;
 use crate::error::EtcdError;
-use crate::limits::RECENT_BYTES;
+use crate::limits::RECORD_CACHE_BYTES;
 use crate::pb::mvccpb::KeyValue;
 
 /// The revision of an empty store.
 pub(crate) const FIRST_REVISION: i64 = 1;
-/// Nothing was compacted yet.
+/// The compacted revision before the first compaction.
 pub(crate) const NOT_COMPACTED: i64 = -1;
 
-/// The deletions a compaction still has to do: the keys after `after` are not yet looked at.
+/// Progress of a compaction's deletions: the keys after `after` are still to be visited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Sweep {
     pub revision: i64,
     pub after: Option<Key>,
 }
 
-/// The part of the state that is in memory.
+/// The in-memory part of the state.
 #[derive(Debug)]
 pub(crate) struct Core {
     pub index: KeyIndex,
     pub leases: Leases,
-    pub recent: Recent,
-    /// What readers may see: everything up to it is in the engine.
+    pub cache: RecordCache,
+    /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
-    /// The applied position that belongs to `readable`.
+    /// The applied position that corresponds to `readable`.
     pub applied: Position,
-    /// Revisions below are gone; this one can be read.
+    /// The compacted revision. It is readable; earlier ones are not.
     pub compacted: i64,
     pub sweep: Option<Sweep>,
-    /// The state is being replaced by a snapshot and cannot be read. `readable` and `applied` say until then
-    /// how far it had come.
+    /// A snapshot is replacing the state, which cannot be read. `readable` and `applied` keep their
+    /// previous values until it finishes.
     pub restoring: bool,
-    /// Counts the snapshots that have begun to replace the state: whoever reads the engine without the index
-    /// looks whether one came in between.
+    /// Number of restores started. Readers that bypass the index compare it to detect a concurrent
+    /// restore.
     pub restores: u64,
 }
 
@@ -56,7 +56,7 @@ impl Core {
         Self {
             index: KeyIndex::default(),
             leases: Leases::default(),
-            recent: Recent::new(RECENT_BYTES),
+            cache: RecordCache::new(RECORD_CACHE_BYTES),
             readable: FIRST_REVISION,
             applied: Position::START,
             compacted: NOT_COMPACTED,
@@ -67,23 +67,23 @@ impl Core {
     }
 }
 
-/// Shared between the one that applies and all that read.
+/// Shared by the apply thread and all readers.
 pub(crate) struct Shared {
     pub core: RwLock<Core>,
     pub engine: Arc<dyn Engine>,
     pub space: Space,
-    /// The epoch that the history is named by; 0 while nothing was ever given up.
+    /// The epoch that identifies the current history; 0 if no data was ever lost.
     pub history: AtomicU64,
 }
 
 impl Shared {
-    /// The record of `rev` from the engine; `None` if a compaction has deleted it.
+    /// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.
     pub fn stored(&self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
         fetch(&*self.engine, rev)
     }
 }
 
-/// The record of `rev` from the engine; `None` if a compaction has deleted it.
+/// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.
 pub(crate) fn fetch(engine: &dyn Engine, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
     match engine.get(&records::record_key(rev))? {
         Some(record) => decode(rev, record).map(Some),
@@ -91,7 +91,7 @@ pub(crate) fn fetch(engine: &dyn Engine, rev: Rev) -> Result<Option<KeyValue>, E
     }
 }
 
-/// The record of `rev` from an image, where no compaction takes it away.
+/// Reads the record of `rev` from an engine snapshot, which later compactions do not affect.
 pub(crate) fn fetch_from(
     image: &dyn EngineSnapshot,
     rev: Rev,
@@ -104,13 +104,13 @@ pub(crate) fn fetch_from(
     }
 }
 
-/// The index has a version whose record is nowhere.
+/// The error for an indexed version that has no record.
 pub(crate) fn missing(rev: Rev) -> EtcdError {
     let Rev { main, sub } = rev;
     EtcdError::Storage(format!("revision {main}.{sub} is indexed but missing"))
 }
 
-/// The key and its value as they stand in `record`.
+/// Decodes a record, reporting corruption as a storage error.
 pub(crate) fn decode(rev: Rev, record: Bytes) -> Result<KeyValue, EtcdError> {
     records::decode_record(rev, record).map_err(|error| {
         EtcdError::Storage(format!(

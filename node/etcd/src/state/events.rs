@@ -1,29 +1,29 @@
-//! Where applied changes are told. Never decides who is told.
+//! The interface through which the state reports applied changes to watchers.
 
 use crate::watch::{RevisionEvents, WatchHub};
 
-/// Told of every revision right after it became readable and before its outcome goes to the client.
-/// Called on the thread that applies, so it must neither block nor call back into the state machine;
-/// reading through a [`super::ReadView`] is fine.
+/// Notified of each revision after it becomes readable and before the client gets its response. It
+/// is called on the apply thread, so it must not block or call back into the state machine. Reading
+/// through a [`super::ReadView`] is allowed.
 pub trait EventSink: Send + Sync + 'static {
-    /// These revisions, ascending and without a gap, became readable. Events carry `prev_kv`, the
-    /// key's version before their *revision*, where there was one.
+    /// These consecutive revisions became readable. Events carry `prev_kv`, the key's version
+    /// before their *revision*, if there was one.
     fn applied(&self, revisions: &[RevisionEvents]);
 
-    /// Acknowledged writes were given up: nothing has a revision between the last one told and
-    /// `revision`, and all below `revision` is compacted.
+    /// Acknowledged writes were discarded. The store jumped to `revision`, and everything below it
+    /// is compacted.
     fn jumped(&self, revision: i64);
 
-    /// Whether anybody would be told. If not, what changes need not be gathered, and `skipped` is
-    /// called in the place of `applied`.
-    fn listens(&self) -> bool;
+    /// Whether any watcher wants events. If not, none are collected, and `skipped` is called
+    /// instead of `applied`.
+    fn has_synced_watchers(&self) -> bool;
 
-    /// Everything up to `revision` became readable while nobody listened. Who has come since reads it
-    /// from history.
+    /// Revisions up to `revision` became readable without events being collected. Watchers created
+    /// since must read them from history.
     fn skipped(&self, revision: i64);
 
-    /// The whole state was replaced by a snapshot that ends at `revision`. What lies between the last
-    /// revision told and this one is to be read from history.
+    /// A snapshot at `revision` replaced the state. Watchers must read the revisions they missed
+    /// from history.
     fn restored(&self, revision: i64);
 }
 
@@ -36,8 +36,8 @@ impl EventSink for WatchHub {
         Self::jumped(self, revision);
     }
 
-    fn listens(&self) -> bool {
-        Self::listens(self)
+    fn has_synced_watchers(&self) -> bool {
+        Self::has_synced_watchers(self)
     }
 
     fn skipped(&self, revision: i64) {

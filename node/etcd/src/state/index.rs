@@ -1,8 +1,8 @@
-//! The index of keys in memory: for every key its lives, for every life the revisions that changed
-//! it. Values are not here. Never does IO.
+//! The in-memory key index: each key's generations and the revisions that changed it. Values are in
+//! the engine.
 //!
-//! A reader that asks for a revision sees nothing of later ones, so that the index may run ahead of
-//! what is readable while a group of entries is applied.
+//! A read at a revision ignores later ones, so the index may run ahead of the readable revision
+//! while a group is applied.
 
 mod generations;
 
@@ -13,17 +13,17 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use self::generations::Lives;
+use self::generations::Generations;
 use crate::limits::{INDEX_SHARD_KEYS_MIN, INDEX_SHARDS};
 
-/// A revision, and which of its changes.
+/// A revision and the number of a change within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Rev {
     pub main: i64,
     pub sub: u32,
 }
 
-/// Where a key's version at some revision is, and what is known of it without its record.
+/// One version of a key: where its record is, and the metadata known without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Located {
     pub modified: Rev,
@@ -31,36 +31,35 @@ pub(crate) struct Located {
     pub version: i64,
 }
 
-/// How far a sweep has come.
+/// Progress of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Swept {
-    /// Every key was looked at.
+    /// All keys were swept.
     All,
-    /// The keys up to this one were; with `None` not even the first is done.
+    /// The keys up to this one were swept; `None` if the first key is unfinished.
     UpTo(Option<Key>),
 }
 
-/// A key, held once for all who know it.
+/// A key, shared by the hash map and the tree.
 pub(crate) type Key = Arc<[u8]>;
 
-/// Every key that has, or had since the last compaction, a version.
+/// All keys that exist or have uncompacted history.
 ///
-/// A single key is found by its hash, in the same few steps whatever the number of keys; the tree knows
-/// the order only, and is asked for ranges. The hashed part is cut into shards, so that one that grows
-/// never halts the node for long.
+/// Point lookups use a hash map and take constant time; the tree serves only ranges. The map is
+/// sharded, so that growing it never stalls the node for long.
 #[derive(Debug)]
 pub(crate) struct KeyIndex {
     shards: Box<[Shard]>,
-    order: BTreeMap<Key, Place>,
-    /// Chooses the shard. Keyed by chance, as the shards are: clients choose the keys.
+    ordered: BTreeMap<Key, Slot>,
+    /// Selects the shard. Randomly keyed, like the shards, because clients choose the keys.
     hasher: RandomState,
 }
 
-type Shard = IndexMap<Key, Lives>;
+type Shard = IndexMap<Key, Generations>;
 
-/// Where the lives of a key are.
+/// Where a key's generations are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Slot {
     shard: u32,
     at: u32,
 }
@@ -71,7 +70,7 @@ impl Default for KeyIndex {
     }
 }
 
-/// The keys a request means.
+/// The keys that a request selects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyRange<'a> {
     key: &'a [u8],
@@ -82,16 +81,17 @@ pub(crate) struct KeyRange<'a> {
 enum End<'a> {
     Point,
     Open,
-    Before(&'a [u8]),
+    CompareSource(&'a [u8]),
 }
 
 impl<'a> KeyRange<'a> {
-    /// `range_end` as requests have it: empty means the one key, a zero byte everything from `key`.
+    /// Interprets `range_end` as etcd does: empty selects one key, and a zero byte all keys from
+    /// `key` on.
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         let end = match range_end {
             [] => End::Point,
             [0] => End::Open,
-            end => End::Before(end),
+            end => End::CompareSource(end),
         };
         Self { key, end }
     }
@@ -101,21 +101,21 @@ impl KeyIndex {
     fn with_shards(count: u32) -> Self {
         Self {
             shards: (0..count).map(|_| Shard::default()).collect(),
-            order: BTreeMap::new(),
+            ordered: BTreeMap::new(),
             hasher: RandomState::new(),
         }
     }
 
     #[cfg(test)]
     pub fn len(&self) -> usize {
-        self.order.len()
+        self.ordered.len()
     }
 
     pub fn get(&self, key: &[u8], revision: i64) -> Option<Located> {
         self.find(key)?.at(revision)
     }
 
-    /// Calls `visit` for the keys of the range that live at `revision`, ascending.
+    /// Calls `visit` in key order for the range's keys that exist at `revision`.
     pub fn visit(&self, range: KeyRange<'_>, revision: i64, mut visit: impl FnMut(&[u8], Located)) {
         if let End::Point = range.end {
             if let Some(located) = self.get(range.key, revision) {
@@ -123,76 +123,79 @@ impl KeyIndex {
             }
             return;
         }
-        for (key, place) in self.in_order(range) {
-            if let Some(located) = self.shards[place.shard()][place.at()].at(revision) {
+        for (key, slot) in self.in_order(range) {
+            if let Some(located) = self.shards[slot.shard()][slot.at()].at(revision) {
                 visit(key, located);
             }
         }
     }
 
-    /// The keys of the range in their order; none of a range that means a single key.
-    fn in_order(&self, range: KeyRange<'_>) -> btree_map::Range<'_, Key, Place> {
+    /// The range's keys in order. Empty for a single-key range.
+    fn in_order(&self, range: KeyRange<'_>) -> btree_map::Range<'_, Key, Slot> {
         let end = match range.end {
             End::Open => Bound::Unbounded,
-            End::Before(end) if end > range.key => Bound::Excluded(end),
-            End::Before(_) | End::Point => Bound::Excluded(range.key),
+            End::CompareSource(end) if end > range.key => Bound::Excluded(end),
+            End::CompareSource(_) | End::Point => Bound::Excluded(range.key),
         };
-        self.order
+        self.ordered
             .range::<[u8], _>((Bound::Included(range.key), end))
     }
 
-    /// The first revision from `from` on that changed a key of the ranges, beyond all if none did. `None`: that would
-    /// take a look at more than `max` keys.
+    /// Returns the first revision from `from` on that changed a key in `ranges`, or `i64::MAX` if
+    /// there is none. Returns `None` if that needs more than `max` keys to be searched.
     pub fn first_change<'a>(
         &self,
         ranges: impl Iterator<Item = KeyRange<'a>>,
         from: i64,
         max: usize,
     ) -> Option<i64> {
-        let (mut first, mut seen) = (i64::MAX, 0);
-        let mut see = |lives: Option<&Lives>| {
-            first = lives.map_or(first, |lives| first.min(lives.changed_from(from)));
-            seen += 1;
-            (seen <= max).then_some(())
+        let (mut first, mut visited) = (i64::MAX, 0);
+        let mut search = |generations: Option<&Generations>| {
+            first = generations.map_or(first, |generations| {
+                first.min(generations.changed_from(from))
+            });
+            visited += 1;
+            (visited <= max).then_some(())
         };
         for range in ranges {
             if let End::Point = range.end {
-                see(self.find(range.key))?;
+                search(self.find(range.key))?;
                 continue;
             }
-            for (_, place) in self.in_order(range) {
-                see(Some(&self.shards[place.shard()][place.at()]))?;
+            for (_, slot) in self.in_order(range) {
+                search(Some(&self.shards[slot.shard()][slot.at()]))?;
             }
-            see(None)?;
+            search(None)?;
         }
         Some(first)
     }
 
-    /// The versions of the range's keys that live at `revision`, ascending by key.
+    /// Returns the versions of the range's keys that exist at `revision`, in key order.
     pub fn find_all(&self, range: KeyRange<'_>, revision: i64) -> Vec<Located> {
         let mut found = Vec::new();
         self.visit(range, revision, |_, located| found.push(located));
         found
     }
 
-    /// Notes a put at `rev`; returns what was there before that revision, and the version it made.
+    /// Records a put at `rev`. Returns the version before that revision and the new version.
     pub fn put(&mut self, key: &[u8], rev: Rev) -> (Option<Located>, Located) {
-        let lives = self.find_or_insert(key);
-        let before = lives.at(rev.main - 1);
-        (before, lives.put(rev))
+        let generations = self.find_or_insert(key);
+        let before = generations.at(rev.main - 1);
+        (before, generations.put(rev))
     }
 
-    /// Notes a deletion at `rev` of a key that lives.
+    /// Records the deletion of an existing key at `rev`.
     pub fn delete(&mut self, key: &[u8], rev: Rev) {
         self.find_or_insert(key).end(rev);
     }
 
-    /// Takes in a record while the index is built again, in the order of revisions.
+    /// Adds a stored record while rebuilding the index. Records must arrive in revision order.
     pub fn restore(&mut self, key: &[u8], rev: Rev, created: i64, version: i64) {
         self.find_or_insert(key).restore(rev, created, version);
     }
 
-    /// Compacts keys after `cursor`: up to `max_keys` of them, and until `dropped` holds `max_revs`.
+    /// Compacts up to `max_keys` keys after `cursor`, stopping once `dropped` holds `max_revs`
+    /// revisions.
     pub fn sweep(
         &mut self,
         revision: i64,
@@ -204,22 +207,22 @@ impl KeyIndex {
         let from = from
             .as_ref()
             .map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-        let mut gone = Vec::new();
+        let mut emptied = Vec::new();
         let mut last = cursor;
         let mut all = true;
-        let keys = self.order.range::<[u8], _>((from, Bound::Unbounded));
-        for (seen, (key, place)) in keys.enumerate() {
-            let lives = &mut self.shards[place.shard()][place.at()];
-            if seen == max_keys || !lives.compact(revision, max_revs, dropped) {
+        let keys = self.ordered.range::<[u8], _>((from, Bound::Unbounded));
+        for (visited, (key, slot)) in keys.enumerate() {
+            let generations = &mut self.shards[slot.shard()][slot.at()];
+            if visited == max_keys || !generations.compact(revision, max_revs, dropped) {
                 all = false;
                 break;
             }
-            if lives.is_empty() {
-                gone.push(Arc::clone(key));
+            if generations.is_empty() {
+                emptied.push(Arc::clone(key));
             }
             last = Some(Arc::clone(key));
         }
-        for key in gone {
+        for key in emptied {
             self.remove(&key);
         }
         if all { Swept::All } else { Swept::UpTo(last) }
@@ -230,37 +233,37 @@ impl KeyIndex {
         u32::try_from(self.hasher.hash_one(key) % count).expect("there are fewer than 2^32 shards")
     }
 
-    fn find(&self, key: &[u8]) -> Option<&Lives> {
-        let place = self.shard_of(key);
-        self.shards[place as usize].get(key)
+    fn find(&self, key: &[u8]) -> Option<&Generations> {
+        let slot = self.shard_of(key);
+        self.shards[slot as usize].get(key)
     }
 
-    fn find_or_insert(&mut self, key: &[u8]) -> &mut Lives {
+    fn find_or_insert(&mut self, key: &[u8]) -> &mut Generations {
         let number = self.shard_of(key);
         let shard = &mut self.shards[number as usize];
         let at = shard.get_index_of(key).unwrap_or_else(|| {
-            // A copy of its own: the key's buffer may be a slice of a whole request.
+            // Copy the key, because its buffer may be a slice of a whole request.
             let key = Key::from(key);
-            let (at, _) = shard.insert_full(Arc::clone(&key), Lives::default());
-            self.order.insert(key, Place::new(number, at));
+            let (at, _) = shard.insert_full(Arc::clone(&key), Generations::default());
+            self.ordered.insert(key, Slot::new(number, at));
             at
         });
         &mut shard[at]
     }
 
     fn remove(&mut self, key: &[u8]) {
-        let place = self
-            .order
+        let slot = self
+            .ordered
             .remove(key)
-            .expect("only a key that was just found is removed");
-        let shard = &mut self.shards[place.shard()];
-        shard.swap_remove_index(place.at());
-        // The shard's last one has taken its place, unless it was the last.
-        if let Some((moved, _)) = shard.get_index(place.at()) {
+            .expect("the removed key is in the index");
+        let shard = &mut self.shards[slot.shard()];
+        shard.swap_remove_index(slot.at());
+        // `swap_remove` moved the shard's last key into this slot, if there was another.
+        if let Some((moved, _)) = shard.get_index(slot.at()) {
             *self
-                .order
+                .ordered
                 .get_mut(moved)
-                .expect("every key of a shard has its place in the order") = place;
+                .expect("every key in a shard is also in the tree") = slot;
         }
         if shard.capacity() > INDEX_SHARD_KEYS_MIN && shard.len() < shard.capacity() / 4 {
             shard.shrink_to(shard.len() * 2);
@@ -268,9 +271,9 @@ impl KeyIndex {
     }
 }
 
-impl Place {
+impl Slot {
     fn new(shard: u32, at: usize) -> Self {
-        let at = u32::try_from(at).expect("a shard with 2^32 keys does not fit into memory");
+        let at = u32::try_from(at).expect("a shard has fewer than 2^32 keys");
         Self { shard, at }
     }
 

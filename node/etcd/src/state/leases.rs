@@ -1,5 +1,5 @@
-//! Leases and the keys that hang on them. Time is not here: when a lease runs out is decided by the
-//! primary's [`crate::lessor`] and arrives as a command.
+//! Leases and their attached keys. Deadlines are tracked by the primary's [`crate::lessor`], and an
+//! expiry arrives as a command.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -7,21 +7,21 @@ use bytes::Bytes;
 
 use crate::limits::LEASE_CHANGES_KEPT;
 
-/// A lease as the log made it.
+/// A lease in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
-    /// The time to live it was granted, in seconds.
+    /// The granted TTL in seconds.
     pub ttl_s: i64,
-    /// Index of the entry that granted it: tells it from one granted anew under its id.
+    /// Index of the entry that granted it. Distinguishes leases that reuse an ID.
     pub granted_index: u64,
-    /// The keys that hang on it, ascending.
+    /// The attached keys.
     pub keys: BTreeSet<Bytes>,
 }
 
 /// A lease without its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// The time to live, in seconds.
+    /// The granted TTL in seconds.
     pub ttl_s: i64,
     /// Index of the entry that granted it.
     pub index: u64,
@@ -38,10 +38,10 @@ impl LeaseInfo {
     }
 }
 
-/// News of leases.
+/// The lease changes that the lessor has not seen yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseChanges {
-    /// How many changes are seen with this.
+    /// The total number of changes, to pass to the next call.
     pub seen: u64,
     pub changed: Changed,
 }
@@ -49,9 +49,9 @@ pub(crate) struct LeaseChanges {
 /// Which leases changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Changed {
-    /// These, as they are now; `None` for one that is gone.
-    These(Vec<(i64, Option<Grant>)>),
-    /// These are all there are.
+    /// The current grant of each changed lease; `None` if it was revoked.
+    Incremental(Vec<(i64, Option<Grant>)>),
+    /// All leases, when the individual changes are no longer known.
     All(HashMap<i64, Grant>),
 }
 
@@ -59,9 +59,9 @@ pub(crate) enum Changed {
 pub(crate) struct Leases {
     by_id: HashMap<i64, LeaseInfo>,
     of_key: HashMap<Bytes, i64>,
-    /// How many grants and revocations there were, so that the lessor notices.
+    /// Total number of grants and revocations, so that the lessor can detect new ones.
     changes: u64,
-    /// The leases that the last of them were about, oldest first.
+    /// Lease IDs of the most recent changes, oldest first.
     changed: VecDeque<i64>,
 }
 
@@ -78,7 +78,7 @@ impl Leases {
         self.by_id.iter().map(|(id, lease)| (*id, lease))
     }
 
-    fn note(&mut self, id: i64) {
+    fn record_change(&mut self, id: i64) {
         self.changes += 1;
         self.changed.push_back(id);
         if self.changed.len() > LEASE_CHANGES_KEPT {
@@ -86,7 +86,7 @@ impl Leases {
         }
     }
 
-    /// What was granted and revoked since `seen` changes; everything when that is not known any more.
+    /// Returns the changes after the first `seen`, or all leases if those are no longer known.
     pub fn changes_since(&self, seen: Option<u64>) -> LeaseChanges {
         let behind = seen.and_then(|seen| self.changes.checked_sub(seen));
         let behind = behind.and_then(|behind| usize::try_from(behind).ok());
@@ -94,7 +94,7 @@ impl Leases {
             Some(behind) if behind <= self.changed.len() => {
                 let new = self.changed.iter().skip(self.changed.len() - behind);
                 let now = |id: &i64| (*id, self.by_id.get(id).map(LeaseInfo::grant));
-                Changed::These(new.map(now).collect())
+                Changed::Incremental(new.map(now).collect())
             }
             _ => Changed::All(self.iter().map(|(id, lease)| (id, lease.grant())).collect()),
         };
@@ -105,7 +105,7 @@ impl Leases {
     }
 
     pub fn grant(&mut self, id: i64, ttl_s: i64, granted_index: u64) {
-        self.note(id);
+        self.record_change(id);
         self.by_id.insert(
             id,
             LeaseInfo {
@@ -116,23 +116,23 @@ impl Leases {
         );
     }
 
-    /// Forgets the lease. Its keys are deleted, and so detached, before.
+    /// Removes the lease. Its keys must already be deleted.
     pub fn revoke(&mut self, id: i64) {
-        self.note(id);
+        self.record_change(id);
         let lease = self.by_id.remove(&id);
         assert!(
             lease.is_none_or(|lease| lease.keys.is_empty()),
-            "lease {id} is only forgotten after its keys"
+            "lease {id} was revoked with keys still attached"
         );
     }
 
-    /// Hangs `key` on the lease `id`, or on none (0).
+    /// Attaches `key` to the lease `id`, or detaches it if `id` is 0.
     pub fn bind(&mut self, key: &Bytes, id: i64) {
         if id == 0 {
             self.detach(key);
         } else if self.of_key.get(key) != Some(&id) {
             self.detach(key);
-            // A copy of its own: the key's buffer may be a slice of a whole request.
+            // Copy the key, because its buffer may be a slice of a whole request.
             let key = Bytes::copy_from_slice(key);
             if let Some(lease) = self.by_id.get_mut(&id) {
                 lease.keys.insert(key.clone());

@@ -1,7 +1,8 @@
-//! etcd's state over the commit log: keys with their versions, leases, compaction.
+//! The etcd state machine: versioned keys, leases and compaction.
 //!
-//! One thread applies ([`EtcdState`]); any number read ([`ReadView`]) at the revision that was applied
-//! last, and never see part of a revision. Time and chance never decide anything here.
+//! One thread applies entries ([`EtcdState`]). Any number of readers ([`ReadView`]) see the last
+//! applied revision, and never part of one. Applying is deterministic: it uses neither time nor
+//! randomness.
 
 mod apply;
 mod core;
@@ -34,7 +35,7 @@ use standby_interface::{MachineError, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 
 use self::core::{Core, Shared};
-use self::responses::Answers;
+use self::responses::Responses;
 use self::space::Space;
 use self::write::{Group, Head};
 use crate::error::EtcdError;
@@ -51,24 +52,25 @@ pub use records::HOT_KEYS_FROM;
 pub use txn::{is_read_only, is_serializable};
 pub use view::ReadView;
 
-/// What an entry did, for the client that proposed it. Headers carry the revision and nothing else.
+/// The result of applying an entry, for the client that proposed it. Headers carry only the
+/// revision.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// An epoch was opened.
     Opened,
-    /// Of a put.
+    /// The result of a put.
     Put(Result<PutResponse, EtcdError>),
-    /// Of a deletion.
+    /// The result of a deletion.
     DeleteRange(Result<DeleteRangeResponse, EtcdError>),
-    /// Of a transaction.
+    /// The result of a transaction.
     Txn(Result<TxnResponse, EtcdError>),
-    /// Of a compaction.
+    /// The result of a compaction.
     Compact(Result<CompactionResponse, EtcdError>),
-    /// Of granting a lease.
+    /// The result of a lease grant.
     GrantLease(Result<LeaseGrantResponse, EtcdError>),
-    /// Of ending a lease.
+    /// The result of a lease revocation.
     RevokeLease(Result<LeaseRevokeResponse, EtcdError>),
-    /// A compaction's deletions went on.
+    /// A compaction's deletions were continued.
     Swept,
 }
 
@@ -83,10 +85,10 @@ pub struct EtcdState {
 }
 
 impl EtcdState {
-    /// Opens the state that `engine` holds, and builds the index by one pass over it.
+    /// Opens the state stored in `engine`, and builds the index with one scan.
     ///
     /// # Errors
-    /// Storage failures, and records that cannot be understood.
+    /// If the engine fails or a record cannot be decoded.
     pub fn open(engine: Arc<dyn Engine>) -> Result<Self, MachineError> {
         let (core, head) = open::load(&*engine)?;
         let applied = core.applied;
@@ -108,25 +110,25 @@ impl EtcdState {
         })
     }
 
-    /// A handle for reading.
+    /// Returns a read handle.
     #[must_use]
     pub fn view(&self) -> ReadView {
         ReadView::new(Arc::clone(&self.shared))
     }
 
-    /// Names who is told of what is applied from now on.
+    /// Sets the receiver of changes applied from now on.
     pub fn set_event_sink(&mut self, sink: Arc<dyn EventSink>) {
         self.sink = Some(sink);
     }
 
-    /// Makes what was written to the engine readable, then tells the watchers.
+    /// Makes an applied group readable, then notifies the watchers.
     fn publish(&mut self, group: Group) {
         {
             let mut core = self.shared.core.write();
             core.readable = self.head.revision;
             core.compacted = self.head.compacted;
             core.applied = self.applied;
-            core.recent.trim();
+            core.cache.trim();
         }
         if let Some(history) = group.history {
             self.shared.history.store(history, Ordering::Relaxed);
@@ -136,7 +138,7 @@ impl EtcdState {
         match group.events {
             Some(events) if events.is_empty() => {}
             Some(events) => sink.applied(&events),
-            None if revision == group.begins || group.history.is_some() => {}
+            None if revision == group.base_revision || group.history.is_some() => {}
             None => sink.skipped(revision),
         }
         if group.history.is_some() {
@@ -146,12 +148,12 @@ impl EtcdState {
 }
 
 impl Outcome {
-    /// About what the answer takes in memory for what it says of keys and values.
-    fn answer_bytes(&self) -> usize {
+    /// Approximate memory used by the keys and values in the response.
+    fn response_bytes(&self) -> usize {
         match self {
-            Self::Put(Ok(answer)) => answer.encoded_len(),
-            Self::DeleteRange(Ok(answer)) => answer.encoded_len(),
-            Self::Txn(Ok(answer)) => answer.encoded_len(),
+            Self::Put(Ok(response)) => response.encoded_len(),
+            Self::DeleteRange(Ok(response)) => response.encoded_len(),
+            Self::Txn(Ok(response)) => response.encoded_len(),
             _ => 0,
         }
     }
@@ -161,16 +163,16 @@ impl EtcdState {
     fn apply_all(
         &mut self,
         entries: &[Entry],
-        answers: Answers,
+        responses: Responses,
     ) -> Result<Vec<Outcome>, MachineError> {
         let mut outcomes = Vec::with_capacity(entries.len());
         while outcomes.len() < entries.len() {
             let rest = &entries[outcomes.len()..];
-            // What begins a new history goes by itself: watchers must hear of it after all that lies
-            // before and ahead of all that lies behind.
-            let run = rest.iter().position(says_history).unwrap_or(rest.len());
+            // An entry that starts a new history gets its own group, so that watchers are notified
+            // of it in order with the surrounding events.
+            let run = rest.iter().position(starts_history).unwrap_or(rest.len());
             let run = &rest[..run.max(1)];
-            let (applied, group) = self.apply_group(run, answers)?;
+            let (applied, group) = self.apply_group(run, responses)?;
             self.publish(group);
             let is_full = applied.len() < run.len();
             outcomes.extend(applied);
@@ -183,7 +185,7 @@ impl EtcdState {
             .groups
             .is_multiple_of(crate::limits::DISK_BYTES_EVERY_GROUPS)
         {
-            self.shared.look_at_disk();
+            self.shared.refresh_size();
         }
         Ok(outcomes)
     }
@@ -193,11 +195,11 @@ impl StateMachine for EtcdState {
     type Outcome = Outcome;
 
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Outcome>, MachineError> {
-        self.apply_all(entries, Answers::Wanted)
+        self.apply_all(entries, Responses::Wanted)
     }
 
     fn replay(&mut self, entries: &[Entry]) -> Result<usize, MachineError> {
-        Ok(self.apply_all(entries, Answers::Unwanted)?.len())
+        Ok(self.apply_all(entries, Responses::Unwanted)?.len())
     }
 
     fn applied(&self) -> Position {
@@ -206,7 +208,7 @@ impl StateMachine for EtcdState {
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {
         self.shared.engine.persist().map_err(storage)?;
-        self.shared.look_at_disk();
+        self.shared.refresh_size();
         Ok(self.applied)
     }
 
@@ -218,11 +220,11 @@ impl StateMachine for EtcdState {
     }
 
     fn begin_restore(&mut self) -> Result<(), MachineError> {
-        // Nothing can be read until the restore ends: an empty answer would be a lie.
+        // Block reads until the restore finishes, because an empty result would be wrong.
         {
             let mut core = self.shared.core.write();
             *core = Core {
-                // What this node says of itself meanwhile: clients never see time run backwards.
+                // Keep reporting the old position, so that clients never see it go backward.
                 readable: core.readable,
                 applied: core.applied,
                 restoring: true,
@@ -238,17 +240,14 @@ impl StateMachine for EtcdState {
     }
 
     fn restore_chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
-        let restore = self
-            .restore
-            .as_mut()
-            .expect("a chunk comes after the restore has begun");
+        let restore = self.restore.as_mut().expect("begin_restore was called");
         restore.take(&*self.shared.engine, chunk)
     }
 
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError> {
         assert!(
             self.restore.take().is_some(),
-            "a restore ends after it has begun"
+            "finish_restore needs begin_restore first"
         );
         snapshot::Restore::finish(&*self.shared.engine, position)?;
         let (core, head) = open::load(&*self.shared.engine)?;
@@ -261,7 +260,7 @@ impl StateMachine for EtcdState {
         }
         let history = open::history(&*self.shared.engine)?;
         self.shared.history.store(history, Ordering::Relaxed);
-        self.shared.look_at_merged();
+        self.shared.record_merged_size();
         if let Some(sink) = &self.sink {
             sink.restored(head.revision);
         }
@@ -273,7 +272,7 @@ impl StateMachine for EtcdState {
     }
 }
 
-fn says_history(entry: &Entry) -> bool {
+fn starts_history(entry: &Entry) -> bool {
     entry.kind == EntryKind::Open && !entry.payload.is_empty()
 }
 
@@ -281,9 +280,9 @@ fn storage(error: EngineError) -> MachineError {
     MachineError::Storage(Box::new(error))
 }
 
-fn incomprehensible(position: Position, what: impl Into<String>) -> MachineError {
+fn undecodable(position: Position, reason: impl Into<String>) -> MachineError {
     MachineError::Undecodable {
         position,
-        what: what.into(),
+        what: reason.into(),
     }
 }

@@ -1,4 +1,4 @@
-//! Building the part in memory from the engine, by one pass over it.
+//! Rebuilds the in-memory state with one scan of the engine.
 
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -11,10 +11,10 @@ use standby_store::engine::Engine;
 
 use super::core::{Core, NOT_COMPACTED, Sweep};
 use super::write::Head;
-use super::{incomprehensible, records, storage};
+use super::{records, storage, undecodable};
 use crate::pb::statepb;
 
-/// The state in `engine`. One without a format is new.
+/// Loads the state from `engine`, initializing it if it has no format record.
 pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     let mut core = Core::empty();
     let Some(format) = number(engine, records::META_FORMAT)? else {
@@ -34,7 +34,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     }
     if let Some(applied) = engine.get(records::META_APPLIED).map_err(storage)? {
         core.applied = records::decode_position(&applied)
-            .ok_or_else(|| incomprehensible(Position::START, "the applied position is damaged"))?;
+            .ok_or_else(|| undecodable(Position::START, "the applied position is damaged"))?;
     }
     let mut head = Head::EMPTY;
     if let Some(revision) = number(engine, records::META_REVISION)? {
@@ -60,7 +60,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     Ok((core, head))
 }
 
-/// The epoch that the history in `engine` is named by.
+/// Reads the epoch that identifies the stored history.
 pub(super) fn history(engine: &dyn Engine) -> Result<u64, MachineError> {
     let epoch = number(engine, records::META_HISTORY)?.unwrap_or(0);
     Ok(u64::try_from(epoch).unwrap_or(0))
@@ -70,13 +70,13 @@ fn number(engine: &dyn Engine, name: &'static [u8]) -> Result<Option<i64>, Machi
     let Some(bytes) = engine.get(name).map_err(storage)? else {
         return Ok(None);
     };
-    let what = || format!("{} is damaged", String::from_utf8_lossy(name));
+    let reason = || format!("{} is damaged", String::from_utf8_lossy(name));
     let number =
-        records::decode_number(&bytes).ok_or_else(|| incomprehensible(Position::START, what()))?;
+        records::decode_number(&bytes).ok_or_else(|| undecodable(Position::START, reason()))?;
     Ok(Some(number))
 }
 
-/// Fills the index; returns the lease of each living key that has one.
+/// Builds the index. Returns the lease ID of each existing key that has one.
 fn load_index(engine: &dyn Engine, core: &mut Core) -> Result<HashMap<Bytes, i64>, MachineError> {
     let position = core.applied;
     let mut leased = HashMap::new();
@@ -84,24 +84,24 @@ fn load_index(engine: &dyn Engine, core: &mut Core) -> Result<HashMap<Bytes, i64
     for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
         let (key, record) = pair.map_err(storage)?;
         let rev = records::record_rev(&key)
-            .ok_or_else(|| incomprehensible(position, format!("{key:?} is no record's key")))?;
+            .ok_or_else(|| undecodable(position, format!("{key:?} is not a valid record key")))?;
         if rev.main > core.readable {
             let newest = core.readable;
-            let what = format!(
-                "a record of revision {} lies beyond the newest, {newest}",
+            let reason = format!(
+                "a record has revision {}, above the current revision {newest}",
                 rev.main
             );
-            return Err(incomprehensible(position, what));
+            return Err(undecodable(position, reason));
         }
         let kv = records::decode_record(rev, record).map_err(|error| {
-            incomprehensible(
+            undecodable(
                 position,
                 format!("record {}.{}: {error}", rev.main, rev.sub),
             )
         })?;
         core.index
             .restore(&kv.key, rev, kv.create_revision, kv.version);
-        if records::is_deletion(&kv) || kv.lease == 0 {
+        if records::is_tombstone(&kv) || kv.lease == 0 {
             leased.remove(&kv.key);
         } else {
             leased.insert(Bytes::copy_from_slice(&kv.key), kv.lease);
@@ -114,10 +114,11 @@ fn load_leases(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError>
     let (from, to) = (&[records::LEASE][..], &[records::LEASE + 1][..]);
     for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
         let (key, value) = pair.map_err(storage)?;
-        let id = records::lease_id(&key)
-            .ok_or_else(|| incomprehensible(core.applied, format!("{key:?} is no lease's key")))?;
+        let id = records::lease_id(&key).ok_or_else(|| {
+            undecodable(core.applied, format!("{key:?} is not a valid lease key"))
+        })?;
         let lease = statepb::Lease::decode(value)
-            .map_err(|error| incomprehensible(core.applied, format!("lease {id}: {error}")))?;
+            .map_err(|error| undecodable(core.applied, format!("lease {id}: {error}")))?;
         core.leases.grant(id, lease.ttl_s, lease.granted_index);
     }
     Ok(())

@@ -1,5 +1,6 @@
-//! Ranges, in two steps: [`plan`] asks the index, under the lock; [`Plan::finish`] fetches the values,
-//! filters, sorts and cuts, without it. The same steps serve clients and the ranges inside a write.
+//! Range reads in two steps: [`plan`] searches the index under the lock, and [`Plan::finish`]
+//! fetches, filters, sorts and limits without it. Used both for client reads and for ranges inside
+//! a write.
 
 use bytes::Bytes;
 
@@ -13,38 +14,38 @@ use crate::pb::mvccpb::KeyValue;
 /// A version to return.
 struct Found {
     located: Located,
-    held: Held,
+    cached: Cached,
 }
 
-/// What is at hand of it.
-enum Held {
-    /// The key, where nothing else is wanted.
+/// The data of a version that was available under the lock.
+enum Cached {
+    /// Only the key, which is all that the request needs.
     Key(Bytes),
-    /// The record.
+    /// The cached record.
     Record(Bytes),
-    /// Nothing: the record is to be fetched.
+    /// Nothing: the record must be fetched from the engine.
     Nothing,
 }
 
-/// What the index had to say about a range.
+/// The versions that the index found for a range.
 pub(crate) struct Plan {
-    /// The newest revision at the time; the header's.
+    /// The current revision at planning time, for the header.
     newest: i64,
     count: i64,
     found: Vec<Found>,
 }
 
-/// Fetches a record that was not at hand; `None` if a compaction has deleted it.
+/// Fetches an uncached record. Returns `None` if a compaction deleted it.
 pub(crate) type Fetch<'a> = &'a dyn Fn(Rev) -> Result<Option<KeyValue>, EtcdError>;
 
-/// Whether keys come in the order the index has them, as far as limits are concerned. With
-/// `SortOrder::None` they do, also when a target is named: etcd then sorts what the limit left.
+/// Whether the limit applies in key order. It does with `SortOrder::None` even if a sort target is
+/// set, because etcd then sorts after limiting.
 pub(crate) fn is_key_order(request: &RangeRequest) -> bool {
     request.sort_order() == SortOrder::None
         || (request.sort_target() == SortTarget::Key && request.sort_order() == SortOrder::Ascend)
 }
 
-/// Whether only some revisions are wanted.
+/// Whether the request filters by create or mod revision.
 pub(crate) const fn has_revision_filters(request: &RangeRequest) -> bool {
     request.min_mod_revision != 0
         || request.max_mod_revision != 0
@@ -52,17 +53,17 @@ pub(crate) const fn has_revision_filters(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-/// Whether the answer needs nothing but the index (it then lacks the lease, as etcd's does).
+/// Whether the index alone can serve the request. The response then omits leases, as etcd's does.
 fn is_index_only(request: &RangeRequest) -> bool {
     request.keys_only && request.sort_target() != SortTarget::Value
 }
 
-/// The revision to read at.
-pub(crate) fn read_revision(asked: i64, newest: i64, compacted: i64) -> Result<i64, EtcdError> {
-    if asked > newest {
+/// Resolves and validates the revision to read at.
+pub(crate) fn read_revision(requested: i64, newest: i64, compacted: i64) -> Result<i64, EtcdError> {
+    if requested > newest {
         return Err(EtcdError::FutureRevision);
     }
-    let revision = if asked <= 0 { newest } else { asked };
+    let revision = if requested <= 0 { newest } else { requested };
     if revision < compacted {
         Err(EtcdError::Compacted)
     } else {
@@ -70,7 +71,7 @@ pub(crate) fn read_revision(asked: i64, newest: i64, compacted: i64) -> Result<i
     }
 }
 
-/// Asks the index. The reader may see what lies from `compacted` to `newest`.
+/// Searches the index. Revisions from `compacted` to `newest` are readable.
 pub(crate) fn plan(
     core: &Core,
     newest: i64,
@@ -78,7 +79,7 @@ pub(crate) fn plan(
     request: &RangeRequest,
 ) -> Result<Plan, EtcdError> {
     let revision = read_revision(request.revision, newest, compacted)?;
-    // One more than wanted tells whether there is more.
+    // One extra key shows whether to set `more`.
     let wanted = if request.limit <= 0 || !is_key_order(request) || has_revision_filters(request) {
         usize::MAX
     } else {
@@ -98,13 +99,13 @@ pub(crate) fn plan(
         |key, located| {
             plan.count += 1;
             if !request.count_only && plan.found.len() < wanted {
-                let held = if index_only {
-                    Held::Key(Bytes::copy_from_slice(key))
+                let cached = if index_only {
+                    Cached::Key(Bytes::copy_from_slice(key))
                 } else {
-                    let record = core.recent.get(located.modified);
-                    record.map_or(Held::Nothing, Held::Record)
+                    let record = core.cache.get(located.modified);
+                    record.map_or(Cached::Nothing, Cached::Record)
                 };
-                plan.found.push(Found { located, held });
+                plan.found.push(Found { located, cached });
             }
         },
     );
@@ -112,18 +113,18 @@ pub(crate) fn plan(
 }
 
 impl Plan {
-    /// Makes the answer where no compaction can take a record away.
-    pub fn finish_undisturbed(
+    /// Builds the response when no compaction can delete a record concurrently.
+    pub fn finish_pinned(
         self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
     ) -> Result<RangeResponse, EtcdError> {
         let fetched = |rev| fetch(rev)?.ok_or_else(|| missing(rev)).map(Some);
-        let answer = self.finish(request, &fetched)?;
-        Ok(answer.expect("a record that is missing is an error already"))
+        let response = self.finish(request, &fetched)?;
+        Ok(response.expect("a missing record was turned into an error"))
     }
 
-    /// Makes the answer. `None` if a compaction took away a record meanwhile.
+    /// Builds the response. Returns `None` if a compaction deleted a record after planning.
     pub fn finish(
         self,
         request: &RangeRequest,
@@ -132,10 +133,10 @@ impl Plan {
         let mut kvs = Vec::with_capacity(self.found.len());
         for found in self.found {
             let rev = found.located.modified;
-            let kv = match found.held {
-                Held::Key(key) => key_only(key, found.located),
-                Held::Record(record) => decode(rev, record)?,
-                Held::Nothing => match fetch(rev)? {
+            let kv = match found.cached {
+                Cached::Key(key) => key_only(key, found.located),
+                Cached::Record(record) => decode(rev, record)?,
+                Cached::Nothing => match fetch(rev)? {
                     Some(kv) => kv,
                     None => return Ok(None),
                 },
@@ -192,7 +193,7 @@ fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
     )
 }
 
-/// Sorts as asked; keys arrive ascending.
+/// Sorts as requested. The input is in ascending key order.
 fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     let target = request.sort_target();
     let order = match request.sort_order() {

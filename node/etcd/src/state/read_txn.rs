@@ -1,9 +1,9 @@
-//! Transactions that only read, all of it at one revision. Nobody waits for them: the state is looked at for
-//! moments, and records are fetched in between.
+//! Read-only transactions, served at one revision without blocking writes. The lock is held only
+//! briefly, and records are fetched outside it.
 
 use super::core::missing;
 use super::index::{KeyRange, Located};
-use super::txn::{self, Before};
+use super::txn::{self, CompareSource};
 use super::view::ReadView;
 use crate::error::EtcdError;
 use crate::limits::READ_ATTEMPTS;
@@ -12,7 +12,7 @@ use crate::pb::etcdserverpb::response_op::Response;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse};
 use crate::pb::mvccpb::KeyValue;
 
-/// The state as it was when the transaction began.
+/// The revision at which a transaction reads.
 struct Pinned<'a> {
     view: &'a ReadView,
     revision: i64,
@@ -21,11 +21,11 @@ struct Pinned<'a> {
 }
 
 impl ReadView {
-    /// Answers a transaction that only reads (see [`txn::is_read_only`]) at one revision.
+    /// Serves a read-only transaction (see [`txn::is_read_only`]) at one revision.
     ///
     /// # Errors
-    /// As [`ReadView::range`]; for a transaction that writes, what a learner answers; a time-out when one
-    /// compaction after the other overtakes it.
+    /// As for [`ReadView::range`]. Also the learner error if the transaction writes, and a timeout
+    /// if compactions invalidate every attempt.
     pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
         if !txn::is_read_only(request) {
             return Err(EtcdError::NotSupportedForLearner);
@@ -33,8 +33,8 @@ impl ReadView {
         for _ in 0..READ_ATTEMPTS {
             let pinned = Pinned::now(self)?;
             match pinned.run(request) {
-                Err(_) if pinned.is_overtaken() => {}
-                answer => return answer,
+                Err(_) if pinned.is_invalidated() => {}
+                response => return response,
             }
         }
         Err(EtcdError::Timeout)
@@ -52,8 +52,9 @@ impl<'a> Pinned<'a> {
         })
     }
 
-    /// Whether what this revision needs may be gone by now. What was read before it went is right.
-    fn is_overtaken(&self) -> bool {
+    /// Whether a compaction or restore may have removed data of this revision. Reads that succeeded
+    /// are still correct.
+    fn is_invalidated(&self) -> bool {
         self.view.is_changed_since(self.compacted, self.restores)
     }
 
@@ -84,15 +85,15 @@ impl<'a> Pinned<'a> {
         if request.revision <= 0 {
             request.revision = self.revision;
         }
-        let answer = self.view.range(&request)?;
+        let response = self.view.range(&request)?;
         Ok(RangeResponse {
             header: txn::header(self.revision),
-            ..answer
+            ..response
         })
     }
 }
 
-impl Before for Pinned<'_> {
+impl CompareSource for Pinned<'_> {
     fn find(&self, range: KeyRange<'_>) -> Result<Vec<Located>, EtcdError> {
         let core = self.view.readable()?;
         if core.compacted > self.revision {

@@ -1,6 +1,6 @@
-//! The records written last, in memory: for previous values, reads of fresh keys, watchers that are
-//! a little behind, and everything the group of entries being applied has not yet given to the
-//! engine. Bounded by bytes; never does IO.
+//! A size-bounded cache of the newest records. It serves previous values, reads of recently written
+//! keys, slightly unsynced watchers, and the records of the current apply group, which are not in
+//! the engine yet.
 
 use std::collections::VecDeque;
 
@@ -8,18 +8,18 @@ use bytes::Bytes;
 
 use super::index::Rev;
 
-/// What a record costs beside its bytes.
+/// Memory charged for a record in addition to its bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
 #[derive(Debug)]
-pub(crate) struct Recent {
-    /// Ascending, as revisions are written.
+pub(crate) struct RecordCache {
+    /// In ascending revision order.
     records: VecDeque<(Rev, Bytes)>,
     bytes: usize,
     limit_bytes: usize,
 }
 
-impl Recent {
+impl RecordCache {
     pub fn new(limit_bytes: usize) -> Self {
         Self {
             records: VecDeque::new(),
@@ -41,7 +41,7 @@ impl Recent {
         Some(self.records[at].1.clone())
     }
 
-    /// Drops the oldest records beyond the limit. Only called when the engine has them all.
+    /// Evicts the oldest records over the limit. Call it only when the engine has all of them.
     pub fn trim(&mut self) {
         while self.bytes > self.limit_bytes {
             let Some((_, record)) = self.records.pop_front() else {

@@ -1,12 +1,13 @@
-//! How the state lies in the engine: one ordered keyspace, a letter before each kind of key.
+//! The state's layout in the engine: one ordered key space, with a one-letter prefix per kind of
+//! key.
 //!
 //! | key | value |
 //! |---|---|
-//! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a deletion has only its key |
-//! | `l` lease id (8 bytes, big-endian) | `statepb.Lease` |
+//! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
+//! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
 //! | `m` + name | format, applied position, revision, compacted and swept revision, history |
 //!
-//! Big-endian, so that the engine's order is the order of revisions.
+//! Numbers are big-endian so that records sort by revision.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -15,7 +16,7 @@ use standby_core::{Epoch, Index, Position};
 use super::index::Rev;
 use crate::pb::mvccpb::KeyValue;
 
-/// The layout described above.
+/// The version of this layout.
 pub(crate) const FORMAT: i64 = 1;
 
 pub(crate) const META_FORMAT: &[u8] = b"mformat";
@@ -23,16 +24,16 @@ pub(crate) const META_APPLIED: &[u8] = b"mapplied";
 pub(crate) const META_REVISION: &[u8] = b"mrevision";
 pub(crate) const META_COMPACTED: &[u8] = b"mcompacted";
 pub(crate) const META_SWEPT: &[u8] = b"mswept";
-/// The epoch that the history is named by; absent while nothing was ever given up.
+/// The epoch that identifies the current history; absent if no data was ever lost.
 pub(crate) const META_HISTORY: &[u8] = b"mhistory";
 
-/// Keys from here on are written again and again; those below, the records, once and ascending.
+/// Keys from here on are rewritten often. The records below are written once, in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = b"l";
 
 pub(crate) const RECORD: u8 = b'k';
 pub(crate) const LEASE: u8 = b'l';
 
-/// Where the record of `rev` lies.
+/// The engine key of the record of `rev`.
 pub(crate) fn record_key(rev: Rev) -> Bytes {
     let mut key = BytesMut::with_capacity(13);
     key.put_u8(RECORD);
@@ -41,7 +42,7 @@ pub(crate) fn record_key(rev: Rev) -> Bytes {
     key.freeze()
 }
 
-/// The revision whose record lies at `key`, if it is a record's.
+/// Parses a record's engine key.
 pub(crate) fn record_rev(key: &[u8]) -> Option<Rev> {
     let (&kind, rest) = key.split_first()?;
     let (main, sub) = rest.split_at_checked(8)?;
@@ -51,7 +52,7 @@ pub(crate) fn record_rev(key: &[u8]) -> Option<Rev> {
     Some(Rev { main, sub })
 }
 
-/// Where the lease `id` lies.
+/// The engine key of the lease `id`.
 pub(crate) fn lease_key(id: i64) -> Bytes {
     let mut key = BytesMut::with_capacity(9);
     key.put_u8(LEASE);
@@ -59,30 +60,30 @@ pub(crate) fn lease_key(id: i64) -> Bytes {
     key.freeze()
 }
 
-/// The lease that lies at `key`, if it is a lease's.
+/// Parses a lease's engine key.
 pub(crate) fn lease_id(key: &[u8]) -> Option<i64> {
     let (&kind, rest) = key.split_first()?;
     (kind == LEASE).then_some(())?;
     Some(i64::from_be_bytes(rest.try_into().ok()?))
 }
 
-/// A record as it is kept. Slices of it are what reads and watches hand out, so that a value is held
-/// in memory once, whatever buffer it came in.
+/// Encodes a record. Reads and watches return slices of it, so each value is in memory once and
+/// does not pin its request buffer.
 pub(crate) fn encode_record(kv: &KeyValue) -> Bytes {
     Bytes::from(kv.encode_to_vec())
 }
 
-/// The record of `rev`. A deletion gets its revision back, which is not kept with it.
+/// Decodes the record of `rev`. A tombstone does not store its revision, so it is filled in here.
 pub(crate) fn decode_record(rev: Rev, record: Bytes) -> Result<KeyValue, prost::DecodeError> {
     let mut kv = KeyValue::decode(record)?;
-    if is_deletion(&kv) {
+    if is_tombstone(&kv) {
         kv.mod_revision = rev.main;
     }
     Ok(kv)
 }
 
-/// Whether a record is of a deletion: a put has version 1 at least.
-pub(crate) const fn is_deletion(kv: &KeyValue) -> bool {
+/// Whether a record is a tombstone. A put has a version of at least 1.
+pub(crate) const fn is_tombstone(kv: &KeyValue) -> bool {
     kv.version == 0
 }
 

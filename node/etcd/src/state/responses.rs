@@ -1,19 +1,20 @@
-//! Spares a command the reading that only its answer needs. Never changes what it does to the state, or whether it is refused.
+//! Skips reads that only a command's response needs when no client is waiting. This never changes
+//! the command's effect or whether it fails.
 
 use crate::command::Command;
 use crate::pb::etcdserverpb::TxnRequest;
 use crate::pb::etcdserverpb::request_op::Request;
 
-/// Whether somebody waits for the outcomes.
+/// Whether a client is waiting for the responses.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Answers {
+pub(super) enum Responses {
     Wanted,
     Unwanted,
 }
 
-impl Answers {
-    /// The command as it is to be run.
-    pub fn fit(self, mut command: Command) -> Command {
+impl Responses {
+    /// Returns the command to run, stripped of needless reads.
+    pub fn prepare(self, mut command: Command) -> Command {
         match (self, &mut command) {
             (Self::Unwanted, Command::DeleteRange(delete)) => delete.prev_kv = false,
             (Self::Unwanted, Command::Txn(txn)) => strip(txn),
@@ -26,7 +27,7 @@ impl Answers {
 fn strip(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {
-            // It stays, since its revision may refuse the whole transaction.
+            // Keep the range, because its revision can fail the whole transaction.
             Some(Request::RequestRange(range)) => {
                 range.range_end.clear();
                 range.count_only = true;

@@ -1,8 +1,8 @@
-//! Sending the whole state to a node that is far behind, and taking it in.
+//! Sends and restores snapshots of the whole state, to resync a node that is far behind.
 //!
-//! A piece holds pairs of the engine, ascending, and the number of its format. They are taken in beside the state
-//! that is there: until all have come a restart finds that one, never half of another. It may be the only other copy
-//! of what the sender has.
+//! A chunk holds a format version and engine pairs in key order. A restore writes alongside the
+//! existing state, so a restart before it finishes finds the old state, never a partial one. The
+//! old state may be the only other copy of the sender's data.
 
 use std::ops::Bound;
 
@@ -12,14 +12,14 @@ use standby_core::Position;
 use standby_interface::{MachineError, SnapshotChunk, SnapshotSource};
 use standby_store::engine::{Batch, Engine, EngineSnapshot};
 
-use super::{incomprehensible, records, storage};
+use super::{records, storage, undecodable};
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::pb::statepb;
 
-/// The format of the pieces.
+/// The chunk format version.
 const FORMAT: u32 = 1;
 
-/// A consistent image, read piece by piece.
+/// Reads an engine image in chunks.
 pub(super) struct Source {
     image: Box<dyn EngineSnapshot>,
     position: Position,
@@ -75,41 +75,39 @@ impl SnapshotSource for Source {
     }
 }
 
-/// A restore that has begun.
+/// A restore in progress.
 pub(super) struct Restore {
     last: Option<Bytes>,
 }
 
 impl Restore {
-    /// Begins beside what the engine holds.
+    /// Starts a restore alongside the engine's current contents.
     pub fn begin(engine: &dyn Engine) -> Result<Self, MachineError> {
         engine.begin_resync().map_err(storage)?;
         Ok(Self { last: None })
     }
 
-    /// Takes in the next piece.
+    /// Validates and writes the next chunk.
     pub fn take(&mut self, engine: &dyn Engine, chunk: Bytes) -> Result<(), MachineError> {
-        let damaged = |what: String| incomprehensible(Position::START, what);
+        let damaged = |reason: String| undecodable(Position::START, reason);
         let chunk = statepb::SnapshotChunk::decode(chunk)
-            .map_err(|error| damaged(format!("piece of a snapshot: {error}")))?;
+            .map_err(|error| damaged(format!("cannot decode a snapshot chunk: {error}")))?;
         if chunk.format != FORMAT {
             let given = chunk.format;
             return Err(damaged(format!(
-                "snapshot format {given} is not known, only {FORMAT}"
+                "unknown snapshot format {given}; this build supports {FORMAT}"
             )));
         }
         let mut batch = Batch::default();
         for pair in chunk.pairs {
             if self.last.as_ref().is_some_and(|last| *last >= pair.key) {
-                return Err(damaged(
-                    "the pieces of a snapshot are out of order".to_owned(),
-                ));
+                return Err(damaged("snapshot chunks are out of order".to_owned()));
             }
             if pair.key == records::META_FORMAT
                 && pair.value != records::encode_number(records::FORMAT)
             {
                 return Err(damaged(
-                    "the state has a format of another version".to_owned(),
+                    "the snapshot's state has an unsupported format version".to_owned(),
                 ));
             }
             self.last = Some(pair.key.clone());
@@ -118,7 +116,7 @@ impl Restore {
         engine.write_resync(batch).map_err(storage)
     }
 
-    /// Puts the restored state in the place of the old one, durably.
+    /// Durably replaces the old state with the restored one.
     pub fn finish(engine: &dyn Engine, position: Position) -> Result<(), MachineError> {
         let mut batch = Batch::default();
         batch.put(records::META_APPLIED, records::encode_position(position));

@@ -1,8 +1,8 @@
-//! The state's space on disk: how much it takes, and giving back what compactions have removed.
+//! Tracks the state's disk usage and reclaims the space freed by compactions.
 //!
-//! That means to merge all that is left, which is dear, and some clients compact every few minutes. So a
-//! compaction leads to it only once more has come in since the last time than may still come in: whoever is far
-//! from the quota pays nothing, and whoever comes near it pays the oftener the nearer.
+//! Reclaiming merges all live data, which is expensive, and some clients compact every few minutes.
+//! So a compaction triggers a merge only when the growth since the last merge exceeds the remaining
+//! headroom. Merges are rare far from the quota and more frequent near it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -14,98 +14,100 @@ use standby_store::engine::{EngineError, Reclaimed};
 use super::core::Shared;
 use crate::limits::{MAX_REQUEST_BYTES, RECLAIM_MIN_BYTES, RECLAIMS_MAX};
 
-/// In bytes.
+/// Disk usage; all sizes are in bytes.
 #[derive(Debug)]
 pub(crate) struct Space {
-    /// What the state takes, as of the last look.
-    taken: AtomicU64,
-    /// What it took when nothing in it was dead.
+    /// The state's size at the last refresh.
+    used: AtomicU64,
+    /// The state's size when it last held no dead data.
     merged: AtomicU64,
-    /// What it may take.
+    /// The maximum size.
     quota: AtomicU64,
-    /// So that no look overwrites a later one.
-    looking: Mutex<()>,
+    /// Serializes refreshes, so that an old reading cannot overwrite a newer one.
+    refreshing: Mutex<()>,
     merging: Mutex<()>,
-    /// Threads that merge or wait to.
+    /// Number of running or queued merge threads.
     threads: AtomicUsize,
 }
 
 impl Space {
-    pub const fn new(taken: u64) -> Self {
+    pub const fn new(used: u64) -> Self {
         Self {
-            taken: AtomicU64::new(taken),
+            used: AtomicU64::new(used),
             merged: AtomicU64::new(0),
             quota: AtomicU64::new(u64::MAX),
-            looking: Mutex::new(()),
+            refreshing: Mutex::new(()),
             merging: Mutex::new(()),
             threads: AtomicUsize::new(0),
         }
     }
 
-    pub fn taken(&self) -> u64 {
-        self.taken.load(Ordering::Relaxed)
+    pub fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
     }
 }
 
-/// Whether a state that takes `taken` is to be merged: more has come in since it took `merged` than may still come in
-/// below `room`. The largest request counts as if it had come: it is refused when it no longer fits.
-fn pays(taken: u64, merged: u64, room: impl FnOnce() -> u64) -> bool {
-    let came = taken.saturating_sub(merged);
-    taken >= RECLAIM_MIN_BYTES && came >= room().saturating_sub(taken + MAX_REQUEST_BYTES as u64)
+/// Whether the growth from `merged` to `used` exceeds the headroom left below `capacity`. The
+/// headroom excludes one maximum-size request, which would be rejected if it did not fit.
+fn merge_is_worthwhile(used: u64, merged: u64, capacity: impl FnOnce() -> u64) -> bool {
+    let growth = used.saturating_sub(merged);
+    used >= RECLAIM_MIN_BYTES
+        && growth >= capacity().saturating_sub(used + MAX_REQUEST_BYTES as u64)
 }
 
 impl Shared {
-    pub fn look_at_disk(&self) {
-        let _latest = self.space.looking.lock();
-        let taken = self.engine.disk_bytes();
-        self.space.taken.store(taken, Ordering::Relaxed);
+    pub fn refresh_size(&self) {
+        let _latest = self.space.refreshing.lock();
+        let used = self.engine.disk_bytes();
+        self.space.used.store(used, Ordering::Relaxed);
     }
 
-    /// Looks at a state in which nothing is dead.
-    pub fn look_at_merged(&self) {
-        self.look_at_disk();
-        let taken = self.space.taken();
-        self.space.merged.store(taken, Ordering::Relaxed);
+    /// Refreshes the size and records it as free of dead data.
+    pub fn record_merged_size(&self) {
+        self.refresh_size();
+        let used = self.space.used();
+        self.space.merged.store(used, Ordering::Relaxed);
     }
 
-    /// Sets what the state may take. A node that ended while it was to give back space does so now.
+    /// Sets the quota. Also starts a merge that a previous process exited before finishing.
     pub fn set_quota(self: &Arc<Self>, quota: u64) {
         self.space.quota.store(quota, Ordering::Relaxed);
-        if self.space.taken() + MAX_REQUEST_BYTES as u64 >= quota {
+        if self.space.used() + MAX_REQUEST_BYTES as u64 >= quota {
             self.reclaim_if_due();
         }
     }
 
-    /// To be called when the deletions of a compaction have ended.
+    /// Starts a merge if it is worthwhile. Call it when a compaction's deletions are done.
     pub fn reclaim_if_due(self: &Arc<Self>) {
         if self.is_due() {
-            // Those that wait already will find the same.
+            // If the queue is full, a queued merge will do the work.
             let _ = self.reclaim(Self::is_due, |_| {});
         }
     }
 
-    /// Whether only an eighth of the quota is left, and not only for what is needed: a compaction would give room.
+    /// Whether at most an eighth of the quota is left and a compaction is likely to free some of
+    /// it.
     pub fn needs_compaction(&self) -> bool {
         let quota = self.space.quota.load(Ordering::Relaxed);
         let merged = self.space.merged.load(Ordering::Relaxed);
-        let taken = self.space.taken();
-        taken >= quota - quota / 8 && taken >= merged.saturating_add(quota / 16)
+        let used = self.space.used();
+        used >= quota - quota / 8 && used >= merged.saturating_add(quota / 16)
     }
 
     fn is_due(&self) -> bool {
-        self.look_at_disk();
+        self.refresh_size();
         let merged = self.space.merged.load(Ordering::Relaxed);
         let quota = self.space.quota.load(Ordering::Relaxed);
-        let room = || quota.min(self.space.taken().saturating_add(self.engine.free_bytes()));
-        pays(self.space.taken(), merged, room)
+        let capacity = || quota.min(self.space.used().saturating_add(self.engine.free_bytes()));
+        merge_is_worthwhile(self.space.used(), merged, capacity)
     }
 
-    /// Merges on a thread of its own, after whoever does already and if it is still `wanted` then. Returns
-    /// whether `told` will hear of it: not when enough wait already.
+    /// Queues a merge on its own thread. It runs after earlier ones, if `wanted` still holds.
+    /// Returns whether `on_done` will be called, which it is not if the queue is full.
     pub fn reclaim(
         self: &Arc<Self>,
         wanted: impl FnOnce(&Self) -> bool + Send + 'static,
-        told: impl FnOnce(Result<Reclaimed, EngineError>) + Send + 'static,
+        on_done: impl FnOnce(Result<Reclaimed, EngineError>) + Send + 'static,
     ) -> bool {
         let threads = &self.space.threads;
         if threads.fetch_add(1, Ordering::Relaxed) >= RECLAIMS_MAX {
@@ -115,7 +117,7 @@ impl Shared {
         let shared = Arc::clone(self);
         let work = move || {
             let outcome = {
-                let _alone = shared.space.merging.lock();
+                let _exclusive = shared.space.merging.lock();
                 if wanted(&shared) {
                     shared.merge()
                 } else {
@@ -123,24 +125,24 @@ impl Shared {
                 }
             };
             shared.space.threads.fetch_sub(1, Ordering::Relaxed);
-            told(outcome);
+            on_done(outcome);
         };
         let started = thread::Builder::new().name("reclaim".into()).spawn(work);
         if let Err(error) = &started {
             threads.fetch_sub(1, Ordering::Relaxed);
-            tracing::warn!(%error, "no thread to give back disk space with");
+            tracing::warn!(%error, "cannot spawn a thread to reclaim disk space");
         }
         started.is_ok()
     }
 
     fn merge(&self) -> Result<Reclaimed, EngineError> {
-        let before_bytes = self.space.taken();
+        let before_bytes = self.space.used();
         let outcome = self.engine.reclaim();
         match &outcome {
             Ok(Reclaimed::Done) => {
-                self.look_at_merged();
-                let after_bytes = self.space.taken();
-                tracing::info!(before_bytes, after_bytes, "disk space was given back");
+                self.record_merged_size();
+                let after_bytes = self.space.used();
+                tracing::info!(before_bytes, after_bytes, "reclaimed disk space");
             }
             Ok(Reclaimed::InsufficientSpace {
                 needed_bytes,
@@ -148,9 +150,9 @@ impl Shared {
             }) => tracing::warn!(
                 needed_bytes,
                 free_bytes,
-                "the disk lacks the room to give back what compactions have removed"
+                "not enough free disk space to reclaim compacted data"
             ),
-            Err(error) => tracing::warn!(%error, "disk space was not given back"),
+            Err(error) => tracing::warn!(%error, "cannot reclaim disk space"),
         }
         outcome
     }
@@ -163,19 +165,21 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn a_merge_pays_once_more_came_in_than_may_still_come() {
-        let of_100 = |taken_mib, merged_mib| pays(taken_mib * MIB, merged_mib * MIB, || 100 * MIB);
-        assert!(!of_100(50, 10), "40 came, 48 may");
-        assert!(of_100(55, 10), "45 came, 43 may");
-        assert!(!of_100(90, 85), "5 came, 8 may");
-        assert!(!of_100(7, 0), "too little to give back");
+    fn merge_is_due_once_growth_exceeds_headroom() {
+        let of_100 = |taken_mib, merged_mib| {
+            merge_is_worthwhile(taken_mib * MIB, merged_mib * MIB, || 100 * MIB)
+        };
+        assert!(!of_100(50, 10), "grew by 40, headroom 48");
+        assert!(of_100(55, 10), "grew by 45, headroom 43");
+        assert!(!of_100(90, 85), "grew by 5, headroom 8");
+        assert!(!of_100(7, 0), "too small to reclaim");
     }
 
     #[test]
-    fn a_merge_pays_when_the_largest_request_no_longer_fits_below_the_quota() {
+    fn merge_is_due_once_the_largest_request_no_longer_fits() {
         let quota = 100 * MIB;
         let full = quota - MAX_REQUEST_BYTES as u64;
-        assert!(pays(full, full, || quota));
-        assert!(!pays(full - MIB, full - MIB, || quota));
+        assert!(merge_is_worthwhile(full, full, || quota));
+        assert!(!merge_is_worthwhile(full - MIB, full - MIB, || quota));
     }
 }

@@ -1,5 +1,5 @@
-//! Transactions: which branch each of them takes, the checks before anything is changed, and running
-//! them. One that only reads needs no write: [`super::read_txn`].
+//! Transactions: choosing branches, validating before any change, and running them. Read-only
+//! transactions are in [`super::read_txn`].
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use super::index::{KeyRange, Located};
 use super::write::WriteTxn;
 use crate::error::EtcdError;
-use crate::limits::KEPT_VALUE_SLACK_BYTES;
+use crate::limits::IGNORE_VALUE_SLACK_BYTES;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
@@ -17,15 +17,15 @@ use crate::pb::etcdserverpb::{
 };
 use crate::pb::mvccpb::KeyValue;
 
-/// The state before a transaction, for its compares.
-pub(crate) trait Before {
-    /// The versions of the keys that live, ascending.
+/// The state before a transaction, against which its compares are evaluated.
+pub(crate) trait CompareSource {
+    /// Returns the versions of the range's existing keys, in key order.
     fn find(&self, range: KeyRange<'_>) -> Result<Vec<Located>, EtcdError>;
-    /// The record of a version that was found.
+    /// Returns the record of a version from `find`.
     fn record(&self, located: Located) -> Result<KeyValue, EtcdError>;
 }
 
-impl Before for WriteTxn<'_> {
+impl CompareSource for WriteTxn<'_> {
     fn find(&self, range: KeyRange<'_>) -> Result<Vec<Located>, EtcdError> {
         Ok(self.core.index.find_all(range, self.base()))
     }
@@ -35,10 +35,10 @@ impl Before for WriteTxn<'_> {
     }
 }
 
-/// Whether each transaction, nested ones in the order they are met, takes its `success` branch.
+/// Whether each transaction takes its `success` branch, in depth-first order.
 pub(crate) type Path = VecDeque<bool>;
 
-/// Evaluates every compare, also those of nested transactions, on the state before the transaction.
+/// Evaluates all compares, including nested ones, against the state before the transaction.
 pub(crate) fn path(before: &WriteTxn<'_>, request: &TxnRequest) -> Result<Path, EtcdError> {
     let mut path = Path::new();
     walk_compares(before, request, &mut path)?;
@@ -60,8 +60,11 @@ fn walk_compares(
     Ok(())
 }
 
-/// Whether every compare of the transaction itself holds.
-pub(crate) fn succeeds(before: &impl Before, request: &TxnRequest) -> Result<bool, EtcdError> {
+/// Whether all of the transaction's own compares hold.
+pub(crate) fn succeeds(
+    before: &impl CompareSource,
+    request: &TxnRequest,
+) -> Result<bool, EtcdError> {
     for compare in &request.compare {
         if !compare_holds(before, compare)? {
             return Ok(false);
@@ -70,7 +73,7 @@ pub(crate) fn succeeds(before: &impl Before, request: &TxnRequest) -> Result<boo
     Ok(true)
 }
 
-/// The operations to run.
+/// Returns the operations of the chosen branch.
 pub(crate) fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
     if succeeded {
         &request.success
@@ -79,9 +82,9 @@ pub(crate) fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
     }
 }
 
-/// A compare holds for every key of its range; a missing key compares as zeros, but a missing value
-/// compares as nothing.
-fn compare_holds(before: &impl Before, compare: &Compare) -> Result<bool, EtcdError> {
+/// Whether a compare holds for every key in its range. A missing key compares as zeros, but a value
+/// compare on it always fails.
+fn compare_holds(before: &impl CompareSource, compare: &Compare) -> Result<bool, EtcdError> {
     let found = before.find(KeyRange::new(&compare.key, &compare.range_end))?;
     if found.is_empty() {
         let missing = KeyValue::default();
@@ -109,7 +112,7 @@ fn compare_holds(before: &impl Before, compare: &Compare) -> Result<bool, EtcdEr
     Ok(true)
 }
 
-/// Compares one key. A target whose value is not given compares with zero, or with the empty value.
+/// Compares one key. A missing operand counts as zero or as the empty value.
 fn compare_one(compare: &Compare, kv: &KeyValue) -> bool {
     let union = compare.target_union.as_ref();
     let number = |given: Option<i64>, is: i64| is.cmp(&given.unwrap_or(0));
@@ -158,7 +161,7 @@ fn compare_one(compare: &Compare, kv: &KeyValue) -> bool {
             }),
             kv.lease,
         ),
-        // A target that etcd does not know compares as equal there.
+        // In etcd an unknown target compares as equal.
         Err(_) => Ordering::Equal,
     };
     match CompareResult::try_from(compare.result) {
@@ -166,12 +169,12 @@ fn compare_one(compare: &Compare, kv: &KeyValue) -> bool {
         Ok(CompareResult::NotEqual) => ordering != Ordering::Equal,
         Ok(CompareResult::Greater) => ordering == Ordering::Greater,
         Ok(CompareResult::Less) => ordering == Ordering::Less,
-        // A result that etcd does not know holds there.
+        // In etcd an unknown result type succeeds.
         Err(_) => true,
     }
 }
 
-/// What must hold before a put, on the state it is given.
+/// Checks a put's preconditions against the given state.
 pub(crate) fn check_put(before: &WriteTxn<'_>, put: &PutRequest) -> Result<(), EtcdError> {
     if put.lease != 0 && !before.core.leases.contains(put.lease) {
         return Err(EtcdError::LeaseNotFound);
@@ -180,17 +183,18 @@ pub(crate) fn check_put(before: &WriteTxn<'_>, put: &PutRequest) -> Result<(), E
     if keeps && before.core.index.get(&put.key, before.base()).is_none() {
         return Err(EtcdError::KeyNotFound);
     }
-    // The value that it carries is the weight by which the limits let it in (services/kept_values.rs).
+    // The put's value is the padding that the limits were checked against
+    // (services/ignore_value.rs).
     if put.ignore_value && !put.value.is_empty() {
         let kept_bytes = before.get(&put.key)?.map_or(0, |kv| kv.value.len());
-        if kept_bytes > put.value.len() + KEPT_VALUE_SLACK_BYTES {
+        if kept_bytes > put.value.len() + IGNORE_VALUE_SLACK_BYTES {
             return Err(EtcdError::TooManyRequests);
         }
     }
     Ok(())
 }
 
-/// What must hold before a range, of a state that can be read from `compacted` to `newest`.
+/// Checks that a range's revision lies between `compacted` and `newest`.
 pub(crate) fn check_range(
     range: &RangeRequest,
     newest: i64,
@@ -204,8 +208,8 @@ pub(crate) fn check_range(
     }
 }
 
-/// Checks the chosen branches on the state before the transaction, so that what is run cannot fail
-/// half-way.
+/// Validates the chosen branches against the state before the transaction, so that running them
+/// cannot fail partway.
 pub(crate) fn check(
     before: &WriteTxn<'_>,
     request: &TxnRequest,
@@ -227,13 +231,13 @@ pub(crate) fn check(
 
 fn next(path: &mut Path) -> bool {
     path.pop_front()
-        .expect("the path has a step for every transaction on it")
+        .expect("the path has an entry for every transaction that runs")
 }
 
-/// A header with the revision and nothing else, as the messages hold it.
+/// A header with only the revision set.
 #[allow(
     clippy::unnecessary_wraps,
-    reason = "the messages' fields are optional"
+    reason = "the header fields of messages are optional"
 )]
 pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
@@ -242,8 +246,8 @@ pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-/// Runs a put that was checked. The key to keep a value or lease of was there then; if an earlier
-/// operation of the same transaction deleted it, there is nothing to keep.
+/// Runs a validated put. With `ignore_value` or `ignore_lease` the key existed at validation; if an
+/// earlier operation in the transaction deleted it, the defaults are used.
 pub(crate) fn put(txn: &mut WriteTxn<'_>, request: PutRequest) -> Result<PutResponse, EtcdError> {
     let needs_previous = request.ignore_value || request.ignore_lease || request.prev_kv;
     let previous = if needs_previous {
@@ -292,8 +296,8 @@ pub(crate) fn delete_range(
     })
 }
 
-/// Runs a transaction that was checked along its path. Headers inside carry only revisions, and those
-/// of nested transactions nothing, as etcd's do.
+/// Runs a validated transaction along `path`. As in etcd, inner headers carry only the revision,
+/// and those of nested transactions are empty.
 pub(crate) fn run(
     txn: &mut WriteTxn<'_>,
     request: TxnRequest,
@@ -329,7 +333,7 @@ pub(crate) fn run(
     })
 }
 
-/// Whether a transaction only reads. As in etcd one with a nested transaction counts as a write.
+/// Whether a transaction only reads. As in etcd, one with a nested transaction counts as a write.
 #[must_use]
 pub fn is_read_only(request: &TxnRequest) -> bool {
     request
@@ -339,8 +343,9 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
         .all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// Whether a read-only transaction may be served stale: all its ranges say so, and there is one. Unlike etcd, which
-/// answers one that only compares from whatever it has: that asks who owns a lock.
+/// Whether a read-only transaction may be served stale: it has at least one range, and all are
+/// serializable. Unlike in etcd, a compare-only transaction is linearizable, because it is used to
+/// check lock ownership.
 #[must_use]
 pub fn is_serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure).peekable();

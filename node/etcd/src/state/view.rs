@@ -1,8 +1,8 @@
-//! What everybody but the applying thread sees: reads at a revision that is fully applied.
+//! Reads of the state at a fully applied revision.
 //!
-//! Records are fetched without the lock: whoever applies never waits for a reader's disk. A compaction may
-//! then overtake a read; it starts again at the newest revision, or is answered "compacted" if it asked for
-//! a revision of its own.
+//! Records are fetched without the lock, so the apply thread never waits for a reader's disk I/O. A
+//! compaction can therefore invalidate a read, which then restarts at the current revision, or
+//! fails as compacted if it named a revision.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use super::leases::{Grant, LeaseChanges, LeaseInfo};
 use super::{range, records};
 use crate::error::EtcdError;
 use crate::limits::{
-    READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_LOOKED_AT_BYTES, WATCH_SEARCH_REVISIONS_MIN,
+    READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
 };
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
-use crate::watch::{History, HistoryChunk, HistoryError, RevisionEvents, Want, Wants};
+use crate::watch::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
 
-/// A handle for reading, cheap to clone.
+/// A read handle to the state. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadView {
     shared: Arc<Shared>,
@@ -37,73 +37,72 @@ impl ReadView {
         Self { shared }
     }
 
-    /// The newest revision that can be read.
+    /// The newest readable revision.
     #[must_use]
     pub fn current_revision(&self) -> i64 {
         self.shared.core.read().readable
     }
 
-    /// Revisions below are compacted away; -1 before the first compaction.
+    /// The compacted revision; -1 before the first compaction.
     #[must_use]
     pub fn compacted_revision(&self) -> i64 {
         self.shared.core.read().compacted
     }
 
-    /// The position of the last entry whose effect can be read.
+    /// The position of the last entry whose effects are readable.
     #[must_use]
     pub fn applied(&self) -> Position {
         self.shared.core.read().applied
     }
 
-    /// The epoch that the history is named by: that of the last view in which acknowledged writes were
-    /// given up. 0 while none ever were.
+    /// The epoch that identifies the current history: that of the last view that discarded
+    /// acknowledged writes, or 0 if none has.
     #[must_use]
     pub fn history(&self) -> u64 {
         self.shared.history.load(Ordering::Relaxed)
     }
 
-    /// Whether deletions of a compaction are still to be done.
+    /// Whether a compaction's deletions are still in progress.
     #[must_use]
     pub fn is_sweeping(&self) -> bool {
         self.shared.core.read().sweep.is_some()
     }
 
-    /// Bytes on disk, as of a moment ago.
+    /// The state's size on disk at the last refresh.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
-        self.shared.space.taken()
+        self.shared.space.used()
     }
 
-    /// Says how many bytes the state may take on disk.
+    /// Sets the maximum size of the state on disk.
     pub(crate) fn set_quota(&self, quota_bytes: u64) {
         self.shared.set_quota(quota_bytes);
     }
 
-    /// Merges the state if that is due, on a thread of its own.
+    /// Starts a background merge if it is worthwhile.
     pub fn reclaim_if_due(&self) {
         self.shared.reclaim_if_due();
     }
 
-    /// Gives back the disk space of what compactions have removed. Goes on if nobody waits any more.
+    /// Reclaims the disk space of compacted data. The merge continues if the future is dropped.
     pub(crate) async fn reclaim(&self) -> Result<Reclaimed, EtcdError> {
-        let (tell, told) = oneshot::channel();
-        let tell = |outcome| {
-            let _ = tell.send(outcome);
+        let (sender, receiver) = oneshot::channel();
+        let on_done = |outcome| {
+            let _ = sender.send(outcome);
         };
-        if !self.shared.reclaim(|_| true, tell) {
+        if !self.shared.reclaim(|_| true, on_done) {
             return Err(EtcdError::TooManyRequests);
         }
-        Ok(told.await.map_err(|_| EtcdError::Stopped)??)
+        Ok(receiver.await.map_err(|_| EtcdError::Stopped)??)
     }
 
-    /// The lease `id` and its keys.
+    /// Returns the lease `id` with its keys.
     #[must_use]
     pub fn lease(&self, id: i64) -> Option<LeaseInfo> {
         self.shared.core.read().leases.get(id).cloned()
     }
 
-    /// Every lease with its time to live, in seconds, and the index of the entry that granted it; in
-    /// no order.
+    /// Returns all leases without their keys, in no particular order.
     #[must_use]
     pub fn leases(&self) -> Vec<(i64, Grant)> {
         let core = self.shared.core.read();
@@ -113,16 +112,15 @@ impl ReadView {
             .collect()
     }
 
-    /// The grants and revocations since `seen` of them.
+    /// Returns the grants and revocations after the first `seen`.
     pub(crate) fn lease_changes(&self, seen: Option<u64>) -> LeaseChanges {
         self.shared.core.read().leases.changes_since(seen)
     }
 
-    /// Answers a range at one revision that is fully applied. The header carries the newest revision
-    /// and nothing else.
+    /// Serves a range at one fully applied revision. The header carries only the current revision.
     ///
     /// # Errors
-    /// etcd's, for a revision that is compacted or in the future; storage failures.
+    /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         for _ in 0..READ_ATTEMPTS {
             let plan = {
@@ -133,13 +131,14 @@ impl ReadView {
                 return Ok(response);
             }
         }
-        // Compactions keep overtaking the read: it goes on in an image, from which they take nothing.
+        // Compactions invalidated every attempt, so read from an engine snapshot, which they cannot
+        // change.
         let (plan, image) = {
             let core = self.readable()?;
             let plan = range::plan(&core, core.readable, core.compacted, request)?;
             (plan, self.shared.engine.snapshot())
         };
-        plan.finish_undisturbed(request, &|rev| fetch_from(&*image, rev))
+        plan.finish_pinned(request, &|rev| fetch_from(&*image, rev))
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {
@@ -151,39 +150,39 @@ impl ReadView {
         }
     }
 
-    /// Whether the state has nearly reached its quota, and history takes part of it.
+    /// Whether the state is near its quota and a compaction is likely to free space.
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
         self.shared.needs_compaction()
     }
 
-    /// Whether there was a compaction since, or a snapshot that began to replace the state.
+    /// Whether a compaction happened or a restore started since these values were read.
     pub(super) fn is_changed_since(&self, compacted: i64, restores: u64) -> bool {
         let core = self.shared.core.read();
         (core.compacted, core.restores) != (compacted, restores)
     }
 
-    /// The record of `rev`; `None` if a compaction has deleted it.
+    /// Returns the record of `rev`, or `None` if a compaction deleted it.
     pub(super) fn record(&self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
-        let recent = self.shared.core.read().recent.get(rev);
-        match recent {
+        let cache = self.shared.core.read().cache.get(rev);
+        match cache {
             Some(record) => decode(rev, record).map(Some),
             None => self.shared.stored(rev),
         }
     }
 
-    fn past(&self, kv: &KeyValue, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
+    fn previous_version(&self, kv: &KeyValue, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
         let located = self.shared.core.read().index.get(&kv.key, rev.main - 1);
         located.map_or(Ok(None), |located| self.record(located.modified))
     }
 
-    /// The events of the records from `from` to `to`, until `limit_bytes` are gathered or enough was looked
-    /// at.
+    /// Collects the events of revisions `from..=to`, stopping after `limit_bytes` or the scan
+    /// limit.
     fn scan(
         &self,
         from: i64,
         to: i64,
-        wants: &dyn Wants,
+        filter: &dyn KeyFilter,
         limit_bytes: usize,
     ) -> Result<HistoryChunk, EtcdError> {
         let first = records::record_key(Rev { main: from, sub: 0 });
@@ -195,7 +194,7 @@ impl ReadView {
             revisions: Vec::new(),
             covered: to,
         };
-        let (mut bytes, mut looked_at) = (0, 0);
+        let (mut bytes, mut scanned) = (0, 0);
         let mut seen = from - 1;
         let pairs = self
             .shared
@@ -203,23 +202,22 @@ impl ReadView {
             .range(Bound::Included(&first[..]), Bound::Included(&last[..]));
         for pair in pairs {
             let (key, record) = pair?;
-            let rev = records::record_rev(&key).ok_or_else(|| {
-                EtcdError::Storage(format!("{key:?} lies between records but is none"))
-            })?;
-            let enough = bytes >= limit_bytes || looked_at >= WATCH_LOOKED_AT_BYTES;
+            let rev = records::record_rev(&key)
+                .ok_or_else(|| EtcdError::Storage(format!("{key:?} is not a valid record key")))?;
+            let enough = bytes >= limit_bytes || scanned >= WATCH_SCAN_MAX_BYTES;
             if rev.main != seen && enough {
                 chunk.covered = rev.main - 1;
                 break;
             }
             seen = rev.main;
-            looked_at += key.len() + record.len();
+            scanned += key.len() + record.len();
             let kv = decode(rev, record)?;
-            let wanted = wants.of(&kv.key);
-            if wanted == Want::Skip {
+            let interest = filter.interest(&kv.key);
+            if interest == Interest::Skip {
                 continue;
             }
-            let prev_kv = if wanted == Want::WithPrevious {
-                self.past(&kv, rev)?
+            let prev_kv = if interest == Interest::WithPrevious {
+                self.previous_version(&kv, rev)?
             } else {
                 None
             };
@@ -233,13 +231,14 @@ impl ReadView {
     }
 }
 
-/// Where what is wanted from `from` on begins. After a change of primary every client's watches come back, most of them on
-/// keys that have not changed for long: they need not read what happened to all the others.
-fn first_change(core: &Core, (from, to): (i64, i64), wants: &dyn Wants) -> i64 {
+/// Returns the first revision from `from` on that may match `filter`. After a change of primary all
+/// watches resume, mostly on keys that rarely change, and this saves them from scanning every other
+/// key's history.
+fn first_change(core: &Core, (from, to): (i64, i64), filter: &dyn KeyFilter) -> i64 {
     if to - from < WATCH_SEARCH_REVISIONS_MIN {
         return from;
     }
-    let Some(ranges) = wants.ranges() else {
+    let Some(ranges) = filter.ranges() else {
         return from;
     };
     let ranges = ranges.iter().map(|range| {
@@ -256,7 +255,7 @@ fn push_event(
     kv: KeyValue,
     prev_kv: Option<KeyValue>,
 ) {
-    let kind = if records::is_deletion(&kv) {
+    let kind = if records::is_tombstone(&kv) {
         EventType::Delete
     } else {
         EventType::Put
@@ -280,17 +279,17 @@ impl History for ReadView {
         &self,
         from: i64,
         to: i64,
-        wants: &dyn Wants,
+        filter: &dyn KeyFilter,
         limit_bytes: usize,
     ) -> Result<HistoryChunk, HistoryError> {
         let replaced = |_| HistoryError::Replaced;
         let before = self.readable().map(|core| {
             let to = to.min(core.readable);
-            (to, core.restores, first_change(&core, (from, to), wants))
+            (to, core.restores, first_change(&core, (from, to), filter))
         });
         let (to, restores, first) = before.map_err(replaced)?;
         let read = if first <= to {
-            self.scan(first, to, wants, limit_bytes)
+            self.scan(first, to, filter, limit_bytes)
         } else {
             let revisions = Vec::new();
             Ok(HistoryChunk {
@@ -298,8 +297,8 @@ impl History for ReadView {
                 covered: to.max(from - 1),
             })
         };
-        // Looked at afterwards: what a compaction, or a snapshot that comes in, took away meanwhile is not
-        // missed unnoticed.
+        // Check after reading, so that data removed by a concurrent compaction or restore is not
+        // silently missed.
         let after = self.readable().map(|core| (core.compacted, core.restores));
         let (compacted, restores_since) = after.map_err(replaced)?;
         if restores_since != restores {

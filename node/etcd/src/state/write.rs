@@ -1,4 +1,4 @@
-//! One write: the changes of one revision, put into memory and into the engine's batch.
+//! A write transaction: one revision's changes, applied to memory and to the engine batch.
 
 use bytes::Bytes;
 use standby_store::engine::{Batch, Engine};
@@ -12,31 +12,31 @@ use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::RevisionEvents;
 
-/// Where the entries applied so far have led, readable or not.
+/// The current and compacted revisions after all applied entries, including unpublished ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub revision: i64,
     pub compacted: i64,
 }
 
-/// Everything a group of entries changes outside memory.
+/// The effects of an apply group outside the in-memory state.
 #[derive(Default)]
 pub(crate) struct Group {
     pub batch: Batch,
-    /// What the records in it take together.
+    /// Total size of the records in the batch.
     pub records_bytes: usize,
-    /// What to tell; `None` when nobody listens.
+    /// The events to publish; `None` if there are no watchers.
     pub events: Option<Vec<RevisionEvents>>,
-    /// A new history began: its epoch.
+    /// The epoch of a new history, if the group started one.
     pub history: Option<u64>,
-    /// The revision before it.
-    pub begins: i64,
-    /// The deletions of a compaction end with it.
+    /// The revision before the group.
+    pub base_revision: i64,
+    /// Whether the group finishes a compaction's deletions.
     pub swept: bool,
 }
 
-/// The changes of one entry. All of them get the revision after `base`; without a change `base`
-/// stays the newest.
+/// The changes of one entry. They all get the revision after `base`; if there are none, the
+/// revision does not advance.
 pub(crate) struct WriteTxn<'a> {
     pub core: &'a mut Core,
     engine: &'a dyn Engine,
@@ -69,7 +69,7 @@ impl<'a> WriteTxn<'a> {
         }
     }
 
-    /// The newest revision that this write itself sees.
+    /// The newest revision visible to this write.
     pub fn newest(&self) -> i64 {
         if self.changes > 0 {
             self.base + 1
@@ -83,7 +83,7 @@ impl<'a> WriteTxn<'a> {
         self.base
     }
 
-    /// Revisions below are compacted.
+    /// The compacted revision.
     pub const fn compacted(&self) -> i64 {
         self.compacted
     }
@@ -97,28 +97,28 @@ impl<'a> WriteTxn<'a> {
         rev
     }
 
-    /// The record of `located`, which was just found in the index.
+    /// Returns the record of a version just found in the index.
     pub fn record(&self, located: Located) -> Result<KeyValue, EtcdError> {
         let rev = located.modified;
-        if let Some(record) = self.core.recent.get(rev) {
+        if let Some(record) = self.core.cache.get(rev) {
             return decode(rev, record);
         }
         fetch(self.engine, rev)?.ok_or_else(|| missing(rev))
     }
 
-    /// The key as this write sees it.
+    /// Reads a key, including this write's own changes.
     pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, EtcdError> {
         let located = self.core.index.get(key, self.newest());
         located.map(|located| self.record(located)).transpose()
     }
 
-    /// The key as it was before this revision, for events. Taken before the change.
+    /// Reads a key as it was before this revision, for events. Call it before changing the key.
     fn previous(&self, key: &[u8]) -> Result<Option<KeyValue>, EtcdError> {
         let located = self.core.index.get(key, self.base);
         located.map(|located| self.record(located)).transpose()
     }
 
-    /// Puts `key`. The lease, if any, was checked to exist.
+    /// Puts `key`. The caller has checked that the lease exists.
     pub fn put(&mut self, key: &Bytes, value: Bytes, lease: i64) -> Result<(), EtcdError> {
         let rev = self.next_rev();
         let (previous, located) = self.core.index.put(key, rev);
@@ -134,12 +134,12 @@ impl<'a> WriteTxn<'a> {
             value,
             lease,
         };
-        self.keep(rev, &kv, EventType::Put, prev_kv)?;
+        self.store(rev, &kv, EventType::Put, prev_kv)?;
         self.core.leases.bind(key, lease);
         Ok(())
     }
 
-    /// Deletes every key of the range that lives; returns how many.
+    /// Deletes the range's existing keys, and returns how many there were.
     pub fn delete_range(&mut self, key: &[u8], range_end: &[u8]) -> Result<i64, EtcdError> {
         let mut keys = Vec::new();
         let newest = self.newest();
@@ -151,7 +151,7 @@ impl<'a> WriteTxn<'a> {
         for key in &keys {
             self.delete(key)?;
         }
-        Ok(i64::try_from(keys.len()).expect("a count of keys in memory fits"))
+        Ok(i64::try_from(keys.len()).expect("the key count fits in i64"))
     }
 
     fn delete(&mut self, key: &Bytes) -> Result<(), EtcdError> {
@@ -165,12 +165,12 @@ impl<'a> WriteTxn<'a> {
             key: key.clone(),
             ..KeyValue::default()
         };
-        self.keep(rev, &kv, EventType::Delete, prev_kv)?;
+        self.store(rev, &kv, EventType::Delete, prev_kv)?;
         self.core.leases.detach(key);
         Ok(())
     }
 
-    fn keep(
+    fn store(
         &mut self,
         rev: Rev,
         kv: &KeyValue,
@@ -183,7 +183,7 @@ impl<'a> WriteTxn<'a> {
             .batch
             .put(records::record_key(rev), record.clone());
         if self.group.events.is_some() {
-            // Decoded again, so that the event holds slices of the record and not of the request.
+            // Decode again, so that the event references the record and not the request buffer.
             let kv = decode(rev, record.clone())?;
             self.events.push(Event {
                 r#type: kind.into(),
@@ -191,23 +191,23 @@ impl<'a> WriteTxn<'a> {
                 prev_kv,
             });
         }
-        self.core.recent.push(rev, record);
+        self.core.cache.push(rev, record);
         Ok(())
     }
 
-    /// Forgets a lease whose keys are deleted.
-    pub fn forget_lease(&mut self, id: i64) {
+    /// Removes a lease whose keys are already deleted.
+    pub fn remove_lease(&mut self, id: i64) {
         self.core.leases.revoke(id);
         self.group.batch.remove(records::lease_key(id));
     }
 
-    /// A range as this write sees it, its own changes included.
+    /// Reads a range, including this write's own changes.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         let plan = range::plan(self.core, self.newest(), self.compacted, request)?;
-        plan.finish_undisturbed(request, &|rev| fetch(self.engine, rev))
+        plan.finish_pinned(request, &|rev| fetch(self.engine, rev))
     }
 
-    /// Ends the write; returns the newest revision.
+    /// Finishes the write and returns the newest revision.
     pub fn finish(self) -> i64 {
         let newest = self.newest();
         if let (Some(events), false) = (&mut self.group.events, self.events.is_empty()) {

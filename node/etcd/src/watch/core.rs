@@ -1,37 +1,39 @@
-//! The rules of watching, without IO: who gets which event, when, and in which order.
+//! The watch rules, without I/O: which watcher gets which event, and in which order.
 //!
-//! A watcher is *synced* when everything up to the last applied revision was queued for it: it then
-//! stands in the index and gets new events as they are applied. Otherwise it is *lagging* and reads
-//! history, the stream's lagging watchers together, whenever the stream's queue has room. A synced
-//! watcher whose stream is slow becomes a lagging one, so that a stream never holds much memory.
+//! A watcher is *synced* when everything up to the last applied revision has been queued for it. It
+//! is then in the index and receives events as they are applied. Otherwise it is *unsynced*, and
+//! reads history together with the stream's other unsynced watchers whenever the queue has space. A
+//! watcher on a slow stream becomes unsynced, which bounds the stream's memory.
 //!
-//! Given applied events only, which are committed (V6): nothing is seen that could be undone. Never
-//! reads the state, waits or sends.
+//! Only applied events arrive here. They are committed (V6), so watchers never see anything that
+//! could be undone.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::history::{HistoryChunk, HistoryError, RevisionEvents};
-use super::queue::{Item, ItemKind, NO_WATCH, Shape, size_of_events};
+use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, size_of_events};
 use super::range::{KeyRange, RangeIndex};
-use super::stream::{ReadPlan, Serial, SharedEvents, Standing, Stream, StreamId, Watcher, reason};
+use super::stream::{
+    ReadPlan, Serial, SharedEvents, Stream, StreamId, Watcher, WatcherState, reason,
+};
 use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::Event;
 
-/// How many there are, for metrics.
+/// Stream and watcher counts, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchCounts {
     /// Open streams.
     pub streams: usize,
-    /// Watchers that are not over.
+    /// Watchers that have not ended.
     pub watchers: usize,
-    /// Those of them that read history.
-    pub lagging: usize,
+    /// Watchers that are reading history.
+    pub unsynced: usize,
 }
 
-/// Every stream and watcher of the node.
+/// All watch streams and watchers of a node.
 #[derive(Debug, Default)]
 pub struct WatchCore {
     revision: i64,
@@ -39,14 +41,14 @@ pub struct WatchCore {
     streams: HashMap<StreamId, Stream>,
     next_stream: u64,
     next_serial: Serial,
-    /// Those that are not over.
+    /// Number of watchers that have not ended.
     watchers: usize,
-    /// How often the state was replaced.
+    /// Number of times the state was replaced.
     restores: u64,
 }
 
 impl WatchCore {
-    /// No stream yet; everything up to `revision` was applied.
+    /// Creates a core without streams for a state at `revision`.
     #[must_use]
     pub fn new(revision: i64) -> Self {
         Self {
@@ -61,21 +63,21 @@ impl WatchCore {
         self.revision
     }
 
-    /// How many there are.
+    /// Returns the counts for metrics.
     #[must_use]
     pub fn counts(&self) -> WatchCounts {
         WatchCounts {
             streams: self.streams.len(),
             watchers: self.watchers,
-            lagging: self
+            unsynced: self
                 .streams
                 .values()
-                .map(|stream| stream.lagging.len())
+                .map(|stream| stream.unsynced.len())
                 .sum(),
         }
     }
 
-    /// A new stream without watchers.
+    /// Opens a stream without watchers.
     pub fn open(&mut self) -> StreamId {
         let id = StreamId(self.next_stream);
         self.next_stream += 1;
@@ -83,20 +85,20 @@ impl WatchCore {
         id
     }
 
-    /// Forgets a stream and its watchers.
+    /// Removes a stream and its watchers.
     pub fn close(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(&id) else {
             return;
         };
         self.watchers -= stream.live().count();
         for (watch_id, watcher) in &stream.watchers {
-            if watcher.standing == Standing::Synced {
+            if watcher.state == WatcherState::Synced {
                 self.index.remove(&watcher.range, (id, *watch_id));
             }
         }
     }
 
-    /// A client's create. The answer is queued.
+    /// Handles a create request and queues the response.
     pub fn create(&mut self, id: StreamId, request: &WatchCreateRequest) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
@@ -104,20 +106,20 @@ impl WatchCore {
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
         } else if self.watchers.max(stream.watchers.len()) >= WATCHERS_MAX {
-            // Those that a compaction ended count on their own stream until they are cancelled.
+            // Compacted watchers still count against their own stream until they are canceled.
             Err(reason::TOO_MANY)
         } else {
             KeyRange::of_request(&request.key, &request.range_end)
                 .map_err(|_| reason::EMPTY_RANGE)
-                .and_then(|range| Ok((range, stream.claim(request.watch_id)?)))
+                .and_then(|range| Ok((range, stream.assign_id(request.watch_id)?)))
         };
         let (range, watch_id) = match checked {
             Ok(checked) => checked,
-            Err(refusal) => {
+            Err(reason) => {
                 stream.queue.push(Item::plain(
                     NO_WATCH,
                     self.revision,
-                    ItemKind::Refused(refusal),
+                    ItemKind::Rejected(reason),
                 ));
                 return;
             }
@@ -128,32 +130,32 @@ impl WatchCore {
         let start = request.start_revision;
         let serial = self.next_serial;
         self.next_serial += 1;
-        let standing = if start == 0 || start > self.revision {
+        let state = if start == 0 || start > self.revision {
             self.index.insert(&range, (id, watch_id));
-            Standing::Synced
+            WatcherState::Synced
         } else {
-            stream.lagging.insert(serial, watch_id);
-            Standing::Lagging(start)
+            stream.unsynced.insert(serial, watch_id);
+            WatcherState::Unsynced(start)
         };
         let has = |filter: FilterType| request.filters.contains(&(filter as i32));
         let watcher = Watcher {
             serial,
             range,
-            shape: Shape {
+            options: EventOptions {
                 prev_kv: request.prev_kv,
                 fragment: request.fragment,
             },
             no_put: has(FilterType::Noput),
             no_delete: has(FilterType::Nodelete),
             start,
-            standing,
+            state,
             progress: request.progress_notify.then_some(true),
         };
         stream.watchers.insert(watch_id, watcher);
         self.watchers += 1;
     }
 
-    /// A client's cancel. The answer is queued; an unknown watch is passed over.
+    /// Handles a cancel request and queues the response. An unknown watch ID is ignored.
     pub fn cancel(&mut self, id: StreamId, watch_id: i64) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
@@ -161,19 +163,19 @@ impl WatchCore {
         let Some(watcher) = stream.watchers.remove(&watch_id) else {
             return;
         };
-        match watcher.standing {
-            Standing::Synced => self.index.remove(&watcher.range, (id, watch_id)),
-            Standing::Lagging(_) => drop(stream.lagging.remove(&watcher.serial)),
-            Standing::Ended => {}
+        match watcher.state {
+            WatcherState::Synced => self.index.remove(&watcher.range, (id, watch_id)),
+            WatcherState::Unsynced(_) => drop(stream.unsynced.remove(&watcher.serial)),
+            WatcherState::Ended => {}
         }
-        self.watchers -= usize::from(watcher.standing != Standing::Ended);
+        self.watchers -= usize::from(watcher.state != WatcherState::Ended);
         stream
             .queue
             .push(Item::plain(watch_id, self.revision, ItemKind::Canceled));
     }
 
-    /// A client's request for progress of the whole stream: answered if every watch of it is synced
-    /// and has begun, else passed over. The client asks again.
+    /// Handles a progress request for the whole stream. It is ignored unless every watcher is
+    /// synced and has reached its start revision; clients retry.
     pub fn progress(&mut self, id: StreamId) {
         let revision = self.revision;
         let Some(stream) = self.streams.get_mut(&id) else {
@@ -187,14 +189,14 @@ impl WatchCore {
         }
     }
 
-    /// The notification interval has passed: tells the watchers that want it, and got no event since
-    /// the last time, how far they are.
+    /// Queues a periodic progress notification for each watcher that requested them and has had no
+    /// event since the last tick.
     pub fn tick(&mut self, id: StreamId) {
         let revision = self.revision;
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
-        if !stream.queue.has_room(0) {
+        if !stream.queue.has_capacity(0) {
             return;
         }
         for (watch_id, watcher) in &mut stream.watchers {
@@ -207,11 +209,11 @@ impl WatchCore {
         }
     }
 
-    /// A revision was applied; history can read it. Adds the streams that now have something to send
-    /// to `woken`.
+    /// Delivers an applied revision, which must already be readable from history. Adds the streams
+    /// with new work to `woken`.
     ///
     /// # Panics
-    /// When the revision does not follow the last one: watchers would miss events.
+    /// If the revision is not above the last one, because watchers would miss events.
     pub fn applied(&mut self, applied: &RevisionEvents, woken: &mut Vec<StreamId>) {
         assert!(
             applied.revision > self.revision,
@@ -229,7 +231,7 @@ impl WatchCore {
             let Some(kv) = &event.kv else { continue };
             hits.extend(self.index.matching(&kv.key).map(|watcher| (watcher, at)));
         }
-        // Each watcher's events together, in their order; a stream's watchers in the order of ids.
+        // Group the events by stream and watch ID, keeping their order.
         hits.sort_unstable();
         let mut shared = SharedEvents::default();
         for group in hits.chunk_by(|one, next| one.0 == next.0) {
@@ -251,14 +253,14 @@ impl WatchCore {
             if events.is_empty() {
                 continue;
             }
-            if stream.queue.has_room(size_of_events(&events)) {
-                watcher.note_events();
+            if stream.queue.has_capacity(size_of_events(&events)) {
+                watcher.suppress_progress();
                 stream
                     .queue
-                    .push_events(watch_id, revision, watcher.shape, events);
+                    .push_events(watch_id, revision, watcher.options, events);
             } else {
-                watcher.standing = Standing::Lagging(revision);
-                stream.lagging.insert(watcher.serial, watch_id);
+                watcher.state = WatcherState::Unsynced(revision);
+                stream.unsynced.insert(watcher.serial, watch_id);
                 self.index.remove(&watcher.range, (stream_id, watch_id));
             }
             if woken.last() != Some(&stream_id) {
@@ -267,52 +269,51 @@ impl WatchCore {
         }
     }
 
-    /// The revision jumped to `revision` above what was given up, and all below is compacted. A watcher
-    /// that has everything so far goes on. One that waits for a revision in between has seen what was
-    /// given up: it turns to history, and is told there that this was compacted. Adds the streams of
-    /// such watchers to `woken`.
+    /// Handles a jump to `revision` after data loss; everything below it is compacted. Synced
+    /// watchers continue. One that starts at a skipped revision has seen discarded writes, so it
+    /// becomes unsynced and then fails as compacted. Adds the streams of those to `woken`.
     pub fn jumped(&mut self, revision: i64, woken: &mut Vec<StreamId>) {
         let next = self.revision + 1;
         self.revision = revision;
         for (id, stream) in &mut self.streams {
             for (watch_id, watcher) in &mut stream.watchers {
                 let lost = watcher.start > next && watcher.start <= revision;
-                if lost && watcher.standing == Standing::Synced {
+                if lost && watcher.state == WatcherState::Synced {
                     self.index.remove(&watcher.range, (*id, *watch_id));
-                    watcher.standing = Standing::Lagging(watcher.start);
-                    stream.lagging.insert(watcher.serial, *watch_id);
+                    watcher.state = WatcherState::Unsynced(watcher.start);
+                    stream.unsynced.insert(watcher.serial, *watch_id);
                     woken.push(*id);
                 }
             }
         }
     }
 
-    /// Whether a watcher waits for what is applied next. Those that lag read it from history anyway.
+    /// Whether any watcher is synced. Unsynced watchers read from history and need no live events.
     #[must_use]
-    pub fn listens(&self) -> bool {
+    pub fn has_synced_watchers(&self) -> bool {
         !self.index.is_empty()
     }
 
-    /// Everything up to `revision` was applied and not told, because nobody listened when it was.
-    /// Whoever began to meanwhile reads it from history. Adds their streams to `woken`.
+    /// Advances to `revision` without events, which were not collected because no watcher was
+    /// synced. Watchers created since must read history; their streams are added to `woken`.
     ///
     /// # Panics
-    /// When revisions do not ascend.
+    /// If the revision is not above the last one.
     pub fn skipped(&mut self, revision: i64, woken: &mut Vec<StreamId>) {
         assert!(
             revision > self.revision,
             "revision {revision} was applied after {}",
             self.revision
         );
-        if self.listens() {
+        if self.has_synced_watchers() {
             self.restored(revision, woken);
         } else {
             self.revision = revision;
         }
     }
 
-    /// The state was replaced by a snapshot at `revision`: what lies between is read from history, or
-    /// was compacted. Adds every stream to `woken`.
+    /// Handles a snapshot at `revision` replacing the state. Watchers read what they missed from
+    /// history, or fail as compacted. Adds all streams to `woken`.
     pub fn restored(&mut self, revision: i64, woken: &mut Vec<StreamId>) {
         self.restores += 1;
         let next = self.revision + 1;
@@ -321,40 +322,40 @@ impl WatchCore {
         for (id, stream) in &mut self.streams {
             woken.push(*id);
             for (watch_id, watcher) in &mut stream.watchers {
-                if watcher.standing != Standing::Synced {
+                if watcher.state != WatcherState::Synced {
                     continue;
                 }
                 let next = next.max(watcher.start);
                 if next > revision {
                     self.index.insert(&watcher.range, (*id, *watch_id));
                 } else {
-                    watcher.standing = Standing::Lagging(next);
-                    stream.lagging.insert(watcher.serial, *watch_id);
+                    watcher.state = WatcherState::Unsynced(next);
+                    stream.unsynced.insert(watcher.serial, *watch_id);
                 }
             }
         }
     }
 
-    /// The next item to send on the stream.
+    /// Takes the stream's next item to send.
     pub fn take(&mut self, id: StreamId) -> Option<Item> {
         self.streams.get_mut(&id)?.queue.pop()
     }
 
-    /// Whether so little waits on the stream that the client may ask for more.
+    /// Whether the stream's queue has space, so that it may accept another request.
     #[must_use]
-    pub fn has_room(&self, id: StreamId) -> bool {
+    pub fn has_capacity(&self, id: StreamId) -> bool {
         self.streams
             .get(&id)
-            .is_some_and(|stream| stream.queue.has_room(0))
+            .is_some_and(|stream| stream.queue.has_capacity(0))
     }
 
-    /// What the stream wants to read, if it lags and its queue is nearly empty. At most one plan of a
-    /// stream is out at a time.
+    /// Plans a history read if the stream has unsynced watchers and its queue is nearly empty. A
+    /// stream has at most one outstanding plan.
     pub fn plan(&mut self, id: StreamId) -> Option<ReadPlan> {
         let to = self.revision;
         let stream = self.streams.get_mut(&id)?;
         let is_being_replaced = stream.replaced == Some(self.restores);
-        if stream.reading || stream.lagging.is_empty() || is_being_replaced {
+        if stream.reading || stream.unsynced.is_empty() || is_being_replaced {
             return None;
         }
         if stream.queue.bytes() > WATCH_QUEUE_LOW_BYTES {
@@ -364,14 +365,14 @@ impl WatchCore {
         let mut index = RangeIndex::default();
         let mut readers = BTreeMap::new();
         let mut ranges = HashSet::new();
-        for (serial, watch_id) in &stream.lagging {
+        for (serial, watch_id) in &stream.unsynced {
             let watcher = &stream.watchers[watch_id];
-            let Standing::Lagging(next) = watcher.standing else {
+            let WatcherState::Unsynced(next) = watcher.state else {
                 continue;
             };
             from = from.min(next);
             index.insert(&watcher.range, *serial);
-            readers.insert(*serial, watcher.shape.prev_kv);
+            readers.insert(*serial, watcher.options.prev_kv);
             ranges.insert(watcher.range.clone());
         }
         stream.reading = true;
@@ -386,8 +387,8 @@ impl WatchCore {
         })
     }
 
-    /// Takes in what history said to a plan. If it is being replaced by a snapshot, the next plan is made once
-    /// that is in. After a storage failure the caller ends the stream.
+    /// Handles the result of a planned read. If a snapshot is replacing the history, the next plan
+    /// waits for it. After a storage failure the caller must close the stream.
     pub fn complete_read(&mut self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
         let Some(stream) = self.streams.get_mut(&plan.stream) else {
             return;
@@ -395,7 +396,7 @@ impl WatchCore {
         stream.reading = false;
         match read {
             Ok(chunk) => {
-                stream.take_in(plan, &chunk);
+                stream.deliver(plan, &chunk);
                 self.sync(plan, chunk.covered);
             }
             Err(HistoryError::Compacted { compacted }) => {
@@ -406,32 +407,32 @@ impl WatchCore {
         }
     }
 
-    /// Moves the plan's watchers on to after `covered`, into the index if nothing is missing.
+    /// Advances the plan's watchers past `covered`, and marks those that have caught up as synced.
     fn sync(&mut self, plan: &ReadPlan, covered: i64) {
         let revision = self.revision;
         let Some(stream) = self.streams.get_mut(&plan.stream) else {
             return;
         };
-        let lagging = std::mem::take(&mut stream.lagging);
-        for (serial, watch_id) in lagging {
+        let unsynced = std::mem::take(&mut stream.unsynced);
+        for (serial, watch_id) in unsynced {
             let Some(watcher) = stream.watchers.get_mut(&watch_id) else {
                 continue;
             };
-            let Standing::Lagging(next) = watcher.standing else {
+            let WatcherState::Unsynced(next) = watcher.state else {
                 continue;
             };
-            // A watcher that came after the plan was made is not older than what it asked for.
-            let next = if plan.knows(serial) {
+            // A watcher created after the plan was not covered by the read.
+            let next = if plan.covers(serial) {
                 next.max(covered + 1)
             } else {
                 next
             };
             if next > revision {
-                watcher.standing = Standing::Synced;
+                watcher.state = WatcherState::Synced;
                 self.index.insert(&watcher.range, (plan.stream, watch_id));
             } else {
-                watcher.standing = Standing::Lagging(next);
-                stream.lagging.insert(serial, watch_id);
+                watcher.state = WatcherState::Unsynced(next);
+                stream.unsynced.insert(serial, watch_id);
             }
         }
     }

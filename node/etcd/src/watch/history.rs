@@ -1,6 +1,4 @@
-//! What the watch part needs from the state: events as they are applied, and those of the past.
-//!
-//! Never decides who gets what.
+//! What watchers need from the state: live events and historical ones.
 
 use std::collections::HashSet;
 
@@ -9,62 +7,62 @@ use bytes::Bytes;
 use super::range::KeyRange;
 use crate::pb::mvccpb::Event;
 
-/// Everything that happened at one revision, in the order of its operations.
+/// All events of one revision, in operation order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RevisionEvents {
     /// The revision.
     pub revision: i64,
-    /// Its events, at least one, each with `prev_kv` where the key existed before.
+    /// At least one event, each with `prev_kv` if the key existed before.
     pub events: Vec<Event>,
 }
 
-/// What a reader of history wants of one key.
+/// What a history read needs for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Want {
-    /// Nothing.
+pub enum Interest {
+    /// No events.
     Skip,
-    /// The events; `prev_kv` may be missing.
+    /// The events; `prev_kv` may be omitted.
     Events,
     /// The events with `prev_kv`.
     WithPrevious,
 }
 
-/// What somebody wants of history.
-pub trait Wants {
-    /// What is wanted of `key`.
-    fn of(&self, key: &Bytes) -> Want;
+/// Selects the keys that a history read returns.
+pub trait KeyFilter {
+    /// Returns what the read needs for `key`.
+    fn interest(&self, key: &Bytes) -> Interest;
 
-    /// Ranges that hold every key of which anything is wanted, if they are known.
+    /// Ranges that cover all selected keys, if known.
     fn ranges(&self) -> Option<&HashSet<KeyRange>> {
         None
     }
 }
 
-impl<F: Fn(&Bytes) -> Want> Wants for F {
-    fn of(&self, key: &Bytes) -> Want {
+impl<F: Fn(&Bytes) -> Interest> KeyFilter for F {
+    fn interest(&self, key: &Bytes) -> Interest {
         self(key)
     }
 }
 
-/// A stretch of history.
+/// The result of one history read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HistoryChunk {
-    /// The revisions that had a wanted event, ascending, each whole as far as it was wanted.
+    /// The revisions with matching events, in ascending order. Each has all of its matching events.
     pub revisions: Vec<RevisionEvents>,
-    /// The last revision that was looked at: everything wanted up to it is in `revisions`.
+    /// The last revision scanned. All matching events up to it are in `revisions`.
     pub covered: i64,
 }
 
 /// Why history could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The first revision asked for lies below the compacted one.
+    /// The first requested revision is below the compacted revision.
     #[error("history before revision {compacted} was compacted")]
     Compacted {
-        /// The revision of the last compaction; it can still be read.
+        /// The compacted revision, which is still readable.
         compacted: i64,
     },
-    /// A snapshot is replacing the state, or did so while it was read.
+    /// A snapshot is replacing the state, or replaced it during the read.
     #[error("the history is being replaced by a snapshot")]
     Replaced,
     /// The storage failed.
@@ -72,16 +70,16 @@ pub enum HistoryError {
     Storage(String),
 }
 
-/// The past, as far as it was not compacted. Reads are consistent as of the call, so that a compaction
-/// in their middle either fails them or is not seen.
+/// The uncompacted event history. A concurrent compaction either fails a read or does not affect
+/// it.
 pub trait History: Send + Sync + 'static {
-    /// Events of revisions `from..=to` on the keys that `wants` names. Ends early, after a whole
-    /// revision, once about `limit_bytes` are gathered.
+    /// Returns the events of revisions `from..=to` that match `filter`. Stops at a revision
+    /// boundary after about `limit_bytes`.
     fn read(
         &self,
         from: i64,
         to: i64,
-        wants: &dyn Wants,
+        filter: &dyn KeyFilter,
         limit_bytes: usize,
     ) -> Result<HistoryChunk, HistoryError>;
 }

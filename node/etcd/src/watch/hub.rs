@@ -1,8 +1,8 @@
-//! The watch core behind a lock, with a wake-up for each stream.
+//! The watch core behind a lock, with a wake-up signal per stream.
 //!
-//! The state calls [`WatchHub::applied`] after a revision can be read and before its outcome goes to
-//! the client: who has seen a write's answer and then asks for progress gets its revision. The lock is
-//! held for look-ups only; responses are built by the streams' own tasks.
+//! The state calls [`WatchHub::applied`] after a revision becomes readable and before the client
+//! gets its response, so a progress request after a write reports at least that write's revision.
+//! The lock covers only lookups; each stream's task builds its own responses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,14 +22,14 @@ struct Shared {
     wake: HashMap<StreamId, Arc<Notify>>,
 }
 
-/// Every watch of the node. Cheap to clone.
+/// All watches of a node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct WatchHub {
     shared: Arc<Mutex<Shared>>,
 }
 
 impl WatchHub {
-    /// A hub without streams for a state that stands at `revision`.
+    /// Creates a hub without streams for a state at `revision`.
     #[must_use]
     pub fn new(revision: i64) -> Self {
         let shared = Shared {
@@ -41,7 +41,7 @@ impl WatchHub {
         }
     }
 
-    /// Revisions were applied, in this order, and can be read from history.
+    /// Delivers applied revisions, which must already be readable from history.
     pub fn applied(&self, revisions: &[RevisionEvents]) {
         self.change(|core, woken| {
             for revision in revisions {
@@ -50,23 +50,23 @@ impl WatchHub {
         });
     }
 
-    /// Acknowledged writes were given up; the state stands at `revision`, and all below is compacted.
+    /// Handles a revision jump after data loss; see [`WatchCore::jumped`].
     pub fn jumped(&self, revision: i64) {
         self.change(|core, woken| core.jumped(revision, woken));
     }
 
-    /// Whether a watcher waits for what is applied next.
+    /// Whether any watcher is synced and needs live events.
     #[must_use]
-    pub fn listens(&self) -> bool {
-        self.shared.lock().core.listens()
+    pub fn has_synced_watchers(&self) -> bool {
+        self.shared.lock().core.has_synced_watchers()
     }
 
-    /// Everything up to `revision` was applied while nobody listened; see [`WatchCore::skipped`].
+    /// Advances to `revision` without events; see [`WatchCore::skipped`].
     pub fn skipped(&self, revision: i64) {
         self.change(|core, woken| core.skipped(revision, woken));
     }
 
-    /// The state was replaced by a snapshot that stands at `revision`.
+    /// Handles a snapshot at `revision` replacing the state.
     pub fn restored(&self, revision: i64) {
         self.change(|core, woken| core.restored(revision, woken));
     }
@@ -84,13 +84,13 @@ impl WatchHub {
         }
     }
 
-    /// The last revision that watchers were told about.
+    /// The last revision delivered to the hub.
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.shared.lock().core.revision()
     }
 
-    /// How many streams and watchers there are, for metrics.
+    /// Returns the counts for metrics.
     #[must_use]
     pub fn counts(&self) -> WatchCounts {
         self.shared.lock().core.counts()
@@ -120,48 +120,48 @@ pub struct WatchStream {
 }
 
 impl WatchStream {
-    /// A client's create; see [`WatchCore::create`].
+    /// Handles a create request; see [`WatchCore::create`].
     pub fn create(&self, request: &WatchCreateRequest) {
         self.hub.shared.lock().core.create(self.id, request);
     }
 
-    /// A client's cancel; see [`WatchCore::cancel`].
+    /// Handles a cancel request; see [`WatchCore::cancel`].
     pub fn cancel(&self, watch_id: i64) {
         self.hub.shared.lock().core.cancel(self.id, watch_id);
     }
 
-    /// A client's progress request; see [`WatchCore::progress`].
+    /// Handles a progress request; see [`WatchCore::progress`].
     pub fn progress(&self) {
         self.hub.shared.lock().core.progress(self.id);
     }
 
-    /// The notification interval has passed; see [`WatchCore::tick`].
+    /// Queues periodic progress notifications; see [`WatchCore::tick`].
     pub fn tick(&self) {
         self.hub.shared.lock().core.tick(self.id);
     }
 
-    /// The next item to send.
+    /// Takes the next item to send.
     pub fn take(&self) -> Option<Item> {
         self.hub.shared.lock().core.take(self.id)
     }
 
-    /// Whether the client's next request may be taken in; see [`WatchCore::has_room`].
+    /// Whether the stream may accept another request; see [`WatchCore::has_capacity`].
     #[must_use]
-    pub fn has_room(&self) -> bool {
-        self.hub.shared.lock().core.has_room(self.id)
+    pub fn has_capacity(&self) -> bool {
+        self.hub.shared.lock().core.has_capacity(self.id)
     }
 
-    /// What the stream wants to read of history now; see [`WatchCore::plan`].
+    /// Plans the next history read; see [`WatchCore::plan`].
     pub fn plan(&self) -> Option<ReadPlan> {
         self.hub.shared.lock().core.plan(self.id)
     }
 
-    /// The answer to a plan; see [`WatchCore::complete_read`].
+    /// Handles the result of a planned read; see [`WatchCore::complete_read`].
     pub fn complete_read(&self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
         self.hub.shared.lock().core.complete_read(plan, read);
     }
 
-    /// Resolves when there may be something to send again. Remembers one wake-up that came before.
+    /// Resolves when the stream may have new work. One earlier wake-up is remembered.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }

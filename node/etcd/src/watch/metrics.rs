@@ -1,5 +1,4 @@
-//! etcd's names for how many watch streams and watchers there are. Counts when it is asked, not when
-//! something happens.
+//! Watch metrics under etcd's names, computed at scrape time.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -14,10 +13,10 @@ struct WatchMetrics {
     slow: IntGauge,
 }
 
-/// Shows the hub's counts in `registry`.
+/// Registers the hub's metrics in `registry`.
 ///
 /// # Errors
-/// When the registry has them already.
+/// If they are already registered.
 pub fn register_metrics(hub: &WatchHub, registry: &Registry) -> Result<(), prometheus::Error> {
     registry.register(Box::new(WatchMetrics {
         hub: hub.clone(),
@@ -49,7 +48,7 @@ impl Collector for WatchMetrics {
         let shown = [
             (&self.streams, counts.streams),
             (&self.watchers, counts.watchers),
-            (&self.slow, counts.lagging),
+            (&self.slow, counts.unsynced),
         ];
         for (gauge, count) in shown {
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));

@@ -1,6 +1,5 @@
-//! Watching: the rules as a pure core, and the hub that feeds it applied events and drives streams.
-//!
-//! Never sees anything that is not committed and applied (V6), and never decides about keys.
+//! Watches: an I/O-free core with the rules, and a hub that feeds it events and wakes streams. Only
+//! committed and applied changes reach it (V6).
 
 mod core;
 mod history;
@@ -14,9 +13,9 @@ mod stream;
 mod tests;
 
 pub use self::core::{WatchCore, WatchCounts};
-pub use history::{History, HistoryChunk, HistoryError, RevisionEvents, Want, Wants};
+pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
-pub use queue::{Item, ItemKind, NO_WATCH, Shape, fragments, responses};
+pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, fragments, responses};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::{ReadPlan, StreamId};

@@ -1,8 +1,7 @@
-//! What waits to be sent on one watch stream: one ordered queue for events, progress and the answers
-//! to creates and cancels, so that a progress notification can never overtake an event.
+//! A watch stream's send queue. Events, progress notifications and create and cancel responses
+//! share it, so that a progress notification never overtakes an event.
 //!
-//! Never decides what is sent, and never splits what happened at one revision over two responses
-//! (unless the client asked for fragments).
+//! A revision is split across responses only if the client asked for fragments.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,60 +13,60 @@ use crate::pb::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 
-/// The watch id of a response that belongs to no watch: a refused create, or progress of all.
+/// The watch ID of a response that belongs to no watch: a rejected create, or stream-wide progress.
 pub const NO_WATCH: i64 = -1;
 
-/// How a watcher wants its events.
+/// A watcher's options for event delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shape {
-    /// With the version before each change.
+pub struct EventOptions {
+    /// Include each key's previous version.
     pub prev_kv: bool,
-    /// Large responses cut into pieces.
+    /// Split large responses into fragments.
     pub fragment: bool,
 }
 
-/// What a queued item says.
+/// The content of a queued item.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ItemKind {
-    /// The watch exists from here on.
+    /// The watch was created.
     Created,
-    /// A create was refused.
-    Refused(&'static str),
-    /// The client's cancel was done.
+    /// The create request was rejected for this reason.
+    Rejected(&'static str),
+    /// The watch was canceled at the client's request.
     Canceled,
-    /// The watch is over: what it still needed was compacted at this revision.
+    /// The watch ended because events it needed were compacted at this revision.
     Compacted(i64),
-    /// Everything up to the item's revision was sent.
+    /// All events up to the item's revision were sent.
     Progress,
     /// Events of one or more whole revisions.
-    Events(Shape, Vec<Arc<Event>>),
+    Events(EventOptions, Vec<Arc<Event>>),
 }
 
-/// One response in waiting.
+/// A queued response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
-    /// Whose it is.
+    /// The watch it belongs to.
     pub watch_id: i64,
     /// The header's revision.
     pub revision: i64,
-    /// What it says.
+    /// Its content.
     pub kind: ItemKind,
-    /// About how much memory it holds.
+    /// Its approximate size in memory.
     bytes: usize,
 }
 
-/// The memory an item takes beside its events.
+/// Memory charged for an item in addition to its events.
 const ITEM_BYTES: usize = 128;
-/// The memory an event takes beside its keys and values.
+/// Memory charged for an event in addition to its keys and values.
 const EVENT_BYTES: usize = 128;
 
-/// About the memory that events hold.
+/// Approximate size of the events in memory.
 #[must_use]
 pub fn size_of_events(events: &[Arc<Event>]) -> usize {
     events.iter().map(|event| size_of_event(event)).sum()
 }
 
-/// About the memory that an event holds.
+/// Approximate size of an event in memory.
 #[must_use]
 pub fn size_of_event(event: &Event) -> usize {
     let pair = |kv: &crate::pb::mvccpb::KeyValue| kv.key.len() + kv.value.len();
@@ -75,7 +74,7 @@ pub fn size_of_event(event: &Event) -> usize {
 }
 
 impl Item {
-    /// An item without events.
+    /// Creates an item without events.
     #[must_use]
     pub fn plain(watch_id: i64, revision: i64, kind: ItemKind) -> Self {
         Self {
@@ -86,7 +85,7 @@ impl Item {
         }
     }
 
-    /// The response on the wire. `header` is complete but for the revision.
+    /// Converts the item to a response. `header` supplies everything but the revision.
     #[must_use]
     pub fn into_response(self, header: ResponseHeader) -> WatchResponse {
         let mut response = WatchResponse {
@@ -99,7 +98,7 @@ impl Item {
         };
         match self.kind {
             ItemKind::Created => response.created = true,
-            ItemKind::Refused(reason) => {
+            ItemKind::Rejected(reason) => {
                 response.created = true;
                 response.canceled = true;
                 reason.clone_into(&mut response.cancel_reason);
@@ -110,23 +109,29 @@ impl Item {
                 response.compact_revision = at;
             }
             ItemKind::Progress => {}
-            ItemKind::Events(shape, events) => {
-                response.events = events.iter().map(|event| shaped(event, shape)).collect();
+            ItemKind::Events(options, events) => {
+                response.events = events
+                    .iter()
+                    .map(|event| apply_options(event, options))
+                    .collect();
             }
         }
         response
     }
 
-    /// Whether the watcher asked for large responses in pieces.
+    /// Whether the watcher asked for large responses to be fragmented.
     #[must_use]
     pub fn fragments(&self) -> bool {
-        matches!(self.kind, ItemKind::Events(Shape { fragment: true, .. }, _))
+        matches!(
+            self.kind,
+            ItemKind::Events(EventOptions { fragment: true, .. }, _)
+        )
     }
 }
 
-fn shaped(event: &Event, shape: Shape) -> Event {
-    // A transaction may delete a key and put it again (etcd does not see that they meet when the
-    // deletion has no upper end): that put creates, whatever was there before the revision.
+fn apply_options(event: &Event, options: EventOptions) -> Event {
+    // A transaction can delete a key and put it again, because etcd misses the overlap with an
+    // open-ended deletion. That put creates the key, so it has no previous version.
     let creates = event.r#type == EventType::Put as i32
         && event
             .kv
@@ -135,7 +140,7 @@ fn shaped(event: &Event, shape: Shape) -> Event {
     let prev_kv = event
         .prev_kv
         .as_ref()
-        .filter(|_| shape.prev_kv && !creates)
+        .filter(|_| options.prev_kv && !creates)
         .cloned();
     Event {
         r#type: event.r#type,
@@ -144,8 +149,8 @@ fn shaped(event: &Event, shape: Shape) -> Event {
     }
 }
 
-/// Cuts a response into pieces below `limit_bytes` where it can be cut: between events. Every piece
-/// but the last has `fragment` set.
+/// Splits a response between events into fragments below `limit_bytes` where possible. All but the
+/// last have `fragment` set.
 #[must_use]
 pub fn fragments(mut response: WatchResponse, limit_bytes: usize) -> Vec<WatchResponse> {
     if response.events.len() < 2 || response.encoded_len() < limit_bytes {
@@ -153,31 +158,31 @@ pub fn fragments(mut response: WatchResponse, limit_bytes: usize) -> Vec<WatchRe
     }
     let events = std::mem::take(&mut response.events);
     let empty_bytes = response.encoded_len();
-    let mut pieces = Vec::new();
-    let mut piece = WatchResponse {
+    let mut parts = Vec::new();
+    let mut part = WatchResponse {
         fragment: true,
         ..response.clone()
     };
-    let mut piece_bytes = empty_bytes;
+    let mut part_bytes = empty_bytes;
     for event in events {
         let event_bytes = event.encoded_len() + EVENT_FRAME_BYTES;
-        if !piece.events.is_empty() && piece_bytes + event_bytes >= limit_bytes {
-            pieces.push(piece);
-            piece = WatchResponse {
+        if !part.events.is_empty() && part_bytes + event_bytes >= limit_bytes {
+            parts.push(part);
+            part = WatchResponse {
                 fragment: true,
                 ..response.clone()
             };
-            piece_bytes = empty_bytes;
+            part_bytes = empty_bytes;
         }
-        piece_bytes += event_bytes;
-        piece.events.push(event);
+        part_bytes += event_bytes;
+        part.events.push(event);
     }
-    piece.fragment = false;
-    pieces.push(piece);
-    pieces
+    part.fragment = false;
+    parts.push(part);
+    parts
 }
 
-/// The most that stands before an event in a response: its tag and its length.
+/// Upper bound of the protobuf tag and length that precede an event.
 const EVENT_FRAME_BYTES: usize = 6;
 
 /// The queue of one stream.
@@ -194,13 +199,14 @@ impl Queue {
         self.items.push_back(item);
     }
 
-    /// Appends one watcher's events up to and of `revision`. They join the item before them if that
-    /// is the same watcher's and small: a client that lags a little gets fewer, larger responses.
+    /// Appends one watcher's events up to and including `revision`. They are merged into the last
+    /// item if it is small and for the same watcher, so a slightly slow client gets fewer, larger
+    /// responses.
     pub fn push_events(
         &mut self,
         watch_id: i64,
         revision: i64,
-        shape: Shape,
+        options: EventOptions,
         events: Vec<Arc<Event>>,
     ) {
         let bytes = size_of_events(&events);
@@ -208,15 +214,15 @@ impl Queue {
         if let Some(Item {
             watch_id: last,
             revision: at,
-            kind: ItemKind::Events(of, queued),
-            bytes: held,
+            kind: ItemKind::Events(queued_options, queued),
+            bytes: item_bytes,
         }) = self.items.back_mut()
             && *last == watch_id
-            && *of == shape
-            && *held + bytes <= WATCH_RESPONSE_BYTES
+            && *queued_options == options
+            && *item_bytes + bytes <= WATCH_RESPONSE_BYTES
         {
             *at = revision;
-            *held += bytes;
+            *item_bytes += bytes;
             queued.extend(events);
             return;
         }
@@ -225,37 +231,37 @@ impl Queue {
         self.items.push_back(Item {
             watch_id,
             revision,
-            kind: ItemKind::Events(shape, events),
+            kind: ItemKind::Events(options, events),
             bytes,
         });
     }
 
-    /// The next item to send.
+    /// Removes the next item to send.
     pub fn pop(&mut self) -> Option<Item> {
         let item = self.items.pop_front()?;
         self.bytes -= item.bytes;
         Some(item)
     }
 
-    /// About how much memory waits here.
+    /// Approximate size of the queued items in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether so many bytes more may wait. An empty queue takes anything.
+    /// Whether `bytes` more fit in the queue. An empty queue accepts any size.
     #[must_use]
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub fn has_capacity(&self, bytes: usize) -> bool {
         self.items.is_empty() || self.bytes + bytes <= WATCH_QUEUE_BYTES
     }
 }
 
-/// The responses an item becomes: one, or pieces if its watcher asked for them.
+/// Converts an item to one response, or to fragments if its watcher asked for them.
 #[must_use]
 pub fn responses(item: Item, header: ResponseHeader) -> Vec<WatchResponse> {
-    let cut = item.fragments();
+    let fragmented = item.fragments();
     let response = item.into_response(header);
-    if cut {
+    if fragmented {
         fragments(response, WATCH_FRAGMENT_BYTES)
     } else {
         vec![response]

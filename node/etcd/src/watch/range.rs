@@ -1,8 +1,7 @@
-//! Which keys a watcher is about, and which watchers a key concerns.
+//! Key ranges of watchers, and an index that finds the watchers of a key.
 //!
-//! Watchers of single keys are found by hash, watchers of ranges by an interval tree over the
-//! *distinct* ranges: a thousand watchers of one prefix are one node of the tree. Never knows what a
-//! watcher is.
+//! Single keys are in a hash map and ranges in an interval tree. The tree holds *distinct* ranges,
+//! so a thousand watchers of one prefix share one node.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,24 +10,24 @@ use bytes::Bytes;
 use indexmap::IndexSet;
 use rb_interval_map::{Interval, IntervalMap};
 
-/// The keys a watcher is about.
+/// The keys that a watcher watches.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyRange {
     /// One key.
     Key(Bytes),
-    /// Keys from the first, included, up to the second, left out.
+    /// Keys from the first (inclusive) to the second (exclusive).
     Span(Bytes, Bytes),
     /// Every key from this one on.
     From(Bytes),
 }
 
-/// A request's range holds no key.
+/// The error for a range that contains no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EmptyRange;
 
 impl KeyRange {
-    /// The range that `key` and `range_end` of a watch request stand for: an empty end means one key,
-    /// an end of one zero byte everything from `key` on; an empty key means the smallest key.
+    /// Interprets a watch request's `key` and `range_end`. An empty end selects one key, and one
+    /// zero byte all keys from `key` on. An empty key means the smallest key.
     pub fn of_request(key: &Bytes, range_end: &Bytes) -> Result<Self, EmptyRange> {
         let key = if key.is_empty() {
             Bytes::from_static(b"\0")
@@ -43,7 +42,7 @@ impl KeyRange {
         }
     }
 
-    /// The `key` and `range_end` of a request for it.
+    /// The range as a request's `key` and `range_end`.
     #[must_use]
     pub fn ends(&self) -> (&[u8], &[u8]) {
         match self {
@@ -64,14 +63,14 @@ impl KeyRange {
     }
 }
 
-/// An end of an interval: a key, the place right after it (`true`), or the end of all keys.
+/// An interval endpoint: a key, the point just after it (`true`), or the end of the key space.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
     Key(Bytes, bool),
     End,
 }
 
-/// Watchers by the keys they are about. `W` names a watcher.
+/// Watchers indexed by key range. `W` identifies a watcher.
 #[derive(Debug)]
 pub struct RangeIndex<W> {
     keys: HashMap<Bytes, IndexSet<W>>,
@@ -132,7 +131,7 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
         }
     }
 
-    /// The watchers that `key` concerns, each once, in no particular order.
+    /// Returns each watcher of `key` once, in no particular order.
     pub fn matching(&self, key: &Bytes) -> impl Iterator<Item = W> + '_ {
         let exact = self.keys.get(key).into_iter();
         let point = Interval::new(Edge::Key(key.clone(), false), Edge::Key(key.clone(), true));
@@ -143,7 +142,7 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
             .copied()
     }
 
-    /// Whether nobody is about anything.
+    /// Whether the index has no watchers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.spans.is_empty()
@@ -165,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_s_ends_mean_what_etcd_says() {
+    fn range_end_is_interpreted_as_in_etcd() {
         assert!(matches!(range("a", ""), KeyRange::Key(_)));
         assert!(matches!(range("a", "\0"), KeyRange::From(_)));
         assert_eq!(range("", ""), KeyRange::Key(Bytes::from_static(b"\0")));
@@ -178,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_concerns_exactly_the_watchers_whose_ranges_hold_it() {
+    fn key_matches_exactly_the_watchers_whose_range_contains_it() {
         let mut index = RangeIndex::default();
         let ranges = [
             ("a", ""),

@@ -1,26 +1,25 @@
-//! One watch stream and its watchers: where each one stands, and what a stretch of history brings them.
-//!
-//! Never decides when a watcher is told: that is [`super::WatchCore`].
+//! The state of one watch stream and its watchers, and the delivery of history to them.
+//! [`super::WatchCore`] drives it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::history::{HistoryChunk, Want, Wants};
-use super::queue::{Item, ItemKind, Queue, Shape};
+use super::history::{HistoryChunk, Interest, KeyFilter};
+use super::queue::{EventOptions, Item, ItemKind, Queue};
 use super::range::{KeyRange, RangeIndex};
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 
-/// Names one open watch stream.
+/// Identifies an open watch stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(super) u64);
 
-/// Names one watcher of one stream: its watch id may be used again after a cancel, this may not.
+/// Identifies a watcher. Unlike a watch ID, it is never reused after a cancel.
 pub(super) type Serial = u64;
 
-/// Why a create was refused, in etcd's words: clients compare them.
+/// Reasons for rejecting a create request, in etcd's wording because clients compare them.
 pub(super) mod reason {
     pub const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
     pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
@@ -29,12 +28,13 @@ pub(super) mod reason {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// In the index.
+pub(super) enum WatcherState {
+    /// In the index, receiving live events.
     Synced,
-    /// Everything before this revision was queued.
-    Lagging(i64),
-    /// Ended by a compaction. Its id stays taken, and a cancel is answered, until the cancel.
+    /// Must read history from this revision on. Everything before it was queued.
+    Unsynced(i64),
+    /// Ended by a compaction. Its ID stays in use until the client cancels it, which gets a
+    /// response.
     Ended,
 }
 
@@ -42,23 +42,23 @@ pub(super) enum Standing {
 pub(super) struct Watcher {
     pub serial: Serial,
     pub range: KeyRange,
-    pub shape: Shape,
+    pub options: EventOptions,
     pub no_put: bool,
     pub no_delete: bool,
-    /// Nothing below this revision is for it.
+    /// The first revision it receives.
     pub start: i64,
-    pub standing: Standing,
-    /// Whether it wants notifications, and whether it got no event since the last tick.
+    pub state: WatcherState,
+    /// `Some` if it wants progress notifications; `true` if it has had no event since the last
+    /// tick.
     pub progress: Option<bool>,
 }
 
-/// One revision's events as they are handed to watchers: made when the first one takes it, then
-/// shared by all.
+/// One revision's events, each copied on first use and then shared by all watchers.
 #[derive(Default)]
 pub(super) struct SharedEvents(Vec<Option<Arc<Event>>>);
 
 impl SharedEvents {
-    /// The event at this place.
+    /// Returns the shared copy of `events[at]`.
     pub fn of(&mut self, events: &[Event], at: usize) -> Arc<Event> {
         self.0.resize(events.len(), None);
         Arc::clone(self.0[at].get_or_insert_with(|| Arc::new(events[at].clone())))
@@ -68,44 +68,44 @@ impl SharedEvents {
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     pub watchers: BTreeMap<i64, Watcher>,
-    /// Serials of lagging watchers and their watch ids.
-    pub lagging: BTreeMap<Serial, i64>,
+    /// The watch IDs of unsynced watchers, by serial.
+    pub unsynced: BTreeMap<Serial, i64>,
     pub next_id: i64,
     pub queue: Queue,
-    /// A plan is out and not yet answered.
+    /// Whether a history read is outstanding.
     pub reading: bool,
-    /// The history was being replaced when it was last read: there is nothing to read until more snapshots
-    /// than these were taken in.
+    /// The restore count when a read last found the history being replaced. Reading resumes once
+    /// the count has grown.
     pub replaced: Option<u64>,
 }
 
-/// What a stream wants to read of history. Answered by [`super::WatchCore::complete_read`].
+/// A history read for one stream. Pass its result to [`super::WatchCore::complete_read`].
 #[derive(Debug)]
 pub struct ReadPlan {
     pub(super) stream: StreamId,
-    /// How many snapshots had been taken in.
+    /// The restore count when the plan was made.
     pub(super) restores: u64,
     /// First revision to read.
     pub from: i64,
     /// Last revision to read.
     pub to: i64,
     pub(super) index: RangeIndex<Serial>,
-    /// Everybody the plan is for, and whether they want `prev_kv`.
+    /// The watchers that the plan covers, and whether each wants `prev_kv`.
     pub(super) readers: BTreeMap<Serial, bool>,
-    /// What they are about.
+    /// Their key ranges.
     pub(super) ranges: HashSet<KeyRange>,
 }
 
-impl Wants for ReadPlan {
-    fn of(&self, key: &Bytes) -> Want {
+impl KeyFilter for ReadPlan {
+    fn interest(&self, key: &Bytes) -> Interest {
         let wants = self.index.matching(key).map(|serial| {
             if self.readers[&serial] {
-                Want::WithPrevious
+                Interest::WithPrevious
             } else {
-                Want::Events
+                Interest::Events
             }
         });
-        wants.max().unwrap_or(Want::Skip)
+        wants.max().unwrap_or(Interest::Skip)
     }
 
     fn ranges(&self) -> Option<&HashSet<KeyRange>> {
@@ -114,38 +114,38 @@ impl Wants for ReadPlan {
 }
 
 impl ReadPlan {
-    pub(super) fn knows(&self, serial: Serial) -> bool {
+    pub(super) fn covers(&self, serial: Serial) -> bool {
         self.readers.contains_key(&serial)
     }
 }
 
 impl Watcher {
-    /// Whether its filters let the event through.
+    /// Whether the event passes the watcher's filters.
     pub fn wants(&self, event: &Event) -> bool {
         let is_put = event.r#type == EventType::Put as i32;
         !(is_put && self.no_put || !is_put && self.no_delete)
     }
 
-    /// Whether everything up to `revision` was queued for it, and it has begun.
+    /// Whether the watcher is synced and `revision` has reached its start revision.
     pub fn is_current(&self, revision: i64) -> bool {
-        self.standing == Standing::Synced && revision >= self.start
+        self.state == WatcherState::Synced && revision >= self.start
     }
 
-    /// The next notification can be left out.
-    pub fn note_events(&mut self) {
+    /// Suppresses the next periodic progress notification.
+    pub fn suppress_progress(&mut self) {
         self.progress = self.progress.map(|_| false);
     }
 }
 
 impl Stream {
-    /// The watch id for a create that asks for `asked`; 0 leaves the choice to us.
-    pub fn claim(&mut self, asked: i64) -> Result<i64, &'static str> {
-        if asked != 0 {
-            let taken = self.watchers.contains_key(&asked);
+    /// Returns the watch ID for a create request. If `requested` is 0, the server chooses.
+    pub fn assign_id(&mut self, requested: i64) -> Result<i64, &'static str> {
+        if requested != 0 {
+            let taken = self.watchers.contains_key(&requested);
             return if taken {
                 Err(reason::DUPLICATE_ID)
             } else {
-                Ok(asked)
+                Ok(requested)
             };
         }
         while self.watchers.contains_key(&self.next_id) {
@@ -155,19 +155,19 @@ impl Stream {
         Ok(self.next_id - 1)
     }
 
-    /// Queues a chunk's events for the plan's watchers: one response for each.
-    pub fn take_in(&mut self, plan: &ReadPlan, chunk: &HistoryChunk) {
+    /// Queues a chunk's events as one response for each of the plan's watchers.
+    pub fn deliver(&mut self, plan: &ReadPlan, chunk: &HistoryChunk) {
         let mut found: BTreeMap<Serial, Vec<Arc<Event>>> = BTreeMap::new();
         for of_revision in &chunk.revisions {
             let mut shared = SharedEvents::default();
             for (at, event) in of_revision.events.iter().enumerate() {
                 let Some(kv) = &event.kv else { continue };
                 for serial in plan.index.matching(&kv.key) {
-                    let Some(watch_id) = self.lagging.get(&serial) else {
+                    let Some(watch_id) = self.unsynced.get(&serial) else {
                         continue;
                     };
                     let watcher = &self.watchers[watch_id];
-                    let Standing::Lagging(next) = watcher.standing else {
+                    let WatcherState::Unsynced(next) = watcher.state else {
                         continue;
                     };
                     if of_revision.revision >= next && watcher.wants(event) {
@@ -178,33 +178,33 @@ impl Stream {
             }
         }
         for (serial, events) in found {
-            let watch_id = self.lagging[&serial];
+            let watch_id = self.unsynced[&serial];
             if let Some(watcher) = self.watchers.get_mut(&watch_id) {
-                watcher.note_events();
+                watcher.suppress_progress();
                 self.queue
-                    .push_events(watch_id, chunk.covered, watcher.shape, events);
+                    .push_events(watch_id, chunk.covered, watcher.options, events);
             }
         }
     }
 
-    /// The watchers that are not over.
+    /// The watchers that have not ended.
     pub fn live(&self) -> impl Iterator<Item = &Watcher> {
         let watchers = self.watchers.values();
-        watchers.filter(|watcher| watcher.standing != Standing::Ended)
+        watchers.filter(|watcher| watcher.state != WatcherState::Ended)
     }
 
-    /// Ends the lagging watchers that need what was compacted. Returns how many.
+    /// Ends the unsynced watchers that need compacted revisions, and returns how many there were.
     pub fn end_below(&mut self, compacted: i64) -> usize {
-        let lagged = self.lagging.len();
+        let unsynced_before = self.unsynced.len();
         let watchers = &mut self.watchers;
         let queue = &mut self.queue;
-        self.lagging.retain(|_, watch_id| {
+        self.unsynced.retain(|_, watch_id| {
             let Some(watcher) = watchers.get_mut(watch_id) else {
                 return false;
             };
-            match watcher.standing {
-                Standing::Lagging(next) if next < compacted => {
-                    watcher.standing = Standing::Ended;
+            match watcher.state {
+                WatcherState::Unsynced(next) if next < compacted => {
+                    watcher.state = WatcherState::Ended;
                     // etcd leaves the header's revision at 0 here.
                     queue.push(Item::plain(*watch_id, 0, ItemKind::Compacted(compacted)));
                     false
@@ -212,6 +212,6 @@ impl Stream {
                 _ => true,
             }
         });
-        lagged - self.lagging.len()
+        unsynced_before - self.unsynced.len()
     }
 }

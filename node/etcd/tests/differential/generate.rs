@@ -1,27 +1,27 @@
-//! Random steps. They keep to few keys, so that they meet, and are wrong now and then, so that
-//! refusals are compared too.
+//! Generates random steps. They use few keys, so that they collide, and are sometimes invalid, so
+//! that errors are compared too.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use super::op::{Compare, Delete, OWN_LEASES, Op, Put, Range, Txn, TxnOp, Watch};
+use super::op::{Compare, Delete, Op, Put, Range, SERVER_CHOSEN_LEASES, Txn, TxnOp, Watch};
 
 const KEYS: [&str; 14] = [
     "a", "a/1", "a/2", "a/3", "b", "b/1", "b/2", "c", "d", "d\0", "e", "\0", "zz", "k/1",
 ];
 const VALUES: [&str; 6] = ["", "1", "2", "3", "ten", "v\u{ff}"];
-/// Nested transactions go this deep.
+/// Maximum nesting depth of transactions.
 const NESTING: u32 = 3;
-/// Watch streams of a run.
+/// Number of watch streams per run.
 pub const STREAMS: usize = 3;
 
-/// Makes the steps of one run.
+/// Generates the steps of one run.
 pub struct Generator {
     rng: StdRng,
-    /// The newest revision seen in an answer.
+    /// The newest revision seen in a response.
     pub revision: i64,
-    own_leases: i64,
+    chosen_leases: i64,
 }
 
 impl Generator {
@@ -29,7 +29,7 @@ impl Generator {
         Self {
             rng: StdRng::seed_from_u64(seed),
             revision: 1,
-            own_leases: 0,
+            chosen_leases: 0,
         }
     }
 
@@ -73,7 +73,7 @@ impl Generator {
 
     fn one<T: Clone>(&mut self, of: &[T]) -> T {
         of.choose(&mut self.rng)
-            .expect("a choice is never empty")
+            .expect("the list of choices is not empty")
             .clone()
     }
 
@@ -95,7 +95,7 @@ impl Generator {
         }
     }
 
-    /// Mostly one that can be read, sometimes an old or a future one.
+    /// A revision that is usually readable, and sometimes compacted or in the future.
     fn past(&mut self) -> i64 {
         match self.rng.random_range(0..20) {
             0..10 => 0,
@@ -111,7 +111,9 @@ impl Generator {
     fn lease(&mut self) -> i64 {
         match self.rng.random_range(0..10) {
             0 => 77,
-            1..4 if self.own_leases > 0 => OWN_LEASES + self.rng.random_range(0..self.own_leases),
+            1..4 if self.chosen_leases > 0 => {
+                SERVER_CHOSEN_LEASES + self.rng.random_range(0..self.chosen_leases)
+            }
             _ => self.rng.random_range(1..7),
         }
     }
@@ -223,9 +225,9 @@ impl Generator {
     fn whole_txn(&mut self) -> Txn {
         let mut txn = self.txn(NESTING);
         if has_unbounded_delete(&txn) {
-            // etcd 3.7.3 does not see that such a deletion meets a put. If that put keeps the value or
-            // the lease of what is by then deleted, the whole server panics.
-            keep_nothing(&mut txn);
+            // etcd 3.7.3 misses the overlap of an open-ended deletion with a put, and panics if
+            // that put keeps the value or lease of the deleted key.
+            clear_ignore_flags(&mut txn);
         }
         txn
     }
@@ -282,7 +284,7 @@ impl Generator {
             self.rng.random_range(1..7)
         };
         if lease == 0 && ttl_s <= 9_000_000_000 {
-            self.own_leases += 1;
+            self.chosen_leases += 1;
         }
         Op::Grant { ttl_s, lease }
     }
@@ -329,14 +331,14 @@ fn has_unbounded_delete(txn: &Txn) -> bool {
     })
 }
 
-fn keep_nothing(txn: &mut Txn) {
+fn clear_ignore_flags(txn: &mut Txn) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match op {
             TxnOp::Put(put) => {
                 put.ignore_value = false;
                 put.ignore_lease = false;
             }
-            TxnOp::Txn(nested) => keep_nothing(nested),
+            TxnOp::Txn(nested) => clear_ignore_flags(nested),
             _ => {}
         }
     }

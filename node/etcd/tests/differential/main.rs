@@ -1,18 +1,18 @@
-//! The same random steps on a real etcd 3.7.3 and on our server; every field of every answer, and the
-//! code and text of every refusal, must be the same. Left out are cluster, member and term of headers,
-//! the ids of leases that a server chose, and what is left of a lease's time.
+//! Runs the same random steps against a real etcd 3.7.3 and against Standby. Every response field,
+//! error code and error message must match, except for the header's cluster ID, member ID and term,
+//! server-chosen lease IDs, and remaining TTLs.
 //!
-//! `STANDBY_DIFFERENTIAL_STEPS` sets how many steps (4000), `STANDBY_DIFFERENTIAL_SEED` the first seed.
-//! A failing sequence is printed; put into `differential/regressions/NAME.jsonl` it is played on every
-//! run.
+//! `STANDBY_DIFFERENTIAL_STEPS` sets the number of steps (default 4000) and
+//! `STANDBY_DIFFERENTIAL_SEED` the first seed. A failing sequence is printed; save it as
+//! `differential/regressions/NAME.jsonl` to replay it on every run.
 
+mod client;
 mod generate;
 mod op;
 mod pair;
 mod real_etcd;
 #[path = "../support/mod.rs"]
 mod support;
-mod system;
 mod watch_stream;
 
 use std::path::Path;
@@ -24,16 +24,16 @@ use real_etcd::RealEtcd;
 use support::LocalServer;
 
 const STEPS: u64 = 4_000;
-/// A run starts both servers afresh after so many steps: short sequences are easier to read.
-const STEPS_OF_A_RUN: u64 = 500;
-/// Watches are compared at least this often.
+/// Steps before both servers are recreated. Short sequences are easier to debug.
+const STEPS_PER_RUN: u64 = 500;
+/// Maximum number of steps between comparisons of the watches.
 const SETTLE_EVERY: usize = 50;
 
 fn number(variable: &str, default: u64) -> u64 {
     match std::env::var(variable) {
         Ok(text) => text
             .parse()
-            .unwrap_or_else(|_| panic!("{variable}={text} is no number")),
+            .unwrap_or_else(|_| panic!("{variable}={text} is not a number")),
         Err(_) => default,
     }
 }
@@ -66,14 +66,14 @@ fn fail(done: &[Op], what: &str, difference: &Difference) -> ! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_steps_get_the_same_answers_from_etcd_and_from_us() {
+async fn random_steps_match_etcd() {
     let steps = number("STANDBY_DIFFERENTIAL_STEPS", STEPS);
     let seed = number("STANDBY_DIFFERENTIAL_SEED", 1);
-    for seed in seed..seed + steps.div_ceil(STEPS_OF_A_RUN) {
+    for seed in seed..seed + steps.div_ceil(STEPS_PER_RUN) {
         let mut servers = fresh().await;
         let mut generator = Generator::new(seed);
         let mut done = Vec::new();
-        for _ in 0..steps.min(STEPS_OF_A_RUN) {
+        for _ in 0..steps.min(STEPS_PER_RUN) {
             let op = generator.next();
             done.push(op.clone());
             if let Err(difference) = servers.pair.step(&op).await {
@@ -93,11 +93,11 @@ async fn random_steps_get_the_same_answers_from_etcd_and_from_us() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sequences_that_once_differed_no_longer_do() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("differential/regressions");
-    let mut files: Vec<_> = std::fs::read_dir(folder)
-        .expect("the folder of regressions")
-        .map(|entry| entry.expect("an entry").path())
+async fn regression_sequences_match_etcd() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("differential/regressions");
+    let mut files: Vec<_> = std::fs::read_dir(dir)
+        .expect("list the regressions directory")
+        .map(|entry| entry.expect("read a directory entry").path())
         .filter(|path| {
             path.extension()
                 .is_some_and(|extension| extension == "jsonl")
@@ -105,11 +105,11 @@ async fn sequences_that_once_differed_no_longer_do() {
         .collect();
     files.sort();
     for file in files {
-        let text = std::fs::read_to_string(&file).expect("a readable file");
+        let text = std::fs::read_to_string(&file).expect("read a regression file");
         let mut servers = fresh().await;
         let mut done = Vec::new();
         for line in text.lines().filter(|line| !line.is_empty()) {
-            let op: Op = serde_json::from_str(line).expect("a step on each line");
+            let op: Op = serde_json::from_str(line).expect("each line is a step");
             done.push(op.clone());
             if let Err(difference) = servers.pair.step(&op).await {
                 fail(&done, &file.display().to_string(), &difference);
@@ -122,7 +122,7 @@ async fn sequences_that_once_differed_no_longer_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_are_too_large_are_refused_alike() {
+async fn oversized_requests_match_etcd() {
     let mut servers = fresh().await;
     let put = |bytes: usize| Put {
         key: "large".to_owned(),

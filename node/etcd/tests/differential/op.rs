@@ -1,7 +1,7 @@
-//! One step of a differential run, in a form that can be written down and played again.
+//! One step of a differential run, in a form that can be saved and replayed.
 //!
-//! Keys and values are text, so that a failing sequence can be read. Leases from `OWN_LEASES` on are
-//! the n-th that a server chose itself: each server has its own number for it.
+//! Keys and values are text, so that a failing sequence is readable. `SERVER_CHOSEN_LEASES + n`
+//! stands for the n-th lease whose ID the server chose, which differs between servers.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,15 +10,15 @@ use standby_etcd::pb::etcdserverpb as pb;
 use standby_etcd::pb::etcdserverpb::compare::TargetUnion;
 use standby_etcd::pb::etcdserverpb::request_op::Request;
 
-/// Leases named from here on were chosen by the server.
-pub const OWN_LEASES: i64 = 1_000;
+/// Lease numbers from here on stand for server-chosen IDs.
+pub const SERVER_CHOSEN_LEASES: i64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Op {
     Put(Put),
     Delete(Delete),
     Range(Range),
-    /// The same request over the streaming call.
+    /// A range request sent through the streaming call.
     RangeStream(Range),
     Txn(Txn),
     Compact {
@@ -105,9 +105,9 @@ pub struct Compare {
     pub end: String,
     pub result: i32,
     pub target: i32,
-    /// The number compared with; absent to leave the message's union empty.
+    /// The numeric operand; `None` leaves the message's union empty.
     pub number: Option<i64>,
-    /// The value compared with.
+    /// The value operand.
     pub value: Option<String>,
 }
 
@@ -125,7 +125,7 @@ pub enum TxnOp {
     Delete(Delete),
     Range(Range),
     Txn(Txn),
-    /// An operation whose kind is missing.
+    /// An operation with no request set.
     Empty,
 }
 
@@ -144,14 +144,14 @@ pub struct Watch {
 }
 
 impl Op {
-    /// The step on one line, without fields that say nothing.
+    /// The step as one line of JSON, without default fields.
     pub fn line(&self) -> String {
-        short(serde_json::to_value(self).expect("a step can be written")).to_string()
+        without_defaults(serde_json::to_value(self).expect("a step serializes to JSON")).to_string()
     }
 }
 
-fn short(value: Value) -> Value {
-    let says_nothing = |value: &Value| {
+fn without_defaults(value: Value) -> Value {
+    let is_default = |value: &Value| {
         matches!(value, Value::Null | Value::Bool(false))
             || value.as_i64() == Some(0)
             || value.as_str() == Some("")
@@ -160,15 +160,15 @@ fn short(value: Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .into_iter()
-            .filter(|(_, value)| !says_nothing(value))
-            .map(|(name, value)| (name, short(value)))
+            .filter(|(_, value)| !is_default(value))
+            .map(|(name, value)| (name, without_defaults(value)))
             .collect(),
-        Value::Array(items) => items.into_iter().map(short).collect(),
+        Value::Array(items) => items.into_iter().map(without_defaults).collect(),
         other => other,
     }
 }
 
-/// What a server calls the leases of the run.
+/// Maps a step's lease number to a server's lease ID.
 pub type LeaseName<'a> = &'a dyn Fn(i64) -> i64;
 
 fn bytes(text: &str) -> Bytes {

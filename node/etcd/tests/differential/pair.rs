@@ -1,4 +1,4 @@
-//! Both servers side by side: performs each step on both and compares all that comes back.
+//! Performs each step on both servers and compares the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,60 +6,59 @@ use std::time::Duration;
 use standby_etcd::pb::etcdserverpb::watch_request::RequestUnion;
 use standby_etcd::pb::etcdserverpb::{WatchCancelRequest, WatchProgressRequest};
 
+use super::client::{Client, NormalizedResponse};
 use super::op::{Op, Put, Watch};
-use super::system::{Answer, System};
 use super::watch_stream::{Log, MARKER, MARKER_WATCH, Stream, WAIT_LIMIT};
 
-/// etcd brings late watchers up to date ten times a second; until then it answers no request for
-/// progress.
-const PROGRESS_AGAIN: Duration = Duration::from_millis(50);
+/// etcd syncs unsynced watchers ten times a second, and ignores progress requests until then.
+const PROGRESS_RETRY: Duration = Duration::from_millis(50);
 const PROGRESS_ATTEMPTS: u32 = 100;
 
-/// A difference between the two.
+/// A difference between the two servers.
 #[derive(Debug)]
 pub struct Difference(pub String);
 
-/// Watches of one stream by id: those that a cancel would be answered for.
+/// A stream's watches by ID: those for which a cancel request gets a response.
 type Watches = BTreeMap<i64, Watch>;
 
 pub struct Pair {
-    real: System,
-    ours: System,
+    real: Client,
+    ours: Client,
     watches: Vec<Watches>,
-    /// Whether the n-th watch of (stream, id) asked for `prev_kv`.
-    asked: BTreeMap<(usize, i64), Vec<bool>>,
-    /// How many creates and cancels of each stream were to be answered.
+    /// Whether the n-th watch with a given stream and ID requested `prev_kv`.
+    wants_prev_kv: BTreeMap<(usize, i64), Vec<bool>>,
+    /// The expected number of create and cancel responses on each stream.
     controls: Vec<usize>,
     pub revision: i64,
     compacted: i64,
     /// Revisions of events whose `prev_kv` etcd may have failed to read.
     unreadable: BTreeSet<i64>,
-    /// A stream of etcd's that tells when its late watchers are up to date.
+    /// An extra etcd stream, used to detect when its watchers are synced.
     probe: Stream,
-    /// A watch that begins in the past was created since the probe was asked.
-    late: bool,
+    /// Whether a watch with a start revision was created since the last probe.
+    has_unsynced: bool,
 }
 
 impl Pair {
     pub async fn connect(real: &str, ours: &str, streams: usize) -> Self {
-        let mut real = System::connect(real, streams).await;
+        let mut real = Client::connect(real, streams).await;
         let probe = real.open_stream().await;
-        let ours = System::connect(ours, streams).await;
-        let asked = (0..streams)
+        let ours = Client::connect(ours, streams).await;
+        let wants_prev_kv = (0..streams)
             .map(|stream| ((stream, MARKER_WATCH), vec![false]))
             .collect();
         Self {
             real,
             ours,
             watches: vec![Watches::new(); streams],
-            asked,
-            // The marker's.
+            wants_prev_kv,
+            // The marker watch's create response.
             controls: vec![1; streams],
             revision: 1,
             compacted: 0,
             unreadable: BTreeSet::new(),
             probe,
-            late: false,
+            has_unsynced: false,
         }
     }
 
@@ -77,8 +76,8 @@ impl Pair {
             }
             Op::Compact { revision, .. } => {
                 self.settle().await?;
-                let answer = self.both(op).await?;
-                if answer.revision != 0 {
+                let response = self.both(op).await?;
+                if response.revision != 0 {
                     self.compacted = *revision;
                 }
                 Ok(())
@@ -87,12 +86,12 @@ impl Pair {
         }
     }
 
-    async fn both(&mut self, op: &Op) -> Result<Answer, Difference> {
+    async fn both(&mut self, op: &Op) -> Result<NormalizedResponse, Difference> {
         let real = self.real.perform(op).await;
         let ours = self.ours.perform(op).await;
         if real != ours {
             return Err(Difference(format!(
-                "etcd answers\n{}\nbut we answer\n{}",
+                "etcd returned\n{}\nbut Standby returned\n{}",
                 real.text, ours.text
             )));
         }
@@ -101,21 +100,21 @@ impl Pair {
     }
 
     async fn create(&mut self, stream: usize, watch: &Watch) -> Result<(), Difference> {
-        for system in [&self.real, &self.ours] {
-            system.streams[stream]
+        for client in [&self.real, &self.ours] {
+            client.streams[stream]
                 .send(RequestUnion::CreateRequest(watch.request()))
                 .await;
         }
         self.next_control(stream).await?;
-        self.late |= watch.start != 0;
+        self.has_unsynced |= watch.start != 0;
         let log = self.real.streams[stream].log.borrow();
-        let control = log.controls.last().expect("one just came");
+        let control = log.controls.last().expect("a response just arrived");
         if !control.canceled {
-            // Late watchers read versions that a compaction may have taken from etcd.
+            // Unsynced watchers read previous versions, which etcd may already have compacted.
             if watch.prev_kv && watch.start != 0 && watch.start <= self.compacted + 1 {
                 self.unreadable.extend(watch.start..=self.compacted);
             }
-            self.asked
+            self.wants_prev_kv
                 .entry((stream, control.watch_id))
                 .or_default()
                 .push(watch.prev_kv);
@@ -126,26 +125,28 @@ impl Pair {
 
     async fn cancel(&mut self, stream: usize, watch_id: i64) -> Result<(), Difference> {
         let request = WatchCancelRequest { watch_id };
-        for system in [&self.real, &self.ours] {
-            system.streams[stream]
+        for client in [&self.real, &self.ours] {
+            client.streams[stream]
                 .send(RequestUnion::CancelRequest(request))
                 .await;
         }
         if self.watches[stream].remove(&watch_id).is_some() {
             self.next_control(stream).await?;
         }
-        // Otherwise nobody answers, which the next comparison of all answers shows.
+        // Otherwise neither server should respond, which the next comparison verifies.
         Ok(())
     }
 
-    /// Waits for one more answer to a create or a cancel on both, and compares all there are.
+    /// Waits for one more create or cancel response from both servers, and compares all of them.
     async fn next_control(&mut self, stream: usize) -> Result<(), Difference> {
         self.controls[stream] += 1;
         let expected = self.controls[stream];
-        for system in [&mut self.real, &mut self.ours] {
-            let stream = &mut system.streams[stream];
+        for client in [&mut self.real, &mut self.ours] {
+            let stream = &mut client.streams[stream];
             stream
-                .until("an answer", |log| log.controls.len() >= expected)
+                .until("a create or cancel response", |log| {
+                    log.controls.len() >= expected
+                })
                 .await;
         }
         self.compare_controls(stream)
@@ -159,46 +160,46 @@ impl Pair {
         }
         let (real, ours) = (real.last(), ours.last());
         Err(Difference(format!(
-            "stream {stream}: etcd says\n{real:#?}\nbut we say\n{ours:#?}"
+            "stream {stream}: etcd sent\n{real:#?}\nbut Standby sent\n{ours:#?}"
         )))
     }
 
-    /// Asks both for progress until etcd, and we, answer, or checks that neither does.
+    /// Requests progress from both servers until they respond, or checks that neither does.
     async fn progress(&mut self, stream: usize) -> Result<(), Difference> {
         let ended = self.has_ended(stream);
-        let begun = self.watches[stream]
+        let started = self.watches[stream]
             .values()
             .all(|watch| watch.start <= self.revision);
         if ended {
-            // etcd then never answers again on this stream; we do.
+            // etcd never reports progress on this stream again; Standby does.
             return Ok(());
         }
         let revision = self.revision;
-        for system in [&mut self.real, &mut self.ours] {
-            let open = &mut system.streams[stream];
-            let had = open.log.borrow().progress.len();
-            let mut answered = false;
+        for client in [&mut self.real, &mut self.ours] {
+            let open = &mut client.streams[stream];
+            let before = open.log.borrow().progress.len();
+            let mut responded = false;
             for _ in 0..PROGRESS_ATTEMPTS {
                 let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
                 open.send(request).await;
-                answered = open
-                    .try_until(PROGRESS_AGAIN, |log| log.progress.len() > had)
+                responded = open
+                    .try_until(PROGRESS_RETRY, |log| log.progress.len() > before)
                     .await;
-                if answered || !begun {
+                if responded || !started {
                     break;
                 }
             }
             let last = open.log.borrow().progress.last().copied();
-            if answered != begun || (begun && last != Some((-1, revision))) {
+            if responded != started || (started && last != Some((-1, revision))) {
                 return Err(Difference(format!(
-                    "stream {stream}: progress expected: {begun}, at {revision}; the last is {last:?}"
+                    "stream {stream}: progress expected: {started}, at {revision}; the last is {last:?}"
                 )));
             }
         }
         Ok(())
     }
 
-    /// Whether a compaction ended a watch of the stream which nobody cancelled.
+    /// Whether the stream has a compacted watch that was not canceled.
     fn has_ended(&self, stream: usize) -> bool {
         let log = self.real.streams[stream].log.borrow();
         let last = |id: &i64| log.watches.get(id).and_then(|all| all.last());
@@ -207,30 +208,30 @@ impl Pair {
             .any(|id| last(id).is_some_and(|seen| seen.compacted.is_some()))
     }
 
-    /// Waits until everything came on both, and compares it.
+    /// Waits until both servers have delivered all events, and compares them.
     pub async fn settle(&mut self) -> Result<(), Difference> {
         let marker = Put {
             key: MARKER.to_owned(),
             ..Put::default()
         };
         let revision = self.both(&Op::Put(marker)).await?.revision;
-        if std::mem::take(&mut self.late) {
+        if std::mem::take(&mut self.has_unsynced) {
             self.until_synced(revision).await;
         }
         for stream in 0..self.watches.len() {
-            for system in [&mut self.real, &mut self.ours] {
-                system.streams[stream].until_marker(revision).await;
+            for client in [&mut self.real, &mut self.ours] {
+                client.streams[stream].until_marker(revision).await;
             }
             self.until_equal(stream).await?;
         }
         Ok(())
     }
 
-    /// Waits until etcd has looked at every watch that begins in the past: it does so for all of them
-    /// at once, so one more of them tells.
+    /// Waits until etcd has synced its unsynced watchers. It syncs them all together, so one more
+    /// such watcher shows when.
     async fn until_synced(&mut self, revision: i64) {
         let probe = &mut self.probe;
-        let had = probe.log.borrow().controls.len();
+        let before = probe.log.borrow().controls.len();
         let watch = Watch {
             key: MARKER.to_owned(),
             start: revision,
@@ -240,9 +241,9 @@ impl Pair {
             .send(RequestUnion::CreateRequest(watch.request()))
             .await;
         probe
-            .until("the probe's watch", |log| log.controls.len() > had)
+            .until("the probe's watch", |log| log.controls.len() > before)
             .await;
-        let watch_id = probe.log.borrow().controls[had].watch_id;
+        let watch_id = probe.log.borrow().controls[before].watch_id;
         let has_events = |log: &Log| {
             log.watches[&watch_id]
                 .last()
@@ -253,7 +254,9 @@ impl Pair {
             .send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }))
             .await;
         probe
-            .until("the probe's end", |log| log.controls.len() > had + 1)
+            .until("the probe's cancel response", |log| {
+                log.controls.len() > before + 1
+            })
             .await;
     }
 
@@ -262,9 +265,9 @@ impl Pair {
         loop {
             let real = self.real.streams[stream].log.borrow_and_update().clone();
             let ours = self.ours.streams[stream].log.borrow_and_update().clone();
-            let wrong = wrong(&real).or(wrong(&ours));
-            if let Some(wrong) = wrong {
-                return Err(Difference(format!("stream {stream}: {wrong}")));
+            let violation = first_violation(&real).or(first_violation(&ours));
+            if let Some(violation) = violation {
+                return Err(Difference(format!("stream {stream}: {violation}")));
             }
             self.compare_controls(stream)?;
             let difference = self.first_difference(stream);
@@ -272,7 +275,7 @@ impl Pair {
                 return Ok(());
             };
             let [real, ours] =
-                [&mut self.real, &mut self.ours].map(|system| &mut system.streams[stream].log);
+                [&mut self.real, &mut self.ours].map(|client| &mut client.streams[stream].log);
             let changed = async {
                 tokio::select! { _ = real.changed() => {} _ = ours.changed() => {} }
             };
@@ -283,13 +286,13 @@ impl Pair {
     }
 
     fn first_difference(&self, stream: usize) -> Option<String> {
-        for ((at, watch_id), asked) in &self.asked {
+        for ((at, watch_id), wants_prev_kv) in &self.wants_prev_kv {
             if *at != stream {
                 continue;
             }
-            for (nth, prev_kv) in asked.iter().enumerate() {
-                let [real, ours] = [&self.real, &self.ours].map(|system| {
-                    system.normal_events(stream, *watch_id, nth, *prev_kv, &self.unreadable)
+            for (nth, prev_kv) in wants_prev_kv.iter().enumerate() {
+                let [real, ours] = [&self.real, &self.ours].map(|client| {
+                    client.normal_events(stream, *watch_id, nth, *prev_kv, &self.unreadable)
                 });
                 let same = real
                     .iter()
@@ -298,8 +301,9 @@ impl Pair {
                     .count();
                 if real != ours {
                     return Some(format!(
-                        "stream {stream}, watch {watch_id} ({nth}): of {} events etcd sends as number \
-                         {same}\n{:#?}\nbut we send, of {},\n{:#?}",
+                        "stream {stream}, watch {watch_id} ({nth}), event {same}: etcd sent {} \
+                         events and this one is\n{:#?}\nbut Standby sent {} and this one \
+                         is\n{:#?}",
                         real.len(),
                         real.get(same),
                         ours.len(),
@@ -312,6 +316,9 @@ impl Pair {
     }
 }
 
-fn wrong(log: &Log) -> Option<String> {
-    log.wrong.first().cloned().or_else(|| log.ended.clone())
+fn first_violation(log: &Log) -> Option<String> {
+    log.violations
+        .first()
+        .cloned()
+        .or_else(|| log.ended.clone())
 }

@@ -1,4 +1,5 @@
-//! The real etcd: built once from its Go module into the user's cache, started fresh for each run.
+//! Runs a real etcd, built once from its Go module into the user's cache and started empty for each
+//! run.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::{Ipv4Addr, TcpListener};
@@ -11,14 +12,14 @@ use standby_etcd::pb::etcdserverpb::RangeRequest;
 use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
 use tempfile::TempDir;
 
-/// Names a built etcd 3.7.3 to use instead of building one.
+/// Names an etcd 3.7.3 binary to use instead of building one.
 const BINARY_VARIABLE: &str = "STANDBY_ETCD_BINARY";
-/// What the right version says first.
+/// The first line that `etcd --version` must print.
 const VERSION_LINE: &str = "etcd Version: 3.7.3\n";
 const START_LIMIT: Duration = Duration::from_secs(30);
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A running etcd; it ends with this.
+/// A running etcd, killed on drop.
 pub struct RealEtcd {
     child: Child,
     pub url: String,
@@ -27,16 +28,16 @@ pub struct RealEtcd {
 
 impl Drop for RealEtcd {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 impl RealEtcd {
-    /// Starts one with an empty store on ports of its own.
+    /// Starts an etcd with an empty store on free ports.
     pub async fn start() -> Self {
-        // Tests of one process share it: the first builds, the others wait.
+        // The first test builds the binary while the others wait.
         static BINARY: OnceLock<PathBuf> = OnceLock::new();
         let binary = BINARY.get_or_init(binary);
         let data = in_memory_dir();
@@ -60,7 +61,7 @@ impl RealEtcd {
             .args(["--unsafe-no-fsync", "--log-level", "error"])
             .stdin(Stdio::null())
             .spawn()
-            .expect("etcd starts");
+            .expect("start etcd");
         let etcd = Self {
             child,
             url: client,
@@ -71,7 +72,7 @@ impl RealEtcd {
     }
 
     async fn until_ready(&self) {
-        let begun = Instant::now();
+        let start = Instant::now();
         loop {
             if let Ok(mut kv) = KvClient::connect(self.url.clone()).await
                 && kv
@@ -85,26 +86,25 @@ impl RealEtcd {
                 return;
             }
             assert!(
-                begun.elapsed() < START_LIMIT,
+                start.elapsed() < START_LIMIT,
                 "etcd at {} did not become ready",
                 self.url
             );
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// The comparison needs no disk.
+/// Prefers a RAM-backed directory, because the comparison needs no durability.
 fn in_memory_dir() -> TempDir {
     tempfile::tempdir_in("/dev/shm")
         .or_else(|_| tempfile::tempdir())
-        .expect("a temporary folder")
+        .expect("create temp dir")
 }
 
 fn free_ports() -> [u16; 2] {
-    let listeners = [(); 2].map(|()| {
-        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port on the loopback address")
-    });
+    let listeners = [(); 2]
+        .map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind a loopback port"));
     listeners.map(|listener| {
         listener
             .local_addr()
@@ -113,7 +113,7 @@ fn free_ports() -> [u16; 2] {
     })
 }
 
-/// etcd's binary, built if it is not in the cache yet.
+/// Returns the path of the etcd binary, building it if it is not cached.
 fn binary() -> PathBuf {
     if let Some(binary) = std::env::var_os(BINARY_VARIABLE) {
         return binary.into();
@@ -122,24 +122,24 @@ fn binary() -> PathBuf {
     let mut hasher = DefaultHasher::new();
     for file in ["go.mod", "go.sum", "main.go"] {
         std::fs::read(module.join(file))
-            .expect("the Go module is complete")
+            .expect("read the Go module's files")
             .hash(&mut hasher);
     }
     let cache = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache")))
-        .expect("HOME or XDG_CACHE_HOME says where the cache is");
-    let folder = cache.join("standby/bin");
-    if let Some(binary) = built_by_others(&folder) {
+        .expect("HOME or XDG_CACHE_HOME must be set");
+    let dir = cache.join("standby/bin");
+    if let Some(binary) = find_e2e_binary(&dir) {
         return binary;
     }
-    let binary = folder.join(format!("etcd-differential-{:016x}", hasher.finish()));
+    let binary = dir.join(format!("etcd-differential-{:016x}", hasher.finish()));
     if binary.exists() {
         return binary;
     }
-    std::fs::create_dir_all(&folder).expect("the cache folder can be made");
-    // Built beside and renamed: another run may build at the same time.
-    let building = folder.join(format!("building-{}", std::process::id()));
+    std::fs::create_dir_all(&dir).expect("create the cache directory");
+    // Build under a temporary name, because another run may be building too.
+    let building = dir.join(format!("building-{}", std::process::id()));
     let status = Command::new("go")
         .args(["build", "-trimpath", "-o"])
         .arg(&building)
@@ -147,23 +147,23 @@ fn binary() -> PathBuf {
         .current_dir(&module)
         .env("CGO_ENABLED", "0")
         .status()
-        .expect("the Go toolchain is installed");
+        .expect("building etcd needs the Go toolchain; install it or set STANDBY_ETCD_BINARY");
     assert!(
         status.success(),
         "etcd could not be built in {}",
         module.display()
     );
-    std::fs::rename(&building, &binary).expect("the built etcd can be moved to its place");
+    std::fs::rename(&building, &binary).expect("move the etcd binary into the cache");
     binary
 }
 
-/// An etcd of the right version that the end-to-end tests have built.
-fn built_by_others(folder: &Path) -> Option<PathBuf> {
-    let folders = std::fs::read_dir(folder)
+/// Finds an etcd of the right version that the e2e tests have built.
+fn find_e2e_binary(dir: &Path) -> Option<PathBuf> {
+    let dirs = std::fs::read_dir(dir)
         .ok()?
         .flatten()
         .map(|entry| entry.path());
-    folders.map(|folder| folder.join("etcd")).find(|binary| {
+    dirs.map(|dir| dir.join("etcd")).find(|binary| {
         let output = Command::new(binary).arg("--version").output();
         output.is_ok_and(|output| output.stdout.starts_with(VERSION_LINE.as_bytes()))
     })

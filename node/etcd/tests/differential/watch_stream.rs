@@ -1,4 +1,4 @@
-//! One watch stream of one server: what was asked, and everything that came.
+//! One watch stream to one server, with a log of everything received on it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// Every stream watches this key under this id, so that it is known how far the stream is.
+/// Every stream watches this key under this ID, to show how far delivery has progressed.
 pub const MARKER: &str = "~marker";
 pub const MARKER_WATCH: i64 = 1_000_000;
-/// Nothing that is waited for takes this long.
+/// Timeout of every wait.
 pub const WAIT_LIMIT: Duration = Duration::from_secs(10);
 
-/// An answer to a create or a cancel.
+/// A response to a create or cancel request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Control {
     pub watch_id: i64,
@@ -27,24 +27,24 @@ pub struct Control {
     pub revision: i64,
 }
 
-/// Everything of one watch, from its creation on.
+/// Everything received for one watch.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
     pub events: Vec<Event>,
-    /// The end by compaction: `compact_revision`, the reason and the header's revision.
+    /// The compaction that ended it: `compact_revision`, the reason and the header's revision.
     pub compacted: Option<(i64, String, i64)>,
 }
 
-/// Everything that came on a stream.
+/// Everything received on a stream.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     pub controls: Vec<Control>,
-    /// By watch id, one for each time that the id was created.
+    /// By watch ID, with one entry for each time the ID was created.
     pub watches: BTreeMap<i64, Vec<Seen>>,
-    /// Watch id and revision.
+    /// Watch ID and revision of each progress notification.
     pub progress: Vec<(i64, i64)>,
-    /// What no server may ever do.
-    pub wrong: Vec<String>,
+    /// Protocol violations.
+    pub violations: Vec<String>,
     pub ended: Option<String>,
 }
 
@@ -85,7 +85,7 @@ impl Log {
             return;
         }
         let Some(seen) = self.watches.get_mut(&id).and_then(|all| all.last_mut()) else {
-            self.wrong
+            self.violations
                 .push(format!("events for watch {id}, which was not created"));
             return;
         };
@@ -100,12 +100,12 @@ impl Log {
             .map(modified)
             .is_some_and(|before| before >= first)
         {
-            self.wrong.push(format!(
+            self.violations.push(format!(
                 "watch {id}: revision {first} is split or out of order"
             ));
         }
         if last > Some(revision) {
-            self.wrong.push(format!(
+            self.violations.push(format!(
                 "watch {id}: header's revision {revision} is below an event's"
             ));
         }
@@ -120,7 +120,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Opens a stream that already watches the marker.
+    /// Opens a stream and creates the marker watch.
     pub async fn open(client: &mut WatchClient<Channel>) -> Self {
         let (requests, receiver) = mpsc::channel(16);
         let marker = WatchCreateRequest {
@@ -130,13 +130,13 @@ impl Stream {
         };
         let (sender, log) = watch::channel(Log::default());
         let mut stream = Self { requests, log };
-        // The first request travels with the call.
+        // Queue the first request, so that it is sent with the call.
         stream.send(RequestUnion::CreateRequest(marker)).await;
-        let answer = client
+        let response = client
             .watch(ReceiverStream::new(receiver))
             .await
-            .expect("a watch opens");
-        let mut responses = answer.into_inner();
+            .expect("open a watch stream");
+        let mut responses = response.into_inner();
         tokio::spawn(async move {
             loop {
                 match responses.message().await {
@@ -164,24 +164,28 @@ impl Stream {
             .expect("the stream is open");
     }
 
-    /// Waits until the log is as asked.
-    pub async fn until(&mut self, what: &str, is: impl FnMut(&Log) -> bool) {
-        let came = self.try_until(WAIT_LIMIT, is).await;
+    /// Waits until the log satisfies `condition`, or panics on timeout.
+    pub async fn until(&mut self, what: &str, condition: impl FnMut(&Log) -> bool) {
+        let satisfied = self.try_until(WAIT_LIMIT, condition).await;
         assert!(
-            came,
-            "waited in vain for {what}; the log is {:#?}",
+            satisfied,
+            "timed out waiting for {what}; the log is {:#?}",
             self.log.borrow()
         );
     }
 
-    /// Waits until the log is as asked, or the limit has passed.
-    pub async fn try_until(&mut self, limit: Duration, is: impl FnMut(&Log) -> bool) -> bool {
-        tokio::time::timeout(limit, self.log.wait_for(is))
+    /// Waits until the log satisfies `condition`. Returns `false` on timeout.
+    pub async fn try_until(
+        &mut self,
+        limit: Duration,
+        condition: impl FnMut(&Log) -> bool,
+    ) -> bool {
+        tokio::time::timeout(limit, self.log.wait_for(condition))
             .await
             .is_ok_and(|log| log.is_ok())
     }
 
-    /// Waits until the marker's put at `revision` came.
+    /// Waits for the marker's put at `revision`.
     pub async fn until_marker(&mut self, revision: i64) {
         let at = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
         self.until("the marker", |log| {

@@ -1,4 +1,4 @@
-//! Replication without replicas and without a log: one thread applies what is proposed, at once.
+//! Fake replication without replicas or a log: one thread applies proposals immediately.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use standby_interface::{
 };
 use tokio::sync::{oneshot, watch};
 
-/// Proposals that are applied together.
+/// Maximum number of proposals applied together.
 const GROUP: usize = 256;
 
 struct Proposal<O> {
@@ -20,18 +20,18 @@ struct Proposal<O> {
     applied: oneshot::Sender<(Position, O)>,
 }
 
-/// A cluster of one, always primary unless a test says otherwise.
+/// A single-node cluster. It is primary unless a test changes its role.
 pub struct LocalReplication<O> {
     proposals: mpsc::SyncSender<Proposal<O>>,
     role: watch::Sender<RoleInfo>,
     index: Arc<AtomicU64>,
     node: NodeId,
-    /// What the server is told of the disk.
+    /// The disk state reported to the server.
     pub disk_full: AtomicBool,
 }
 
 impl<O: Send + 'static> LocalReplication<O> {
-    /// Takes the state machine over; its thread ends with the last handle.
+    /// Starts an apply thread for `machine`. It exits when this value is dropped.
     pub fn start<M: StateMachine<Outcome = O>>(mut machine: M) -> Self {
         let node = NodeId::new("local-1", "0123456789abcdef");
         let epoch = Epoch(1);
@@ -42,7 +42,7 @@ impl<O: Send + 'static> LocalReplication<O> {
             primary_alive: true,
         });
         let opening = Entry::open(Position::new(epoch, machine.applied().index.next()));
-        machine.apply(&[opening]).expect("an epoch can be opened");
+        machine.apply(&[opening]).expect("apply the opening entry");
         let index = Arc::new(AtomicU64::new(machine.applied().index.0));
         let (proposals, receiver) = mpsc::sync_channel(4 * GROUP);
         let applied = Arc::clone(&index);
@@ -56,8 +56,8 @@ impl<O: Send + 'static> LocalReplication<O> {
         }
     }
 
-    /// Makes the node something else in the eyes of the server.
-    pub fn become_role(&self, role: Role, primary_alive: bool) {
+    /// Changes the role reported to the server.
+    pub fn set_role(&self, role: Role, primary_alive: bool) {
         self.role.send_modify(|info| {
             info.role = role;
             info.primary_alive = primary_alive;
@@ -86,11 +86,11 @@ fn apply_all<M: StateMachine>(
         let mut outcomes = Vec::new();
         while outcomes.len() < entries.len() {
             let applied = machine.apply(&entries[outcomes.len()..]);
-            outcomes.extend(applied.expect("entries that the server wrote apply"));
+            outcomes.extend(applied.expect("apply the proposed entries"));
         }
         applied.store(index.0, Ordering::Release);
         for ((proposal, entry), outcome) in group.into_iter().zip(&entries).zip(outcomes) {
-            // A client that gave up does not listen any more.
+            // The client may have timed out.
             let _ = proposal.applied.send((entry.position, outcome));
         }
     }
@@ -116,8 +116,8 @@ impl<O: Send + 'static> Replication<O> for LocalReplication<O> {
     }
 
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {
-        let refused = ReplicationError::NotSynchronous { name };
-        Box::pin(std::future::ready(Err(refused)))
+        let status = ReplicationError::NotSynchronous { name };
+        Box::pin(std::future::ready(Err(status)))
     }
 
     fn role(&self) -> watch::Receiver<RoleInfo> {

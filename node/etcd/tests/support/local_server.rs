@@ -1,4 +1,4 @@
-//! A server over a state in memory, on a loopback port of its own.
+//! A test server with an in-memory state, on its own loopback port.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::LocalReplication;
 
-/// A running server; it ends with this.
+/// A running server, stopped on drop.
 pub struct LocalServer {
-    /// Where it listens.
+    /// The URL it listens on.
     pub url: String,
-    /// Its replication, to change its role.
+    /// Its fake replication, for changing the role.
     pub replication: Arc<LocalReplication<Outcome>>,
     /// The server itself.
     pub server: EtcdServer<Arc<LocalReplication<Outcome>>>,
@@ -25,15 +25,15 @@ pub struct LocalServer {
 }
 
 impl LocalServer {
-    /// Starts one with an empty store.
+    /// Starts a server with an empty store.
     pub async fn start() -> Self {
         Self::start_with(ServerOptions::default()).await
     }
 
-    /// Starts one with an empty store and these options.
+    /// Starts a server with an empty store and the given options.
     pub async fn start_with(options: ServerOptions) -> Self {
         let mut state =
-            EtcdState::open(Arc::new(MemoryEngine::default())).expect("an empty state opens");
+            EtcdState::open(Arc::new(MemoryEngine::default())).expect("open an empty state");
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
         state.set_event_sink(Arc::new(hub.clone()));
@@ -47,7 +47,7 @@ impl LocalServer {
         let server = EtcdServer::new(node, hub, options);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
-            .expect("a free port");
+            .expect("bind a loopback port");
         let address = listener
             .local_addr()
             .expect("a bound socket has an address");

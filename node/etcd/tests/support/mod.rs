@@ -1,5 +1,5 @@
-//! What tests of the server stand on: replication in one process without a log, and a server over it.
-#![allow(dead_code, reason = "each test uses its part")]
+//! Shared test support: in-process fake replication and a server on top of it.
+#![allow(dead_code, reason = "each test binary uses a subset")]
 
 mod local_replication;
 mod local_server;

@@ -1,22 +1,20 @@
-//! The engine of the product: fjall, never synced on the way of a write.
+//! The production engine, built on the fjall LSM tree. Writes are not synced on the write path.
 //!
-//! What is taken care of here, because the library leaves it to its user:
-//! - Reads go through a snapshot: plain reads of the library see a batch that is half applied.
-//! - Keys that are written in ascending order, once, need no compaction: their sorted files follow one
-//!   another. A single key that is written over and over beside them makes every file overlap all
-//!   later ones, and everything is then merged again and again. So such keys lie in a keyspace of their
-//!   own ([`FjallOptions::apart_from`]).
-//! - What is flushed must be in the synced journal as a whole, or a power loss leaves one keyspace ahead
-//!   of the other. The library syncs before a flush, but flushes also what was closed since then. So
-//!   memtables are closed here only, both at once, behind a sync and while nobody writes.
-//! - Damage in a sealed journal is cut off without a word: see [`journals`].
-//! - Removal is a rename first: a directory that is half removed would open as a state with holes.
-//! - What takes the place of all there is lies in a database of its own: see [`resync`].
+//! This module handles what fjall leaves to its user:
+//! - Reads go through a snapshot, because plain reads can see a partly applied batch.
+//! - Keys written once in ascending order need no compaction, because their SST files do not
+//!   overlap. One frequently rewritten key would make every file overlap all later ones and cause
+//!   repeated merges, so such hot keys get their own keyspace ([`FjallOptions::hot_keys_from`]).
+//! - Flushed data must be entirely in the synced journal, or a power loss leaves one keyspace ahead
+//!   of the other. fjall syncs before a flush but also flushes memtables sealed after that sync. So
+//!   only this module rotates memtables: both together, after a sync, with writes blocked.
+//! - fjall silently truncates a corrupt sealed journal. See [`journals`].
+//! - A directory is renamed before it is removed, because a partly removed one would open as a
+//!   state with holes.
+//! - A resync writes to a separate database. See [`resync`].
 //!
-//! A write can be halted without end when flushing gets stuck. Whoever calls must not be the only one who
-//! could tell of it.
-//!
-//! This module never decides when to persist.
+//! A write can block indefinitely if flushing is stuck, so another thread must be able to report
+//! the stall.
 
 mod image;
 mod journals;
@@ -39,31 +37,31 @@ use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
 
 use image::Image;
-use resync::Filling;
+use resync::Resync;
 use store::Store;
 
-const DOOMED_SUFFIX: &str = ".removed";
+const REMOVED_SUFFIX: &str = ".removed";
 
-/// How the engine uses memory and disk.
+/// Memory and disk settings of the engine.
 #[derive(Clone, Debug)]
 pub struct FjallOptions {
-    /// Blocks kept in memory, in bytes; filled by reads only.
+    /// Block cache capacity in bytes. Only reads populate it.
     pub cache_bytes: u64,
-    /// Recent writes kept in memory before they go to a sorted file, in bytes.
+    /// Memtable size in bytes at which writes are flushed to an SST file.
     pub memtable_bytes: u64,
-    /// Threads that flush and compact; at least one.
+    /// Number of flush and compaction threads; at least one.
     pub workers: usize,
-    /// Keys from here on lie apart: those below are written once and ascending, those above again and
-    /// again. Changes of it are taken in by the next opening.
-    pub apart_from: Option<&'static [u8]>,
+    /// First key of the hot keyspace. Keys below it are written once in ascending order; keys from
+    /// it on are rewritten often. If it changes, the next open moves the affected keys.
+    pub hot_keys_from: Option<&'static [u8]>,
 }
 
 impl FjallOptions {
-    /// As [`FjallOptions::apart_from`] says, the rest as the product has it.
+    /// The default options with [`FjallOptions::hot_keys_from`] set.
     #[must_use]
     pub fn with_hot_keys_from(from: &'static [u8]) -> Self {
         Self {
-            apart_from: Some(from),
+            hot_keys_from: Some(from),
             ..Self::default()
         }
     }
@@ -75,19 +73,19 @@ impl Default for FjallOptions {
             cache_bytes: ENGINE_CACHE_BYTES,
             memtable_bytes: ENGINE_MEMTABLE_BYTES,
             workers: ENGINE_WORKERS,
-            apart_from: None,
+            hot_keys_from: None,
         }
     }
 }
 
-/// fjall behind [`Engine`].
+/// An [`Engine`] backed by fjall.
 pub struct FjallEngine {
     dir: PathBuf,
     options: FjallOptions,
-    /// What is read and written.
+    /// The database that serves reads and writes.
     current: RwLock<Arc<Store>>,
-    /// What is being filled to take its place.
-    filling: Mutex<Option<Filling>>,
+    /// The database that a resync is writing to replace `current`.
+    resync: Mutex<Option<Resync>>,
 }
 
 impl std::fmt::Debug for FjallEngine {
@@ -98,16 +96,16 @@ impl std::fmt::Debug for FjallEngine {
     }
 }
 
-fn failed(error: fjall::Error) -> EngineError {
+fn engine_error(error: fjall::Error) -> EngineError {
     EngineError(Box::new(error))
 }
 
-fn failed_io(error: io::Error) -> EngineError {
+fn io_error(error: io::Error) -> EngineError {
     EngineError(Box::new(error))
 }
 
-/// Whether the library could not make sense of what it read. Not what a newer version wrote, nor what the
-/// system refuses: that may pass, or be mended from outside.
+/// Whether fjall failed on corrupt data. Excludes files written by a newer version and errors from
+/// the operating system, which may be transient or fixable from outside.
 pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     use fjall::{Error, LsmError};
     match error.downcast_ref::<Error>() {
@@ -116,7 +114,7 @@ pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'stat
             io::ErrorKind::InvalidData
                 | io::ErrorKind::UnexpectedEof
                 | io::ErrorKind::NotFound
-                // A place that no file has.
+                // An invalid file offset.
                 | io::ErrorKind::InvalidInput
         ),
         Some(Error::Storage(error)) => !matches!(error, LsmError::InvalidVersion(_)),
@@ -132,49 +130,47 @@ pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'stat
 }
 
 impl FjallEngine {
-    /// Opens the engine in `dir`, making it if it is not there.
+    /// Opens the engine in `dir`, creating it if it is missing.
     ///
     /// # Errors
-    /// If the directory cannot be opened as what an engine left there: [`FjallEngine::destroy`] it
-    /// and fill it again from the log or from a peer.
+    /// If the directory does not hold a readable engine. Call [`FjallEngine::destroy`] and rebuild
+    /// it from the log or from a peer.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
-        remove_doomed(dir).map_err(failed_io)?;
+        finish_removal(dir).map_err(io_error)?;
         let current = resync::open_current(dir, options)?;
         Ok(Self {
             dir: dir.to_owned(),
             options: options.clone(),
             current: RwLock::new(Arc::new(current)),
-            filling: Mutex::default(),
+            resync: Mutex::default(),
         })
     }
 
-    /// Removes what is in `dir`, whole or not at all. No engine may have it open.
+    /// Atomically removes the engine in `dir`, which must not be open.
     ///
     /// # Errors
-    /// When the file system fails; then it is either all there or gone for [`FjallEngine::open`].
+    /// If the file system fails. [`FjallEngine::open`] then sees either all of the data or none.
     pub fn destroy(dir: &Path) -> Result<(), EngineError> {
-        remove_doomed(dir).map_err(failed_io)?;
-        match fs::rename(dir, doomed(dir)) {
+        finish_removal(dir).map_err(io_error)?;
+        match fs::rename(dir, removal_path(dir)) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(failed_io(error)),
+            Err(error) => return Err(io_error(error)),
         }
         if let Some(parent) = dir.parent() {
-            sync_directory(parent).map_err(failed_io)?;
+            sync_directory(parent).map_err(io_error)?;
         }
-        remove_doomed(dir).map_err(failed_io)
+        finish_removal(dir).map_err(io_error)
     }
 
-    /// Gives what is in `dir` another name, in place of whatever has it. No engine may have either open.
+    /// Renames `dir` to `to`, replacing any engine there. Neither may be open.
     ///
     /// # Errors
-    /// When the file system fails; then `dir` is as it was.
+    /// If the file system fails. `dir` is then unchanged.
     pub fn rename(dir: &Path, to: &Path) -> Result<(), EngineError> {
         Self::destroy(to)?;
-        fs::rename(dir, to).map_err(failed_io)?;
-        to.parent()
-            .map_or(Ok(()), sync_directory)
-            .map_err(failed_io)
+        fs::rename(dir, to).map_err(io_error)?;
+        to.parent().map_or(Ok(()), sync_directory).map_err(io_error)
     }
 
     fn store(&self) -> Arc<Store> {
@@ -182,23 +178,23 @@ impl FjallEngine {
     }
 }
 
-fn doomed(dir: &Path) -> PathBuf {
+fn removal_path(dir: &Path) -> PathBuf {
     let mut name = dir.as_os_str().to_owned();
-    name.push(DOOMED_SUFFIX);
+    name.push(REMOVED_SUFFIX);
     PathBuf::from(name)
 }
 
-fn remove_doomed(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(doomed(dir)) {
+fn finish_removal(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(removal_path(dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Pairs of `store`, whose files stay as long as somebody reads them.
-fn held(store: Arc<Store>, pairs: PairIter<'_>) -> PairIter<'_> {
+/// Keeps `store`, and so its files, alive for as long as the iterator exists.
+fn keep_alive(store: Arc<Store>, pairs: PairIter<'_>) -> PairIter<'_> {
     Box::new(pairs.inspect(move |_| {
-        let _held = &store;
+        let _keep_alive = &store;
     }))
 }
 
@@ -212,7 +208,7 @@ impl Engine for FjallEngine {
         let pairs = store
             .keyspaces
             .range(&store.database.snapshot(), (from, to));
-        held(store, pairs)
+        keep_alive(store, pairs)
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
@@ -236,15 +232,15 @@ impl Engine for FjallEngine {
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
-        self.begin_filling()
+        self.start_resync_store()
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
-        self.fill(&batch)
+        self.write_resync_store(&batch)
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {
-        self.finish_filling()
+        self.commit_resync_store()
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -261,7 +257,7 @@ impl Engine for FjallEngine {
     }
 }
 
-/// Its parts are dropped in this order.
+/// Field order matters: the snapshot must be dropped before the store.
 struct FjallSnapshot {
     snapshot: Snapshot,
     store: Arc<Store>,

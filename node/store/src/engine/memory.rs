@@ -1,4 +1,4 @@
-//! The model engine: a sorted map in memory. Nothing survives the process.
+//! An in-memory engine, used as the reference model in tests and by the simulator.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,15 +9,15 @@ use parking_lot::{Mutex, RwLock};
 
 use super::{Batch, Engine, EngineError, EngineSnapshot, PairIter, Reclaimed, is_empty_range};
 
-/// What an engine holds. Shared, and copied only when it is written to while somebody else holds it.
+/// The contents of a [`MemoryEngine`]. Shared through an `Arc` and copied on write.
 pub type Content = BTreeMap<Bytes, Bytes>;
 
-/// An engine in memory, for tests and simulation.
+/// An [`Engine`] backed by a sorted map. Nothing survives the process.
 #[derive(Debug, Default)]
 pub struct MemoryEngine {
     map: RwLock<Arc<Content>>,
-    /// What is to take its place.
-    filled: Mutex<Content>,
+    /// The contents that a resync is writing to replace `map`.
+    resynced: Mutex<Content>,
 }
 
 fn change(content: &mut Content, batch: Batch) {
@@ -30,16 +30,16 @@ fn change(content: &mut Content, batch: Batch) {
 }
 
 impl MemoryEngine {
-    /// An engine with this content.
+    /// Creates an engine with the given contents.
     #[must_use]
     pub fn with_content(content: Arc<Content>) -> Self {
         Self {
             map: RwLock::new(content),
-            filled: Mutex::default(),
+            resynced: Mutex::default(),
         }
     }
 
-    /// What it holds now.
+    /// Returns the current contents.
     #[must_use]
     pub fn content(&self) -> Arc<Content> {
         Arc::clone(&self.map.read())
@@ -86,17 +86,17 @@ impl Engine for MemoryEngine {
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
-        self.filled.lock().clear();
+        self.resynced.lock().clear();
         Ok(())
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
-        change(&mut self.filled.lock(), batch);
+        change(&mut self.resynced.lock(), batch);
         Ok(())
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {
-        *self.map.write() = Arc::new(std::mem::take(&mut self.filled.lock()));
+        *self.map.write() = Arc::new(std::mem::take(&mut self.resynced.lock()));
         Ok(())
     }
 

@@ -1,8 +1,8 @@
-//! The ordered key-value engine under a state machine, behind a narrow trait: fjall in the product,
-//! a `BTreeMap` as the model that tests hold it against.
+//! The ordered key-value engine under the state machine: fjall in production, a `BTreeMap` in
+//! tests.
 //!
-//! An engine is a materialised view of the log. Writes are atomic but durable only after
-//! [`Engine::persist`]; what a crash takes away, the log gives back.
+//! An engine is a materialized view of the log. Writes are atomic, but durable only after
+//! [`Engine::persist`]. Writes lost in a crash are replayed from the log.
 
 mod fjall;
 #[cfg(feature = "memory-engine")]
@@ -16,30 +16,29 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-/// A failure of the engine. There is no way on but to end the process (or to refill the engine).
+/// An engine failure. The caller must exit the process or rebuild the engine.
 #[derive(Debug, thiserror::Error)]
 #[error("engine: {0}")]
 pub struct EngineError(#[source] pub Box<dyn std::error::Error + Send + Sync>);
 
 impl EngineError {
-    /// Whether what the engine wrote cannot be read as it was any more: trying again will not help, and the
-    /// engine is to be filled anew.
+    /// Whether stored data is corrupt. Retrying will not help; the engine must be rebuilt.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         fjall::is_corruption(&*self.0)
     }
 }
 
-/// A pair of key and value.
+/// A key and its value.
 pub type Pair = (Bytes, Bytes);
 
-/// Pairs in ascending order of their keys.
+/// An iterator over pairs in ascending key order.
 pub type PairIter<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + Send + 'a>;
 
-/// Changes that take effect together or not at all.
+/// Changes that are applied atomically.
 #[derive(Debug, Default, Clone)]
 pub struct Batch {
-    /// In order; a later change of a key wins. `None` removes.
+    /// The changes in order; the last change to a key wins. `None` deletes the key.
     pub changes: Vec<(Bytes, Option<Bytes>)>,
 }
 
@@ -55,71 +54,74 @@ impl Batch {
     }
 }
 
-/// What came of giving back space.
+/// The result of [`Engine::reclaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaimed {
-    /// What was removed takes no space any more.
+    /// The space of deleted pairs was freed.
     Done,
-    /// The disk lacks the room that it takes to do it.
+    /// The disk has too little free space to rewrite the live data.
     InsufficientSpace {
-        /// Room for what is left of the state, in bytes.
+        /// Size of the live data in bytes.
         needed_bytes: u64,
-        /// Room that may be used for it, in bytes.
+        /// Free bytes that the rewrite may use.
         free_bytes: u64,
     },
 }
 
-/// A consistent image of an engine that later writes do not change.
+/// A consistent view of an engine, unaffected by later writes.
 pub trait EngineSnapshot: Send {
-    /// Pairs whose keys lie between the bounds, ascending.
+    /// Returns the pairs between the bounds in ascending key order.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
 }
 
-/// An ordered key-value store with atomic, not yet durable, batches. One writer, many readers.
+/// An ordered key-value store with atomic batches and explicit syncs. It supports one writer and
+/// many readers.
 pub trait Engine: Send + Sync + 'static {
-    /// The value of `key`.
+    /// Returns the value of `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
-    /// Pairs whose keys lie between the bounds, ascending. Consistent as of the call.
+    /// Returns the pairs between the bounds in ascending key order, consistent as of the call.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
 
-    /// Applies the batch atomically. Visible at once, durable after [`Engine::persist`]; after a
-    /// crash the engine holds a prefix of the batches written.
+    /// Applies the batch atomically. It is visible at once and durable after [`Engine::persist`].
+    /// After a crash the engine holds a prefix of the batches written.
     fn write(&self, batch: Batch) -> Result<(), EngineError>;
 
     /// Makes everything written so far durable.
     fn persist(&self) -> Result<(), EngineError>;
 
-    /// A consistent image for a read that ends soon: what is written until then may stay in memory.
+    /// Takes a snapshot for a short read. It may pin later writes in memory until it is dropped.
     fn snapshot(&self) -> Box<dyn EngineSnapshot>;
 
-    /// A consistent image for sending to a far-behind node, however long that takes.
+    /// Takes an image: a snapshot that may be held for as long as it takes to resync another node.
     fn image(&self) -> Box<dyn EngineSnapshot> {
         self.snapshot()
     }
 
-    /// Begins to fill the engine anew, beside what it holds. What was begun before and never finished goes.
+    /// Starts a resync, which builds new contents alongside the current ones. Discards any
+    /// unfinished resync.
     fn begin_resync(&self) -> Result<(), EngineError>;
 
-    /// Adds to what was begun; nobody reads it yet.
+    /// Adds a batch to the resync in progress. Readers do not see it yet.
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError>;
 
-    /// Puts what was filled in the place of what the engine held, durably. A crash before leaves all that it held
-    /// (or nothing, where the disk had no room for both), one afterwards all that was filled.
+    /// Durably replaces the current contents with the resynced ones. A crash before this leaves the
+    /// old contents (or none, if the disk could not hold both); a crash after it leaves the new
+    /// ones.
     fn finish_resync(&self) -> Result<(), EngineError>;
 
-    /// Bytes of disk that the content takes, removed pairs included until their space is given back.
+    /// Bytes used on disk, including deleted pairs whose space has not been reclaimed.
     fn disk_bytes(&self) -> u64;
 
-    /// Bytes that the disk has left.
+    /// Free bytes on the disk.
     fn free_bytes(&self) -> u64;
 
-    /// Gives back the space of removed pairs. Takes long, and as much room on the disk as the other pairs;
-    /// reads and writes go on. One call at a time.
+    /// Reclaims the space of deleted pairs. This is slow and needs free space equal to the live
+    /// data. Reads and writes continue. Calls must not overlap.
     fn reclaim(&self) -> Result<Reclaimed, EngineError>;
 }
 
-/// Whether no key can lie between the bounds, also because they are the wrong way round.
+/// Whether no key can lie between the bounds, including when they are reversed.
 fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

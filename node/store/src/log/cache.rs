@@ -1,5 +1,5 @@
-//! The most recent entries in memory, bounded by bytes, so that a follower that keeps up never makes
-//! the primary read its disk. Never holds an entry that was cut.
+//! A size-bounded cache of the newest entries, so that a follower that keeps up causes no disk
+//! reads on the primary.
 
 use std::collections::VecDeque;
 
@@ -7,12 +7,12 @@ use standby_core::{Entry, Index};
 
 use crate::limits::CACHE_ENTRY_OVERHEAD_BYTES;
 
-/// A dense run of entries that ends with the log.
+/// Consecutive entries up to the end of the log.
 #[derive(Debug)]
 pub(super) struct Cache {
     entries: VecDeque<Entry>,
     bytes: usize,
-    most_bytes: usize,
+    capacity_bytes: usize,
 }
 
 fn cost(entry: &Entry) -> usize {
@@ -20,19 +20,19 @@ fn cost(entry: &Entry) -> usize {
 }
 
 impl Cache {
-    pub fn new(most_bytes: usize) -> Self {
+    pub fn new(capacity_bytes: usize) -> Self {
         Self {
             entries: VecDeque::new(),
             bytes: 0,
-            most_bytes,
+            capacity_bytes,
         }
     }
 
-    /// Takes in the entry after the last one.
+    /// Appends the next entry, evicting the oldest ones if needed.
     pub fn push(&mut self, entry: &Entry) {
         self.bytes += cost(entry);
         self.entries.push_back(entry.clone());
-        while self.bytes > self.most_bytes {
+        while self.bytes > self.capacity_bytes {
             let Some(old) = self.entries.pop_front() else {
                 break;
             };
@@ -40,7 +40,7 @@ impl Cache {
         }
     }
 
-    /// Forgets everything above `last`.
+    /// Drops all entries after `last`.
     pub fn truncate_after(&mut self, last: Index) {
         while let Some(entry) = self
             .entries
@@ -55,8 +55,8 @@ impl Cache {
         self.bytes = 0;
     }
 
-    /// Entries from `from` on, at least one, and no more than fit into `max_bytes` of payload.
-    /// Nothing if `from` is not held.
+    /// Returns entries starting at `from`: at least one, and otherwise up to `max_bytes` of
+    /// payload. Returns `None` if `from` is not cached.
     pub fn read(&self, from: Index, max_bytes: usize) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.position.index;
         let skip = usize::try_from(from.0.checked_sub(first.0)?).ok()?;

@@ -1,45 +1,45 @@
-//! The frame: how one entry is written, in a segment and on the wire. All numbers little-endian.
+//! The encoding of one log entry, in a segment and on the wire. All numbers are little-endian.
 //!
 //! ```text
 //!  0      4      8              16             24             32      36   37      40
 //!  | size | crc  | index        | epoch        | segment      |durable|kind|0 0 0  | payload, 0..7 zeros
 //! ```
 //!
-//! `crc` is a CRC-32C over everything but itself and the padding, started from the seed of the seal.
-//! A frame of another segment carries another segment number, so what a recycled file still holds of
-//! its former life never passes for a frame of the present one. This module never does IO.
+//! `crc` is a CRC-32C of everything except itself and the padding, seeded by the [`FrameContext`].
+//! Each frame carries its segment's number, so stale frames in a recycled file are never taken for
+//! current ones.
 
 use bytes::{BufMut, Bytes};
 use standby_core::{Entry, EntryKind, Epoch, Index, Position};
 
 use crate::limits::FRAME_PAYLOAD_MAX_BYTES;
 
-/// Bytes of a frame before its payload.
+/// Size of a frame's header.
 pub const FRAME_HEADER_BYTES: usize = 40;
 
-/// Frames start at multiples of this.
+/// Alignment of frames.
 pub const FRAME_ALIGN_BYTES: usize = 8;
 
-/// Where the segment number stands in a frame.
+/// Offset of the segment number in a frame.
 const SEGMENT_AT: usize = 24;
 
-/// What binds frames to the place they were written to.
+/// Binds a frame to the segment it was written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameContext {
     /// The segment's number; zero on the wire.
     pub segment: u64,
-    /// What the checksum starts from.
+    /// The checksum's initial value.
     pub seed: u32,
 }
 
 impl FrameContext {
-    /// The seal of frames that travel between nodes.
+    /// The context of frames sent between nodes.
     pub const WIRE: Self = Self {
         segment: 0,
         seed: 0,
     };
 
-    /// The seal of a segment. The salt is random, so that nobody who writes payloads can make one
+    /// The context of a segment's frames. The salt is random, so a client cannot craft a payload
     /// that contains a valid frame.
     #[must_use]
     pub fn of_segment(segment: u64, salt: u64) -> Self {
@@ -49,87 +49,87 @@ impl FrameContext {
     }
 }
 
-/// A frame that was read.
+/// A decoded frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// What it carries.
+    /// The log entry.
     pub entry: Entry,
-    /// The offset in its segment below which everything was durable when it was written; zero on
-    /// the wire.
+    /// The segment offset below which all data was durable when the frame was written; zero on the
+    /// wire.
     pub durable: u32,
-    /// Bytes it takes, padding included.
+    /// Encoded size, including padding.
     pub bytes: usize,
 }
 
-/// Why bytes are no frame.
+/// Why a frame could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// More bytes are needed to tell; the number is how many from the frame's start.
-    #[error("frame is cut short: needs {needed} bytes")]
+    /// The input ends before the frame does.
+    #[error("frame is incomplete: {needed} bytes are needed")]
     Short {
-        /// Bytes from the frame's start.
+        /// Bytes needed, counted from the start of the frame.
         needed: usize,
     },
-    /// It claims a payload that no frame can have.
+    /// The payload size exceeds the limit.
     #[error(
-        "frame claims a payload of {given} bytes, at most {FRAME_PAYLOAD_MAX_BYTES} are allowed"
+        "frame has a payload size of {given} bytes, but the limit is {FRAME_PAYLOAD_MAX_BYTES}"
     )]
     TooLarge {
-        /// The claim.
+        /// The payload size in the header.
         given: usize,
     },
-    /// It was written for another segment, or is no frame at all.
+    /// The frame was written for another segment, or the bytes are not a frame.
     #[error("frame belongs to segment {given}, not {expected}")]
     Foreign {
-        /// What it says.
+        /// The segment number in the header.
         given: u64,
-        /// What it should say.
+        /// The expected segment number.
         expected: u64,
     },
-    /// Checksum or kind is wrong.
+    /// The checksum or the entry kind is invalid.
     #[error("frame is damaged: its checksum does not match")]
     Damaged,
 }
 
-/// Bytes that a frame with such a payload takes, padding included.
+/// Returns the encoded size of a frame with `payload` bytes of payload, including padding.
 #[must_use]
 pub const fn frame_bytes(payload: usize) -> usize {
     (FRAME_HEADER_BYTES + payload).next_multiple_of(FRAME_ALIGN_BYTES)
 }
 
-fn checksum(seal: FrameContext, head: &[u8], payload: &[u8]) -> u32 {
-    let crc = crc32c::crc32c_append(seal.seed, &head[..4]);
-    let crc = crc32c::crc32c_append(crc, &head[8..FRAME_HEADER_BYTES]);
+fn checksum(context: FrameContext, header_bytes: &[u8], payload: &[u8]) -> u32 {
+    let crc = crc32c::crc32c_append(context.seed, &header_bytes[..4]);
+    let crc = crc32c::crc32c_append(crc, &header_bytes[8..FRAME_HEADER_BYTES]);
     crc32c::crc32c_append(crc, payload)
 }
 
-/// Writes `entry` as a frame to the end of `out`. `durable`: see [`Frame::durable`].
+/// Appends `entry` to `out` as a frame. For `durable`, see [`Frame::durable`].
 ///
 /// # Panics
-/// If the payload is larger than [`FRAME_PAYLOAD_MAX_BYTES`]; the log and the proposer check first.
-pub fn encode_frame(seal: FrameContext, durable: u32, entry: &Entry, out: &mut impl BufMut) {
+/// If the payload exceeds [`FRAME_PAYLOAD_MAX_BYTES`]. The log and the proposer check this first.
+pub fn encode_frame(context: FrameContext, durable: u32, entry: &Entry, out: &mut impl BufMut) {
     let size = u32::try_from(entry.payload.len())
         .ok()
         .filter(|size| *size as usize <= FRAME_PAYLOAD_MAX_BYTES)
         .expect("payload sizes are checked before frames are written");
-    let mut head = [0; FRAME_HEADER_BYTES];
-    head[..4].copy_from_slice(&size.to_le_bytes());
-    head[8..16].copy_from_slice(&entry.position.index.0.to_le_bytes());
-    head[16..24].copy_from_slice(&entry.position.epoch.0.to_le_bytes());
-    head[SEGMENT_AT..32].copy_from_slice(&seal.segment.to_le_bytes());
-    head[32..36].copy_from_slice(&durable.to_le_bytes());
-    head[36] = entry.kind.as_byte();
-    let crc = checksum(seal, &head, &entry.payload);
-    head[4..8].copy_from_slice(&crc.to_le_bytes());
-    out.put_slice(&head);
+    let mut header_bytes = [0; FRAME_HEADER_BYTES];
+    header_bytes[..4].copy_from_slice(&size.to_le_bytes());
+    header_bytes[8..16].copy_from_slice(&entry.position.index.0.to_le_bytes());
+    header_bytes[16..24].copy_from_slice(&entry.position.epoch.0.to_le_bytes());
+    header_bytes[SEGMENT_AT..32].copy_from_slice(&context.segment.to_le_bytes());
+    header_bytes[32..36].copy_from_slice(&durable.to_le_bytes());
+    header_bytes[36] = entry.kind.as_byte();
+    let crc = checksum(context, &header_bytes, &entry.payload);
+    header_bytes[4..8].copy_from_slice(&crc.to_le_bytes());
+    out.put_slice(&header_bytes);
     out.put_slice(&entry.payload);
     let padding = frame_bytes(entry.payload.len()) - FRAME_HEADER_BYTES - entry.payload.len();
     out.put_bytes(0, padding);
 }
 
-/// Reads the frame at the start of `bytes`; its payload shares their memory.
-pub fn decode_frame(seal: FrameContext, bytes: &Bytes) -> Result<Frame, FrameError> {
-    let frame = check_frame(seal, bytes)?;
+/// Decodes the frame at the start of `bytes` without copying its payload.
+pub fn decode_frame(context: FrameContext, bytes: &Bytes) -> Result<Frame, FrameError> {
+    let frame = check_frame(context, bytes)?;
     let payload = bytes.slice(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + frame.payload);
     let entry = Entry {
         position: frame.position,
@@ -143,9 +143,9 @@ pub fn decode_frame(seal: FrameContext, bytes: &Bytes) -> Result<Frame, FrameErr
     })
 }
 
-/// What stands in the head of a frame whose checksum is right.
+/// The header fields of a frame with a valid checksum.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Checked {
+pub(crate) struct FrameHeader {
     pub position: Position,
     pub kind: EntryKind,
     pub durable: u32,
@@ -154,34 +154,31 @@ pub(crate) struct Checked {
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(
-        bytes[at..at + 8]
-            .try_into()
-            .expect("a range of eight bytes"),
-    )
+    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("slice has eight bytes"))
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("a range of four bytes"))
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("slice has four bytes"))
 }
 
-/// The segment number that the frame at the start of `bytes` claims, if so much is there.
-pub(crate) fn claimed_segment(bytes: &[u8]) -> Option<u64> {
+/// Returns the unverified segment number of the frame at the start of `bytes`, if they are long
+/// enough.
+pub(crate) fn peek_segment(bytes: &[u8]) -> Option<u64> {
     (bytes.len() >= SEGMENT_AT + 8).then(|| u64_at(bytes, SEGMENT_AT))
 }
 
-/// As [`decode_frame`], without taking the payload.
-pub(crate) fn check_frame(seal: FrameContext, bytes: &[u8]) -> Result<Checked, FrameError> {
+/// Like [`decode_frame`], but returns only the header.
+pub(crate) fn check_frame(context: FrameContext, bytes: &[u8]) -> Result<FrameHeader, FrameError> {
     if bytes.len() < FRAME_HEADER_BYTES {
         return Err(FrameError::Short {
             needed: FRAME_HEADER_BYTES,
         });
     }
     let segment = u64_at(bytes, SEGMENT_AT);
-    if segment != seal.segment {
+    if segment != context.segment {
         return Err(FrameError::Foreign {
             given: segment,
-            expected: seal.segment,
+            expected: context.segment,
         });
     }
     let payload = u32_at(bytes, 0) as usize;
@@ -193,11 +190,11 @@ pub(crate) fn check_frame(seal: FrameContext, bytes: &[u8]) -> Result<Checked, F
         return Err(FrameError::Short { needed: total });
     }
     let body = &bytes[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + payload];
-    if checksum(seal, &bytes[..FRAME_HEADER_BYTES], body) != u32_at(bytes, 4) {
+    if checksum(context, &bytes[..FRAME_HEADER_BYTES], body) != u32_at(bytes, 4) {
         return Err(FrameError::Damaged);
     }
     let kind = EntryKind::from_byte(bytes[36]).ok_or(FrameError::Damaged)?;
-    Ok(Checked {
+    Ok(FrameHeader {
         position: Position::new(Epoch(u64_at(bytes, 16)), Index(u64_at(bytes, 8))),
         kind,
         durable: u32_at(bytes, 32),
@@ -218,11 +215,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
-        let seal = FrameContext::of_segment(5, 99);
+    fn frame_round_trips() {
+        let context = FrameContext::of_segment(5, 99);
         let mut out = Vec::new();
-        encode_frame(seal, 4096, &entry(), &mut out);
-        let frame = decode_frame(seal, &Bytes::from(out.clone())).unwrap();
+        encode_frame(context, 4096, &entry(), &mut out);
+        let frame = decode_frame(context, &Bytes::from(out.clone())).unwrap();
         assert_eq!(
             frame,
             Frame {
@@ -235,11 +232,11 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_bit_flip_is_detected() {
         let mut out = Vec::new();
         encode_frame(FrameContext::WIRE, 0, &entry(), &mut out);
-        let meant = FRAME_HEADER_BYTES + entry().payload.len();
-        for bit in 0..meant * 8 {
+        let used = FRAME_HEADER_BYTES + entry().payload.len();
+        for bit in 0..used * 8 {
             let mut bytes = out.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             assert!(
@@ -250,21 +247,21 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_another_segment_or_salt_is_refused() {
+    fn frame_with_another_segment_or_salt_is_rejected() {
         let mut out = Vec::new();
         encode_frame(FrameContext::of_segment(5, 99), 0, &entry(), &mut out);
         let bytes = Bytes::from(out);
-        for seal in [
+        for context in [
             FrameContext::of_segment(6, 99),
             FrameContext::of_segment(5, 98),
             FrameContext::WIRE,
         ] {
-            assert!(decode_frame(seal, &bytes).is_err());
+            assert!(decode_frame(context, &bytes).is_err());
         }
     }
 
     #[test]
-    fn a_short_frame_says_how_much_it_needs() {
+    fn incomplete_frame_reports_the_bytes_needed() {
         let mut out = Vec::new();
         encode_frame(FrameContext::WIRE, 0, &entry(), &mut out);
         let total = out.len();

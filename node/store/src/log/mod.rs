@@ -1,12 +1,12 @@
-//! The commit log: the only file that is synced on the way of a write, and the truth that everything
-//! else on the volume can be rebuilt from.
+//! The write-ahead log. It is the only data synced on the write path, and the rest of the volume
+//! can be rebuilt from it.
 //!
-//! A log is a chain of segment files in one directory (`docs/disk-format.md` has every byte). One
-//! [`LogWriter`] appends, syncs, cuts and releases; any number of [`LogReader`]s read beside it. The
-//! log never decides what is committed and never looks into a payload.
+//! A log is a chain of segment files in one directory (see `docs/dev/disk-format.md`). One
+//! [`LogWriter`] appends, syncs, truncates and releases; any number of [`LogReader`]s read
+//! concurrently. The log does not know which entries are committed.
 //!
-//! After [`LogError::Io`] the process must end: nothing is known about the file any more, and only
-//! a fresh look at the disk can tell what survived.
+//! After [`LogError::Io`] the process must exit, because only recovery can tell what reached the
+//! disk.
 
 mod cache;
 mod frame;
@@ -33,16 +33,16 @@ use standby_core::{Epoch, Index, Position};
 use crate::disk::{DirectoryDisk, Disk};
 use crate::limits;
 
-/// How a log is kept.
+/// Log settings.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
-    /// Size of one segment file, in bytes: a multiple of 4096 from
-    /// [`limits::SEGMENT_MIN_BYTES`] to [`limits::SEGMENT_MAX_BYTES`].
+    /// Size of one segment file in bytes: a multiple of 4096 from [`limits::SEGMENT_MIN_BYTES`] to
+    /// [`limits::SEGMENT_MAX_BYTES`].
     pub segment_bytes: u64,
-    /// How much of the log's end is kept in memory, in bytes.
+    /// Capacity in bytes of the cache of recent entries.
     pub cache_bytes: usize,
-    /// Whether a helper thread fills the next segment file with zeros ahead of its use. Without it
-    /// the writer does so itself when it needs the file (for tests that count every disk access).
+    /// Whether a background thread preallocates the next segment file. If not, the writer does it
+    /// on demand, which suits tests that count disk accesses.
     pub preallocate: bool,
 }
 
@@ -56,124 +56,133 @@ impl Default for LogOptions {
     }
 }
 
-/// What opening a log found.
+/// The state of the log after recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
-    /// The position just before the first entry: [`Position::START`], or what a snapshot set, or
-    /// what was released.
+    /// The position before the first entry: [`Position::START`], a snapshot's position, or the last
+    /// released entry.
     pub base: Position,
-    /// The last entry; equal to `base` when there is none.
+    /// The position of the last entry, or `base` if the log is empty.
     pub last: Position,
-    /// Each epoch in the log with the first index it has there, ascending.
+    /// Each epoch in the log with its first index, in ascending order.
     pub epochs: Vec<(Epoch, Index)>,
-    /// A tail that was being written when the process or machine died, and was cut.
+    /// The torn tail that was truncated, if a crash interrupted a write.
     pub torn: Option<TornTail>,
-    /// Corruption of what was known to be durable. The log offers only what lies before it, and
-    /// refuses to append. The node must not be primary, and must fetch what it lost from a peer, as
-    /// a volume with a new identity: see [`LogWriter::truncate_after`] and [`LogWriter::reset`].
+    /// Corruption of data known to be durable. The log serves only the entries before it and
+    /// rejects appends. The node must not become primary, and must fetch the lost entries from a
+    /// peer under a new volume identity. See [`LogWriter::truncate_after`] and
+    /// [`LogWriter::reset`].
     pub damaged: Option<Damage>,
 }
 
-/// A tail that was cut.
+/// A torn write at the end of the log, truncated by recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The last entry that was kept.
     pub after: Position,
-    /// Bytes that were cut, as far as they could be told from what a recycled file held before.
+    /// Bytes truncated, as far as they can be distinguished from stale data in a recycled file.
     pub bytes: u64,
 }
 
-/// Where the log is corrupt.
+/// The location of corruption in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("log segment {segment:016x} is damaged at byte {offset}, after entry {after}: {what}")]
+#[error("log segment {segment:016x} is damaged at byte {offset}, after entry {after}: {reason}")]
 pub struct Damage {
-    /// The segment's number, which is also its file's name.
+    /// The segment's number, which is also its file name.
     pub segment: u64,
-    /// Offset in that file, in bytes.
+    /// Byte offset in the segment file.
     pub offset: u64,
-    /// The last good entry before it.
+    /// The last valid entry before the corruption.
     pub after: Position,
-    /// What is wrong there.
-    pub what: &'static str,
+    /// Which check failed.
+    pub reason: &'static str,
 }
 
-/// Why the log did not do what was asked.
+/// An error from the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk failed. **The process must end**: what of the last writes is on the disk is unknown,
-    /// and a later sync that succeeds proves nothing. The writer refuses every later call.
+    /// An I/O error. **The process must exit**: it is unknown which writes reached the disk, and a
+    /// later successful sync proves nothing. The writer rejects all further calls.
     #[error("log: cannot {operation}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// What the system said.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// An earlier call failed with [`LogError::Io`]. **The process must end.**
-    #[error("log: an earlier write or sync failed; the process must end")]
+    /// An earlier call failed with [`LogError::Io`]. **The process must exit.**
+    #[error("log: an earlier write or sync failed; the process must exit")]
     Poisoned,
-    /// There is no room for another segment file. Nothing was written; the log is as before.
-    #[error("log: no disk space for another segment of {needed_bytes} bytes; free some")]
+    /// The disk has no space for another segment file. The log is unchanged.
+    #[error(
+        "log: no disk space for another segment of {needed_bytes} bytes; free up space or grow \
+         the volume"
+    )]
     NoSpace {
-        /// Size of the file that did not fit, in bytes.
+        /// Size of the segment file in bytes.
         needed_bytes: u64,
     },
-    /// An entry does not fit into a segment. Nothing was written.
-    #[error("log: the payload of entry {index} has {given_bytes} bytes, at most {most_bytes} fit")]
+    /// An entry does not fit in a segment. The log is unchanged.
+    #[error(
+        "log: the payload of entry {index} has {payload_bytes} bytes, but the limit is {max_bytes}"
+    )]
     TooLarge {
-        /// The entry.
+        /// The entry's index.
         index: Index,
-        /// Size of its payload, in bytes.
-        given_bytes: usize,
-        /// The largest payload that fits, in bytes.
-        most_bytes: usize,
+        /// The payload's size in bytes.
+        payload_bytes: usize,
+        /// The largest allowed payload in bytes.
+        max_bytes: usize,
     },
-    /// The entry asked for lies below what the log still holds: a snapshot is needed.
+    /// The requested entry is no longer in the log, so the reader needs a snapshot.
     #[error("log: entry {requested} was released, the log begins at {first}")]
     Released {
-        /// What was asked for.
+        /// The requested index.
         requested: Index,
-        /// The first entry that is held (or the next to be written).
+        /// The first index in the log, or the next to be written if it is empty.
         first: Index,
     },
-    /// What was written can no longer be read. **The process must end**; opening the log again tells
-    /// what is left.
+    /// A written entry can no longer be read. **The process must exit**; recovery determines what
+    /// is left.
     #[error("log: entry {index} cannot be read back")]
     Corrupt {
-        /// The entry.
+        /// The entry's index.
         index: Index,
-        /// What is wrong with its frame.
+        /// Why its frame is invalid.
         #[source]
         source: FrameError,
     },
-    /// The log was opened damaged and neither cut nor reset since; nothing was written.
+    /// The log was damaged when opened and has not been truncated or reset since. The log is
+    /// unchanged.
     #[error("log: refusing to append to a damaged log")]
     Damaged(#[source] Damage),
-    /// The options make no sense.
-    #[error("log: {field} is {given}, must be {must}")]
+    /// An option is invalid.
+    #[error("log: {field} is {given}, but must be {expected}")]
     Option {
         /// The field of [`LogOptions`].
         field: &'static str,
-        /// What was given.
+        /// Its value.
         given: u64,
-        /// What would be right.
-        must: &'static str,
+        /// A description of the valid values.
+        expected: &'static str,
     },
-    /// A newer version of this program wrote the log.
-    #[error("log segment {segment:016x} has format version {found}, this program knows {known}")]
+    /// The log was written in a newer format.
+    #[error(
+        "log segment {segment:016x} has format version {found}, but this build supports {known}"
+    )]
     Version {
         /// The segment's number.
         segment: u64,
-        /// What its header says.
+        /// The version in its header.
         found: u32,
-        /// What this program reads.
+        /// The version this build supports.
         known: u32,
     },
 }
 
 impl LogError {
-    /// Whether the process must end.
+    /// Whether the process must exit.
     #[must_use]
     pub const fn is_fatal(&self) -> bool {
         matches!(
@@ -187,18 +196,18 @@ impl LogError {
     }
 }
 
-/// The commit log of one node.
+/// Entry point for opening a node's write-ahead log.
 #[derive(Debug)]
 pub struct Log;
 
 impl Log {
-    /// Opens the log in the directory `dir`, making it if it is not there, and repairs what a crash
-    /// left: a torn tail is cut. Every frame is read and checked. Everything that [`Recovered`]
-    /// tells is durable when this returns.
+    /// Opens the log in `dir`, creating it if it is missing. Recovery verifies every frame and
+    /// truncates a torn tail. Everything reported in [`Recovered`] is durable on return.
     ///
     /// # Errors
-    /// [`LogError::Io`], [`LogError::Option`], [`LogError::Version`]; [`LogError::NoSpace`] when a
-    /// fresh segment is needed and does not fit. Damage is no error here but told in [`Recovered`].
+    /// [`LogError::Io`], [`LogError::Option`], [`LogError::Version`], or [`LogError::NoSpace`] if a
+    /// new segment is needed and does not fit. Corruption is reported in [`Recovered`], not as an
+    /// error.
     pub fn open(
         dir: &Path,
         options: LogOptions,
@@ -207,7 +216,7 @@ impl Log {
         Self::open_on(Arc::new(disk), options)
     }
 
-    /// As [`Log::open`], on a disk of the caller's.
+    /// Like [`Log::open`], on the given disk.
     pub fn open_on(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -225,7 +234,7 @@ impl LogOptions {
             return Err(LogError::Option {
                 field: "segment_bytes",
                 given: self.segment_bytes,
-                must: "a multiple of 4096 from 16 KiB to 1 GiB",
+                expected: "a multiple of 4096 from 16 KiB to 1 GiB",
             });
         }
         Ok(())

@@ -1,7 +1,7 @@
-//! Reading beside the writer: what both share, and the handle that readers hold.
+//! Concurrent log reads, and the state that readers share with the writer.
 //!
-//! A reader takes what it needs under a short lock and reads the file without it. A file is given
-//! back for reuse only when no reader holds it any more. This module never writes.
+//! A reader locates an entry under a short lock and reads the file without it. A segment file is
+//! reused only when no reader holds it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,33 +17,33 @@ use super::segment::Segment;
 use crate::disk::DiskFile;
 use crate::limits::READ_CHUNK_BYTES;
 
-/// The log as the writer last left it.
+/// The log's in-memory state, updated by the writer.
 pub(super) struct State {
     pub base: Position,
     pub last: Position,
-    /// Never empty, except while a damaged log offers nothing.
+    /// Empty only if the log is damaged from its start.
     pub segments: VecDeque<Segment>,
-    /// Each epoch with its first index in the log, ascending.
+    /// Each epoch in the log with its first index, in ascending order.
     pub epochs: Vec<(Epoch, Index)>,
     pub cache: Cache,
 }
 
 impl State {
-    /// Takes in the entry after the last one; its frame stands at the end of the last segment.
+    /// Records the next entry, whose frame was written at the end of the last segment.
     pub fn push(&mut self, entry: &Entry) {
         let bytes = u32::try_from(frame_bytes(entry.payload.len()))
-            .expect("a frame fits into a segment, whose offsets have 32 bits");
+            .expect("a frame fits in a segment, whose offsets are 32 bits");
         let index = entry.position.index;
         self.segments
             .back_mut()
-            .expect("entries are written to a segment")
-            .note(index, bytes);
-        note_epoch(&mut self.epochs, entry.position);
+            .expect("an append has a segment to write to")
+            .record_frame(index, bytes);
+        record_epoch(&mut self.epochs, entry.position);
         self.last = entry.position;
         self.cache.push(entry);
     }
 
-    /// The position of `index`, if the log knows its epoch.
+    /// Returns the position of `index`, or `None` if the log does not know its epoch.
     pub fn position_of(&self, index: Index) -> Option<Position> {
         if index == self.base.index {
             return Some(self.base);
@@ -56,8 +56,8 @@ impl State {
         Some(Position::new(epoch, index))
     }
 
-    /// Where to find `index`, which lies between base and last.
-    fn place_of(&self, index: Index) -> Place {
+    /// Locates `index`, which must be in the log.
+    fn locate(&self, index: Index) -> Extent {
         let after = self
             .segments
             .partition_point(|segment| segment.header.base.index < index);
@@ -66,9 +66,9 @@ impl State {
             .expect("the first segment begins at the base");
         let segment = &self.segments[at];
         let next = self.segments.get(at + 1);
-        Place {
+        Extent {
             file: Arc::clone(&segment.file),
-            seal: segment.header.seal(),
+            context: segment.header.context(),
             from: segment.offset_before(index),
             end: segment.end,
             last: next.map_or(self.last.index, |next| next.header.base.index),
@@ -76,8 +76,8 @@ impl State {
     }
 }
 
-/// Takes note that an entry at `position` follows the last one.
-pub(super) fn note_epoch(epochs: &mut Vec<(Epoch, Index)>, position: Position) {
+/// Adds the epoch of the entry at `position` to `epochs`, if it is new.
+pub(super) fn record_epoch(epochs: &mut Vec<(Epoch, Index)>, position: Position) {
     if epochs
         .last()
         .is_none_or(|(epoch, _)| *epoch != position.epoch)
@@ -86,18 +86,18 @@ pub(super) fn note_epoch(epochs: &mut Vec<(Epoch, Index)>, position: Position) {
     }
 }
 
-/// A stretch of a file to look for frames in.
-struct Place {
+/// A byte range of a segment file to scan for frames.
+struct Extent {
     file: Arc<dyn DiskFile>,
-    seal: FrameContext,
+    context: FrameContext,
     from: u32,
     end: u32,
     last: Index,
 }
 
-impl Place {
-    /// Reads entries from `from` on: at least one, and no more than fit into `max_bytes` or into
-    /// this stretch.
+impl Extent {
+    /// Reads entries starting at `from`: at least one, and otherwise up to `max_bytes` or the end
+    /// of the range.
     fn read(&self, from: Index, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
         let mut taken = Vec::new();
         let mut taken_bytes = 0;
@@ -105,7 +105,7 @@ impl Place {
         let mut chunk = Bytes::new();
         let mut next = Index(0);
         while offset < self.end {
-            let frame = match decode_frame(self.seal, &chunk) {
+            let frame = match decode_frame(self.context, &chunk) {
                 Ok(frame) => frame,
                 Err(FrameError::Short { .. }) if !taken.is_empty() => break,
                 Err(FrameError::Short { needed }) => {
@@ -168,7 +168,7 @@ impl Place {
     }
 }
 
-/// A handle for reading the log while it is written. Cheap to clone.
+/// A handle for reading the log concurrently with the writer. Cheap to clone.
 #[derive(Clone)]
 pub struct LogReader {
     pub(super) state: Arc<RwLock<State>>,
@@ -184,15 +184,15 @@ impl std::fmt::Debug for LogReader {
 }
 
 impl LogReader {
-    /// Entries from `from` on, in order: at least one if `from` is in the log, and no more than fit
-    /// into `max_bytes` of payload. Fewer than asked for is normal; nothing means that `from` lies
-    /// above the last entry. Appended entries are seen at once, synced or not.
+    /// Returns entries starting at `from`: at least one, and otherwise up to `max_bytes` of
+    /// payload. Short reads are normal; an empty result means that `from` is past the end. Appended
+    /// entries are visible before they are synced.
     ///
     /// # Errors
-    /// [`LogError::Released`] at or below the base; [`LogError::Io`] and [`LogError::Corrupt`] when
-    /// the disk does not give back what was written.
+    /// [`LogError::Released`] if `from` is at or below the base; [`LogError::Io`] or
+    /// [`LogError::Corrupt`] if the entry cannot be read back.
     pub fn read(&self, from: Index, max_bytes: usize) -> Result<Vec<Entry>, LogError> {
-        let place = {
+        let extent = {
             let state = self.state.read();
             if from <= state.base.index {
                 return Err(LogError::Released {
@@ -206,30 +206,30 @@ impl LogReader {
             if let Some(entries) = state.cache.read(from, max_bytes) {
                 return Ok(entries);
             }
-            state.place_of(from)
+            state.locate(from)
         };
-        place.read(from, max_bytes)
+        extent.read(from, max_bytes)
     }
 
-    /// The position just before the first entry.
+    /// The position before the first entry.
     #[must_use]
     pub fn base(&self) -> Position {
         self.state.read().base
     }
 
-    /// The last entry's position, synced or not; the base when there is none.
+    /// The position of the last entry, synced or not, or the base if the log is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.state.read().last
     }
 
-    /// Each epoch in the log with the first index it has there, ascending.
+    /// Each epoch in the log with its first index, in ascending order.
     #[must_use]
     pub fn epochs(&self) -> Vec<(Epoch, Index)> {
         self.state.read().epochs.clone()
     }
 
-    /// The position of the entry `index`, or of the base. Nothing outside the log.
+    /// Returns the position of the entry or base at `index`, or `None` outside the log.
     #[must_use]
     pub fn position_of(&self, index: Index) -> Option<Position> {
         self.state.read().position_of(index)

@@ -1,7 +1,5 @@
-//! What a log directory holds after whatever happened to it: which segments count, where the log
-//! ends, and whether its end was torn or its inside is damaged.
-//!
-//! Reads only: nothing on the disk is changed here, the writer does that with what was found.
+//! Crash recovery: finds the live segments and the end of the log, and distinguishes a torn tail
+//! from corruption. It only reads; the writer makes the repairs.
 
 use std::io;
 use std::sync::Arc;
@@ -9,45 +7,46 @@ use std::sync::Arc;
 use standby_core::{Epoch, Index, Position};
 
 use super::frame::{
-    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, claimed_segment,
-    frame_bytes,
+    FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, frame_bytes,
+    peek_segment,
 };
-use super::reader::note_epoch;
+use super::reader::record_epoch;
 use super::segment::{
-    Begin, FRAMES_START, FileKind, Header, NoHeader, Segment, parse_name, read_mark, segment_name,
-    spare_name,
+    FRAMES_START, FileKind, Header, HeaderError, Segment, StartKind, parse_name, read_mark,
+    segment_name, spare_name,
 };
 use super::{Damage, LogError, TornTail};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::{SCAN_CHUNK_BYTES, SEGMENT_MAX_BYTES};
 
-/// A file of the log that holds nothing of it.
+/// A file in the log's directory that is not part of the segment chain.
 pub(super) struct LooseFile {
     pub id: u64,
     pub file: Arc<dyn DiskFile>,
 }
 
-/// Everything that was found.
-pub(super) struct Found {
-    /// The chain, oldest first. Empty for a new log, or when nothing is usable.
+/// The result of scanning the log's directory.
+pub(super) struct Scanned {
+    /// The segment chain, oldest first. Empty if the log is new or entirely unusable.
     pub segments: Vec<Segment>,
     pub base: Position,
     pub last: Position,
     pub epochs: Vec<(Epoch, Index)>,
-    /// Segment files that hold nothing of the log (or, if damaged, nothing that can be offered).
+    /// Segment files with no live entries or, in a damaged log, no usable ones.
     pub dead: Vec<LooseFile>,
     pub spares: Vec<LooseFile>,
-    /// Above every segment number that any file here has had.
+    /// A number above that of every file in the directory.
     pub next_id: u64,
-    /// Offset in the newest segment below which everything is known to be durable.
-    pub proven: u32,
-    /// Whether the newest segment holds frames after its end, so that it must not be continued.
-    pub leftovers: bool,
+    /// Offset in the newest segment below which all data is known to be durable.
+    pub known_durable: u32,
+    /// Whether the newest segment has frames past its last valid one, so that it must not be
+    /// appended to.
+    pub has_torn_tail: bool,
     pub torn: Option<TornTail>,
     pub damaged: Option<Damage>,
 }
 
-/// A segment file, and its header if it has one.
+/// A segment file and its header, if valid.
 struct Candidate {
     id: u64,
     file: Arc<dyn DiskFile>,
@@ -55,9 +54,9 @@ struct Candidate {
     header: Option<Header>,
 }
 
-/// Looks at the whole directory and reads every frame that counts.
-pub(super) fn recover(disk: &dyn Disk) -> Result<Found, LogError> {
-    let mut found = Found {
+/// Scans the directory and verifies every live frame.
+pub(super) fn recover(disk: &dyn Disk) -> Result<Scanned, LogError> {
+    let mut found = Scanned {
         segments: Vec::new(),
         base: Position::START,
         last: Position::START,
@@ -65,19 +64,19 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<Found, LogError> {
         dead: Vec::new(),
         spares: Vec::new(),
         next_id: 1,
-        proven: FRAMES_START,
-        leftovers: false,
+        known_durable: FRAMES_START,
+        has_torn_tail: false,
         torn: None,
         damaged: None,
     };
     let mut candidates = list(disk, &mut found)?;
-    set_unborn_aside(&mut candidates, &mut found)?;
-    let live = set_dead_aside(candidates, &mut found);
+    discard_uninitialized(&mut candidates, &mut found)?;
+    let live = discard_superseded(candidates, &mut found);
     read_chain(live, &mut found)?;
     Ok(found)
 }
 
-fn list(disk: &dyn Disk, found: &mut Found) -> Result<Vec<Candidate>, LogError> {
+fn list(disk: &dyn Disk, found: &mut Scanned) -> Result<Vec<Candidate>, LogError> {
     let mut candidates = Vec::new();
     for name in disk
         .list()
@@ -107,15 +106,13 @@ fn open_candidate(disk: &dyn Disk, id: u64) -> Result<Candidate, LogError> {
     let file = disk
         .open(&segment_name(id))
         .map_err(LogError::io("open a segment"))?;
-    let size = file
-        .size()
-        .map_err(LogError::io("ask for a segment's size"))?;
-    let size = u32::try_from(size.min(SEGMENT_MAX_BYTES)).expect("the bound has 32 bits");
+    let size = file.size().map_err(LogError::io("get a segment's size"))?;
+    let size = u32::try_from(size.min(SEGMENT_MAX_BYTES)).expect("the size limit fits in 32 bits");
     let read = Header::read(file.as_ref(), id).map_err(LogError::io("read a segment's header"))?;
     let header = match read {
         Ok(header) => Some(header),
-        Err(NoHeader::Invalid) => None,
-        Err(NoHeader::Version(version)) => {
+        Err(HeaderError::Invalid) => None,
+        Err(HeaderError::Version(version)) => {
             let known = super::segment::FORMAT_VERSION;
             return Err(LogError::Version {
                 segment: id,
@@ -132,18 +129,21 @@ fn open_candidate(disk: &dyn Disk, id: u64) -> Result<Candidate, LogError> {
     })
 }
 
-/// The newest segment may have no header because the process died before it was written; frames are
+/// Discards the newest segment if a crash prevented its header from being written. Frames are
 /// written only after the header is durable, so such a segment has none.
-fn set_unborn_aside(candidates: &mut Vec<Candidate>, found: &mut Found) -> Result<(), LogError> {
+fn discard_uninitialized(
+    candidates: &mut Vec<Candidate>,
+    found: &mut Scanned,
+) -> Result<(), LogError> {
     let Some(newest) = candidates.pop_if(|newest| newest.header.is_none()) else {
         return Ok(());
     };
-    let mut head = [0; FRAME_HEADER_BYTES];
+    let mut header_bytes = [0; FRAME_HEADER_BYTES];
     let count = newest
         .file
-        .read_at(&mut head, u64::from(FRAMES_START))
+        .read_at(&mut header_bytes, u64::from(FRAMES_START))
         .map_err(LogError::io("read a segment"))?;
-    if claimed_segment(&head[..count]) == Some(newest.id) {
+    if peek_segment(&header_bytes[..count]) == Some(newest.id) {
         candidates.push(newest);
     } else {
         found.dead.push(LooseFile {
@@ -154,11 +154,12 @@ fn set_unborn_aside(candidates: &mut Vec<Candidate>, found: &mut Found) -> Resul
     Ok(())
 }
 
-/// A later segment cuts everything at and above its base from the earlier ones, and one that resets
-/// the log cuts all of them.
-fn set_dead_aside(
+/// Discards superseded segments and returns the others, each with the last index it contributes. A
+/// segment supersedes the entries after its base in earlier segments, and a reset supersedes all of
+/// them.
+fn discard_superseded(
     candidates: Vec<Candidate>,
-    found: &mut Found,
+    found: &mut Scanned,
 ) -> Vec<(Candidate, Option<Index>)> {
     let mut live = Vec::new();
     let mut limit: Option<Index> = None;
@@ -171,7 +172,7 @@ fn set_dead_aside(
             };
         reset |= candidate
             .header
-            .is_some_and(|header| header.begin == Begin::Reset);
+            .is_some_and(|header| header.start_kind == StartKind::Reset);
         if dead {
             found.dead.push(LooseFile {
                 id: candidate.id,
@@ -187,7 +188,7 @@ fn set_dead_aside(
     live
 }
 
-fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Found) -> Result<(), LogError> {
+fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Result<(), LogError> {
     let newest = live.last().map(|(candidate, _)| candidate.id);
     for (candidate, limit) in live {
         let loose = LooseFile {
@@ -200,10 +201,15 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Found) -> Resul
         }
         let Some(header) = candidate.header else {
             found.dead.push(loose);
-            // One in the middle needs no word: the segment before it must reach the one after it.
+            // A gap in the middle is detected anyway, because the previous segment must reach the
+            // next one's base.
             if found.segments.is_empty() || newest == Some(candidate.id) {
                 let at = (candidate.id, 0);
-                found.damaged = Some(damage(at, found.last, "both copies of the header are bad"));
+                found.damaged = Some(damage(
+                    at,
+                    found.last,
+                    "both copies of the header are invalid",
+                ));
             }
             continue;
         };
@@ -214,7 +220,7 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Found) -> Resul
             found.damaged = Some(damage(
                 (candidate.id, 0),
                 found.last,
-                "it does not follow the one before",
+                "the segment does not continue the previous one",
             ));
             found.dead.push(loose);
             continue;
@@ -226,23 +232,27 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Found) -> Resul
     Ok(())
 }
 
-fn damage((segment, offset): (u64, u32), after: Position, what: &'static str) -> Damage {
+fn damage((segment, offset): (u64, u32), after: Position, reason: &'static str) -> Damage {
     Damage {
         segment,
         offset: u64::from(offset),
         after,
-        what,
+        reason,
     }
 }
 
-/// Reads the frames of one segment up to the entry `limit`, which the next one goes on from; all of
-/// them if there is no next one.
-fn read_segment(segment: &mut Segment, limit: Option<Index>, found: &mut Found) -> io::Result<()> {
-    let seal = segment.header.seal();
-    let mut scan = Scan::new(Arc::clone(&segment.file), segment.size);
-    let mut proven = read_mark(segment.file.as_ref(), seal)?;
+/// Reads a segment's frames up to the index `limit`, where the next segment continues, or all of
+/// them if it is the newest.
+fn read_segment(
+    segment: &mut Segment,
+    limit: Option<Index>,
+    found: &mut Scanned,
+) -> io::Result<()> {
+    let context = segment.header.context();
+    let mut scan = SegmentScanner::new(Arc::clone(&segment.file), segment.size);
+    let mut known_durable = read_mark(segment.file.as_ref(), context)?;
     while limit.is_none_or(|limit| found.last.index < limit) {
-        let Ok(frame) = scan.frame(seal, segment.end)? else {
+        let Ok(frame) = scan.frame(context, segment.end)? else {
             break;
         };
         let follows = frame.position.index == found.last.index.next()
@@ -250,12 +260,12 @@ fn read_segment(segment: &mut Segment, limit: Option<Index>, found: &mut Found) 
         if !follows {
             break;
         }
-        proven = proven.max(frame.durable);
-        segment.note(
+        known_durable = known_durable.max(frame.durable);
+        segment.record_frame(
             frame.position.index,
             u32::try_from(frame.bytes).expect("the frame lies within the segment"),
         );
-        note_epoch(&mut found.epochs, frame.position);
+        record_epoch(&mut found.epochs, frame.position);
         found.last = frame.position;
     }
     let end = (segment.header.id, segment.end);
@@ -264,24 +274,24 @@ fn read_segment(segment: &mut Segment, limit: Option<Index>, found: &mut Found) 
             found.damaged = Some(damage(
                 end,
                 found.last,
-                "a frame below the next segment is bad",
+                "invalid frame before the start of the next segment",
             ));
         }
         Some(_) => {}
         None => {
-            let tail = scan.tail(seal, segment.end)?;
-            found.proven = proven.max(tail.proven);
+            let tail = scan.tail(context, segment.end)?;
+            found.known_durable = known_durable.max(tail.known_durable);
             if segment.size < segment.header.size {
-                let what = "the file is shorter than it was made";
-                found.damaged = Some(damage(end, found.last, what));
-            } else if found.proven > segment.end {
+                let reason = "the file is shorter than its header records";
+                found.damaged = Some(damage(end, found.last, reason));
+            } else if found.known_durable > segment.end {
                 found.damaged = Some(damage(
                     end,
                     found.last,
-                    "a frame that was known to be durable is bad",
+                    "invalid frame in data known to be durable",
                 ));
             } else if tail.bytes > 0 {
-                found.leftovers = true;
+                found.has_torn_tail = true;
                 found.torn = Some(TornTail {
                     after: found.last,
                     bytes: tail.bytes,
@@ -292,101 +302,102 @@ fn read_segment(segment: &mut Segment, limit: Option<Index>, found: &mut Found) 
     Ok(())
 }
 
-/// What lies after the last good frame.
+/// The data after the last valid frame.
 struct Tail {
-    /// What the frames in it say is durable.
-    proven: u32,
-    /// How far frames of this segment reach, whole or torn.
+    /// The highest durable offset recorded by a frame in the tail.
+    known_durable: u32,
+    /// Length of the tail, up to the end of this segment's last complete or torn frame.
     bytes: u64,
 }
 
-/// A file read in large pieces.
-struct Scan {
+/// A buffered reader for a segment file.
+struct SegmentScanner {
     file: Arc<dyn DiskFile>,
     size: u32,
     start: u32,
-    held: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
-impl Scan {
+impl SegmentScanner {
     fn new(file: Arc<dyn DiskFile>, size: u32) -> Self {
         Self {
             file,
             size,
             start: 0,
-            held: Vec::new(),
+            buffer: Vec::new(),
         }
     }
 
-    /// The bytes from `offset` on, `wanted` of them or up to the end of the file.
+    /// Returns `wanted` bytes at `offset`, or fewer at the end of the file.
     fn at(&mut self, offset: u32, wanted: usize) -> io::Result<&[u8]> {
         let wanted = wanted.min(self.size.saturating_sub(offset) as usize);
-        let held =
-            offset >= self.start && (offset - self.start) as usize + wanted <= self.held.len();
-        if !held {
-            let most = self.size.saturating_sub(offset) as usize;
-            self.held.resize(wanted.max(SCAN_CHUNK_BYTES).min(most), 0);
-            let count = self.file.read_at(&mut self.held, u64::from(offset))?;
-            self.held.truncate(count);
+        let is_buffered =
+            offset >= self.start && (offset - self.start) as usize + wanted <= self.buffer.len();
+        if !is_buffered {
+            let max = self.size.saturating_sub(offset) as usize;
+            self.buffer.resize(wanted.max(SCAN_CHUNK_BYTES).min(max), 0);
+            let count = self.file.read_at(&mut self.buffer, u64::from(offset))?;
+            self.buffer.truncate(count);
             self.start = offset;
         }
-        let from = ((offset - self.start) as usize).min(self.held.len());
-        let to = (from + wanted).min(self.held.len());
-        Ok(&self.held[from..to])
+        let from = ((offset - self.start) as usize).min(self.buffer.len());
+        let to = (from + wanted).min(self.buffer.len());
+        Ok(&self.buffer[from..to])
     }
 
-    /// The frame at `offset`, if a good one stands there.
+    /// Validates the frame at `offset`.
     fn frame(
         &mut self,
-        seal: FrameContext,
+        context: FrameContext,
         offset: u32,
-    ) -> io::Result<Result<super::frame::Checked, FrameError>> {
-        match check_frame(seal, self.at(offset, FRAME_HEADER_BYTES)?) {
+    ) -> io::Result<Result<super::frame::FrameHeader, FrameError>> {
+        match check_frame(context, self.at(offset, FRAME_HEADER_BYTES)?) {
             Err(FrameError::Short { needed }) => {
                 let bytes = self.at(offset, needed)?;
-                Ok(check_frame(seal, bytes))
+                Ok(check_frame(context, bytes))
             }
             checked => Ok(checked),
         }
     }
 
-    /// Looks for frames of this segment after the last good one, at `end`.
-    fn tail(&mut self, seal: FrameContext, end: u32) -> io::Result<Tail> {
-        let step = u32::try_from(FRAME_ALIGN_BYTES).expect("a small number");
+    /// Searches for frames of this segment after `end`, where the valid frames stop.
+    fn tail(&mut self, context: FrameContext, end: u32) -> io::Result<Tail> {
+        let step = u32::try_from(FRAME_ALIGN_BYTES).expect("the alignment fits in 32 bits");
         let mut tail = Tail {
-            proven: 0,
+            known_durable: 0,
             bytes: 0,
         };
         let mut offset = end;
         while offset < self.size {
-            let head = self.at(offset, FRAME_HEADER_BYTES)?;
-            if claimed_segment(head) != Some(seal.segment) {
+            let header_bytes = self.at(offset, FRAME_HEADER_BYTES)?;
+            if peek_segment(header_bytes) != Some(context.segment) {
                 offset = offset.saturating_add(step);
                 continue;
             }
-            let Ok(frame) = self.frame(seal, offset)? else {
+            let Ok(frame) = self.frame(context, offset)? else {
                 offset = offset.saturating_add(step);
                 continue;
             };
             let bytes = u32::try_from(frame.bytes).expect("the frame lies within the segment");
             offset += bytes;
-            tail.proven = tail.proven.max(frame.durable);
+            tail.known_durable = tail.known_durable.max(frame.durable);
             tail.bytes = u64::from(offset - end);
         }
         if tail.bytes == 0 {
-            tail.bytes = self.torn_bytes(seal, end)?;
+            tail.bytes = self.torn_bytes(context, end)?;
         }
         Ok(tail)
     }
 
-    /// Bytes of a frame that was begun at `end` and is not whole, as far as its head can be read.
-    fn torn_bytes(&mut self, seal: FrameContext, end: u32) -> io::Result<u64> {
-        let most = u64::from(self.size.saturating_sub(end));
-        let head = self.at(end, FRAME_HEADER_BYTES)?;
-        if claimed_segment(head) != Some(seal.segment) {
+    /// Returns the size of the torn frame at `end`, or 0 if its header is unreadable.
+    fn torn_bytes(&mut self, context: FrameContext, end: u32) -> io::Result<u64> {
+        let max = u64::from(self.size.saturating_sub(end));
+        let header_bytes = self.at(end, FRAME_HEADER_BYTES)?;
+        if peek_segment(header_bytes) != Some(context.segment) {
             return Ok(0);
         }
-        let payload = u32::from_le_bytes(head[..4].try_into().expect("a range of four bytes"));
-        Ok((frame_bytes(payload as usize) as u64).min(most))
+        let payload =
+            u32::from_le_bytes(header_bytes[..4].try_into().expect("slice has four bytes"));
+        Ok((frame_bytes(payload as usize) as u64).min(max))
     }
 }

@@ -1,7 +1,7 @@
-//! One segment file: its header, its mark, and where its frames lie. All numbers little-endian.
+//! The layout of a segment file: its header, its durability mark and its frames. All numbers are
+//! little-endian.
 //!
-//! The header stands twice, so that one bad block cannot make a segment look as if it had never been
-//! begun. This module never decides what a segment means for the chain; that is recovery's.
+//! The header is stored twice, so that one bad block cannot make a segment look uninitialized.
 
 use std::io;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use standby_core::{Epoch, Index, Position};
 use super::frame::FrameContext;
 use crate::disk::DiskFile;
 
-/// Where the first frame of a segment stands.
+/// Offset of a segment's first frame.
 pub const FRAMES_START: u32 = 8192;
 
-/// The format this program writes, and the only one it reads.
+/// The only format version this build reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"STBYLOG\n";
@@ -23,37 +23,37 @@ const HEADER_COPIES_AT: [u64; 2] = [0, 4096];
 const MARK_AT: u64 = 2048;
 const MARK_BYTES: usize = 16;
 
-/// How a segment stands to the ones before it.
+/// How a segment relates to the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Begin {
-    /// It goes on after its base; entries above the base in earlier segments are cut.
+pub(crate) enum StartKind {
+    /// It continues after its base. Later entries in earlier segments are truncated.
     Continue,
-    /// Nothing before it counts any more.
+    /// It replaces all earlier segments.
     Reset,
 }
 
-/// What the header of a segment says.
+/// A segment's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub id: u64,
     pub salt: u64,
     pub base: Position,
-    pub begin: Begin,
-    /// The file's length when the segment was begun, in bytes.
+    pub start_kind: StartKind,
+    /// The file's length in bytes when the segment was started.
     pub size: u32,
 }
 
-/// Why there is no header.
+/// Why a header could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoHeader {
-    /// Neither copy is whole.
+pub(crate) enum HeaderError {
+    /// Neither copy is valid.
     Invalid,
-    /// It is whole and of another format version.
+    /// The header is valid but has another format version.
     Version(u32),
 }
 
 impl Header {
-    pub fn seal(&self) -> FrameContext {
+    pub fn context(&self) -> FrameContext {
         FrameContext::of_segment(self.id, self.salt)
     }
 
@@ -65,9 +65,9 @@ impl Header {
         bytes[24..32].copy_from_slice(&self.salt.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.base.index.0.to_le_bytes());
         bytes[40..48].copy_from_slice(&self.base.epoch.0.to_le_bytes());
-        bytes[48] = match self.begin {
-            Begin::Continue => 1,
-            Begin::Reset => 2,
+        bytes[48] = match self.start_kind {
+            StartKind::Continue => 1,
+            StartKind::Reset => 2,
         };
         bytes[52..56].copy_from_slice(&self.size.to_le_bytes());
         let crc = crc32c::crc32c(&bytes);
@@ -75,45 +75,41 @@ impl Header {
         bytes
     }
 
-    fn decode(bytes: &[u8; HEADER_BYTES], id: u64) -> Result<Self, NoHeader> {
+    fn decode(bytes: &[u8; HEADER_BYTES], id: u64) -> Result<Self, HeaderError> {
         let mut blank = *bytes;
         blank[12..16].fill(0);
-        let word = |at: usize| {
-            u64::from_le_bytes(
-                bytes[at..at + 8]
-                    .try_into()
-                    .expect("a range of eight bytes"),
-            )
+        let u64_at = |at: usize| {
+            u64::from_le_bytes(bytes[at..at + 8].try_into().expect("slice has eight bytes"))
         };
-        let half = |at: usize| {
-            u32::from_le_bytes(bytes[at..at + 4].try_into().expect("a range of four bytes"))
+        let u32_at = |at: usize| {
+            u32::from_le_bytes(bytes[at..at + 4].try_into().expect("slice has four bytes"))
         };
-        if bytes[..8] != MAGIC || crc32c::crc32c(&blank) != half(12) {
-            return Err(NoHeader::Invalid);
+        if bytes[..8] != MAGIC || crc32c::crc32c(&blank) != u32_at(12) {
+            return Err(HeaderError::Invalid);
         }
-        if half(8) != FORMAT_VERSION {
-            return Err(NoHeader::Version(half(8)));
+        if u32_at(8) != FORMAT_VERSION {
+            return Err(HeaderError::Version(u32_at(8)));
         }
-        let begin = match bytes[48] {
-            1 => Begin::Continue,
-            2 => Begin::Reset,
-            _ => return Err(NoHeader::Invalid),
+        let start_kind = match bytes[48] {
+            1 => StartKind::Continue,
+            2 => StartKind::Reset,
+            _ => return Err(HeaderError::Invalid),
         };
-        // A file that was renamed before its new header was written still has the old one.
-        if word(16) != id {
-            return Err(NoHeader::Invalid);
+        // A recycled file keeps its old header between the rename and the write of the new one.
+        if u64_at(16) != id {
+            return Err(HeaderError::Invalid);
         }
-        let base = Position::new(Epoch(word(40)), Index(word(32)));
+        let base = Position::new(Epoch(u64_at(40)), Index(u64_at(32)));
         Ok(Self {
             id,
-            salt: word(24),
+            salt: u64_at(24),
             base,
-            begin,
-            size: half(52),
+            start_kind,
+            size: u32_at(52),
         })
     }
 
-    /// Writes both copies; durable after the file's sync.
+    /// Writes both copies. They are durable after the file is synced.
     pub fn write(&self, file: &dyn DiskFile) -> io::Result<()> {
         let bytes = self.encode();
         HEADER_COPIES_AT
@@ -121,9 +117,9 @@ impl Header {
             .try_for_each(|at| file.write_at(&bytes, *at))
     }
 
-    /// Reads the header of the segment `id` from whichever copy is whole.
-    pub fn read(file: &dyn DiskFile, id: u64) -> io::Result<Result<Self, NoHeader>> {
-        let mut outcome = Err(NoHeader::Invalid);
+    /// Reads the header of segment `id` from the first valid copy.
+    pub fn read(file: &dyn DiskFile, id: u64) -> io::Result<Result<Self, HeaderError>> {
+        let mut outcome = Err(HeaderError::Invalid);
         for at in HEADER_COPIES_AT {
             let mut bytes = [0; HEADER_BYTES];
             if file.read_at(&mut bytes, at)? < HEADER_BYTES {
@@ -131,48 +127,52 @@ impl Header {
             }
             match Self::decode(&bytes, id) {
                 Ok(header) => return Ok(Ok(header)),
-                Err(NoHeader::Version(found)) => outcome = Err(NoHeader::Version(found)),
-                Err(NoHeader::Invalid) => {}
+                Err(HeaderError::Version(found)) => outcome = Err(HeaderError::Version(found)),
+                Err(HeaderError::Invalid) => {}
             }
         }
         Ok(outcome)
     }
 }
 
-/// Notes in the file that everything below `durable` is durable, for the case that no later frame
-/// will say so.
-pub(crate) fn write_mark(file: &dyn DiskFile, seal: FrameContext, durable: u32) -> io::Result<()> {
+/// Writes the mark, which records that all data below `durable` is durable, in case no later frame
+/// does.
+pub(crate) fn write_mark(
+    file: &dyn DiskFile,
+    context: FrameContext,
+    durable: u32,
+) -> io::Result<()> {
     let mut bytes = [0; MARK_BYTES];
-    bytes[..8].copy_from_slice(&seal.segment.to_le_bytes());
+    bytes[..8].copy_from_slice(&context.segment.to_le_bytes());
     bytes[8..12].copy_from_slice(&durable.to_le_bytes());
-    let crc = crc32c::crc32c_append(seal.seed, &bytes[..12]);
+    let crc = crc32c::crc32c_append(context.seed, &bytes[..12]);
     bytes[12..].copy_from_slice(&crc.to_le_bytes());
     file.write_at(&bytes, MARK_AT)
 }
 
-/// The mark of a segment; the start of its frames when there is none.
-pub(crate) fn read_mark(file: &dyn DiskFile, seal: FrameContext) -> io::Result<u32> {
+/// Returns the durable offset in a segment's mark, or [`FRAMES_START`] if it has no valid mark.
+pub(crate) fn read_mark(file: &dyn DiskFile, context: FrameContext) -> io::Result<u32> {
     let mut bytes = [0; MARK_BYTES];
-    let whole = file.read_at(&mut bytes, MARK_AT)? == MARK_BYTES;
-    let crc = crc32c::crc32c_append(seal.seed, &bytes[..12]);
-    if whole && bytes[..8] == seal.segment.to_le_bytes() && bytes[12..] == crc.to_le_bytes() {
+    let complete = file.read_at(&mut bytes, MARK_AT)? == MARK_BYTES;
+    let crc = crc32c::crc32c_append(context.seed, &bytes[..12]);
+    if complete && bytes[..8] == context.segment.to_le_bytes() && bytes[12..] == crc.to_le_bytes() {
         return Ok(u32::from_le_bytes(
-            bytes[8..12].try_into().expect("a range of four bytes"),
+            bytes[8..12].try_into().expect("slice has four bytes"),
         ));
     }
     Ok(FRAMES_START)
 }
 
-/// A segment of the chain, and where in it frames can be found.
+/// A live segment with its sparse index.
 #[derive(Clone)]
 pub(crate) struct Segment {
     pub header: Header,
     pub file: Arc<dyn DiskFile>,
-    /// The file's length, in bytes.
+    /// The file's length in bytes.
     pub size: u32,
-    /// Where the frame after the last one goes.
+    /// Offset of the next frame to write.
     pub end: u32,
-    /// Offsets of some frames, ascending; the first frame's is among them.
+    /// Sparse index of frame offsets, in ascending order. Includes the first frame.
     pub sparse: Vec<(Index, u32)>,
 }
 
@@ -187,8 +187,8 @@ impl Segment {
         }
     }
 
-    /// Takes note of a frame that stands at the end of the segment.
-    pub fn note(&mut self, index: Index, bytes: u32) {
+    /// Records a frame of `bytes` bytes written at the end of the segment.
+    pub fn record_frame(&mut self, index: Index, bytes: u32) {
         let far = self
             .sparse
             .last()
@@ -199,7 +199,7 @@ impl Segment {
         self.end += bytes;
     }
 
-    /// Where to begin to look for `index`.
+    /// Returns the offset from which to scan for `index`.
     pub fn offset_before(&self, index: Index) -> u32 {
         let after = self.sparse.partition_point(|(known, _)| *known <= index);
         after
@@ -208,24 +208,24 @@ impl Segment {
     }
 }
 
-/// The name of a segment's file.
+/// The file name of segment `id`.
 pub(crate) fn segment_name(id: u64) -> String {
     format!("{id:016x}.segment")
 }
 
-/// The name of a spare file that last held the segment `id`, or none yet.
+/// The file name of a spare. `id` is the segment it last held, or an unused number.
 pub(crate) fn spare_name(id: u64) -> String {
     format!("{id:016x}.spare")
 }
 
-/// What a file name stands for.
+/// The kinds of file in the log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Segment(u64),
     Spare(u64),
 }
 
-/// The reverse of [`segment_name`] and [`spare_name`]; none for files that are not the log's.
+/// The inverse of [`segment_name`] and [`spare_name`]. Returns `None` for other files.
 pub(crate) fn parse_name(name: &str) -> Option<FileKind> {
     let (number, suffix) = name.split_once('.')?;
     if number.len() != 16 {

@@ -1,9 +1,9 @@
-//! Files for segments to come: zero-filled ahead by a helper thread, or recycled from segments that
-//! are no longer needed.
+//! The pool of spare segment files, preallocated in the background or recycled from released
+//! segments.
 //!
-//! A block that was written before needs no change of size or extents when it is written again, so
-//! that a sync has only data to write. A recycled file keeps what it held: its name keeps the number
-//! of its last segment, and no number is ever used twice, so that old frames never pass for new ones.
+//! Overwriting an existing block changes neither the file's size nor its extents, so a sync has no
+//! metadata to write. A recycled file keeps its old contents and, in its name, its last segment
+//! number. Numbers are never reused, so stale frames cannot be taken for new ones.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::limits::{
 
 type Prepared = (u64, io::Result<Arc<dyn DiskFile>>);
 
-struct Helper {
+struct Preallocator {
     requests: Option<Sender<u64>>,
     prepared: Receiver<Prepared>,
     busy: bool,
@@ -31,25 +31,25 @@ struct Helper {
     thread: Option<JoinHandle<()>>,
 }
 
-/// The files that can become segments.
-pub(super) struct Spares {
+/// Spare files that can become segments.
+pub(super) struct SegmentPool {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
     next_id: u64,
     ready: Vec<LooseFile>,
-    helper: Option<Helper>,
+    preallocator: Option<Preallocator>,
 }
 
-impl Spares {
+impl SegmentPool {
     pub fn new(
         disk: Arc<dyn Disk>,
         segment_bytes: u64,
         next_id: u64,
         preallocate: bool,
     ) -> Result<Self, LogError> {
-        let helper = if preallocate {
-            let helper = Helper::start(Arc::clone(&disk), segment_bytes);
-            Some(helper.map_err(LogError::io("start the helper thread"))?)
+        let preallocator = if preallocate {
+            let preallocator = Preallocator::start(Arc::clone(&disk), segment_bytes);
+            Some(preallocator.map_err(LogError::io("start the preallocation thread"))?)
         } else {
             None
         };
@@ -58,23 +58,23 @@ impl Spares {
             segment_bytes,
             next_id,
             ready: Vec::new(),
-            helper,
+            preallocator,
         })
     }
 
-    /// A number that no segment and no file has had.
+    /// Allocates a number that no segment or spare has had.
     pub fn next_id(&mut self) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         id
     }
 
-    /// Keeps a spare file that was found, or removes it if it is of another size or one too many.
+    /// Adds a spare found by recovery, or removes it if its size is wrong or the pool is full.
     pub fn adopt(&mut self, spare: LooseFile) -> Result<(), LogError> {
         let size = spare
             .file
             .size()
-            .map_err(LogError::io("ask for a spare file's size"))?;
+            .map_err(LogError::io("get a spare file's size"))?;
         if size == self.segment_bytes && self.ready.len() < SPARES_MAX {
             self.ready.push(spare);
             return Ok(());
@@ -84,16 +84,16 @@ impl Spares {
             .map_err(LogError::io("remove a spare file"))
     }
 
-    /// Takes over the file of a segment that nothing needs any more. Durable.
+    /// Durably turns an obsolete segment into a spare, or removes it.
     pub fn recycle(&mut self, old: LooseFile) -> Result<(), LogError> {
         let size = old
             .file
             .size()
-            .map_err(LogError::io("ask for a segment's size"))?;
+            .map_err(LogError::io("get a segment's size"))?;
         let name = segment_name(old.id);
         if size == self.segment_bytes && self.ready.len() < SPARES_MAX {
             let renamed = self.disk.rename(&name, &spare_name(old.id));
-            renamed.map_err(LogError::io("set a segment aside"))?;
+            renamed.map_err(LogError::io("recycle a segment"))?;
             self.ready.push(old);
         } else {
             self.disk
@@ -105,28 +105,31 @@ impl Spares {
             .map_err(LogError::io("sync the log's directory"))
     }
 
-    /// Makes sure that `count` files can be taken. Nothing of the log is written.
+    /// Ensures that `count` spares are available, without modifying the log.
     pub fn reserve(&mut self, count: usize) -> Result<(), LogError> {
         self.collect();
         while self.usable() < count {
-            let busy = self.helper.as_mut().filter(|helper| helper.busy);
-            let (id, outcome) = if let Some(helper) = busy {
-                helper.wait()?
+            let busy = self
+                .preallocator
+                .as_mut()
+                .filter(|preallocator| preallocator.busy);
+            let (id, outcome) = if let Some(preallocator) = busy {
+                preallocator.wait()?
             } else {
                 let id = self.next_id();
                 let never = AtomicBool::new(false);
                 (
                     id,
-                    prepare(self.disk.as_ref(), id, self.segment_bytes, &never),
+                    create_spare(self.disk.as_ref(), id, self.segment_bytes, &never),
                 )
             };
-            let file = outcome.map_err(|source| self.why_not(source))?;
+            let file = outcome.map_err(|source| self.preallocation_error(source))?;
             self.ready.push(LooseFile { id, file });
         }
         Ok(())
     }
 
-    /// A file that no reader holds. The caller has reserved it.
+    /// Takes a spare that no reader holds. The caller must have reserved it.
     pub fn take(&mut self) -> LooseFile {
         let at = self
             .ready
@@ -136,14 +139,18 @@ impl Spares {
             .remove(at.expect("the caller has reserved a file"))
     }
 
-    /// Has the helper make the next file if there is none.
+    /// Starts preallocating a spare in the background if none is available.
     pub fn preallocate(&mut self) {
         self.collect();
-        let wanted = self.usable() == 0 && self.helper.as_ref().is_some_and(|helper| !helper.busy);
+        let wanted = self.usable() == 0
+            && self
+                .preallocator
+                .as_ref()
+                .is_some_and(|preallocator| !preallocator.busy);
         if wanted {
             let id = self.next_id();
-            if let Some(helper) = &mut self.helper {
-                helper.request(id);
+            if let Some(preallocator) = &mut self.preallocator {
+                preallocator.request(id);
             }
         }
     }
@@ -155,23 +162,24 @@ impl Spares {
             .count()
     }
 
-    /// Takes what the helper has finished. Its failure is met again, and told, when a file is needed.
+    /// Collects the files preallocated in the background. A failure is only logged: it recurs, and
+    /// is returned, when a file is needed.
     fn collect(&mut self) {
-        let Some(helper) = &mut self.helper else {
+        let Some(preallocator) = &mut self.preallocator else {
             return;
         };
-        while let Ok((id, outcome)) = helper.prepared.try_recv() {
-            helper.busy = false;
+        while let Ok((id, outcome)) = preallocator.prepared.try_recv() {
+            preallocator.busy = false;
             match outcome {
                 Ok(file) => self.ready.push(LooseFile { id, file }),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot prepare the log's next segment file");
+                    tracing::warn!(%error, "cannot preallocate the next log segment");
                 }
             }
         }
     }
 
-    fn why_not(&self, source: io::Error) -> LogError {
+    fn preallocation_error(&self, source: io::Error) -> LogError {
         if matches!(
             source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -181,23 +189,23 @@ impl Spares {
             };
         }
         LogError::Io {
-            operation: "prepare a segment file",
+            operation: "preallocate a segment file",
             source,
         }
     }
 }
 
-impl Helper {
+impl Preallocator {
     fn start(disk: Arc<dyn Disk>, segment_bytes: u64) -> io::Result<Self> {
         let (requests, todo) = bounded::<u64>(SPARE_REQUESTS_MAX);
         let (done, prepared) = bounded(SPARE_REQUESTS_MAX);
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::Builder::new()
-            .name("log-spares".to_owned())
+            .name("log-prealloc".to_owned())
             .spawn(move || {
                 for id in todo {
-                    let outcome = prepare(disk.as_ref(), id, segment_bytes, &stopped);
+                    let outcome = create_spare(disk.as_ref(), id, segment_bytes, &stopped);
                     if done.send((id, outcome)).is_err() {
                         return;
                     }
@@ -232,30 +240,31 @@ impl Helper {
     }
 }
 
-impl Drop for Helper {
+impl Drop for Preallocator {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.requests = None;
-        // The channel ends with the thread. A disk that hangs must not keep the process from ending.
-        let patience = Duration::from_millis(SPARE_WAIT_MS);
-        let ended = loop {
-            match self.prepared.recv_timeout(patience) {
+        // The channel disconnects when the thread exits. Time out, so that a hung disk cannot block
+        // shutdown.
+        let timeout = Duration::from_millis(SPARE_WAIT_MS);
+        let exited = loop {
+            match self.prepared.recv_timeout(timeout) {
                 Ok(_) => {}
                 Err(error) => break error.is_disconnected(),
             }
         };
-        if let Some(thread) = self.thread.take().filter(|_| ended) {
-            // A helper that panicked has told so already; nothing is lost with it.
+        if let Some(thread) = self.thread.take().filter(|_| exited) {
+            // A panic in the thread was already printed, and loses no data.
             drop(thread.join());
         } else {
-            tracing::warn!("the log's helper thread hangs in the disk; it is left behind");
+            tracing::warn!("the log's preallocation thread is stuck in disk I/O; detaching it");
         }
     }
 }
 
-/// Makes a spare file and fills it with zeros, durably. What fails leaves no file, as far as the
-/// disk allows; the next start removes what is of the wrong size.
-fn prepare(
+/// Durably creates a spare file filled with zeros. On failure it tries to remove the file;
+/// otherwise the next start removes files of the wrong size.
+fn create_spare(
     disk: &dyn Disk,
     id: u64,
     segment_bytes: u64,
@@ -263,8 +272,8 @@ fn prepare(
 ) -> io::Result<Arc<dyn DiskFile>> {
     let name = spare_name(id);
     let file = disk.create(&name)?;
-    let filled = fill(file.as_ref(), segment_bytes, stop).and_then(|()| disk.sync_dir());
-    if let Err(error) = filled {
+    let written = write_zeros(file.as_ref(), segment_bytes, stop).and_then(|()| disk.sync_dir());
+    if let Err(error) = written {
         if let Err(error) = disk.remove(&name) {
             tracing::warn!(%error, name, "cannot remove an unfinished segment file");
         }
@@ -273,7 +282,7 @@ fn prepare(
     Ok(file)
 }
 
-fn fill(file: &dyn DiskFile, segment_bytes: u64, stop: &AtomicBool) -> io::Result<()> {
+fn write_zeros(file: &dyn DiskFile, segment_bytes: u64, stop: &AtomicBool) -> io::Result<()> {
     let zeros = vec![0; ZERO_CHUNK_BYTES];
     let mut at = 0;
     let mut synced = 0;
@@ -282,10 +291,10 @@ fn fill(file: &dyn DiskFile, segment_bytes: u64, stop: &AtomicBool) -> io::Resul
             return Err(io::Error::from(io::ErrorKind::Interrupted));
         }
         let left = usize::try_from(segment_bytes - at).unwrap_or(usize::MAX);
-        let piece = &zeros[..left.min(ZERO_CHUNK_BYTES)];
-        file.write_at(piece, at)?;
-        at += piece.len() as u64;
-        // In pieces, so that the syncs of the log never queue behind a whole file.
+        let chunk = &zeros[..left.min(ZERO_CHUNK_BYTES)];
+        file.write_at(chunk, at)?;
+        at += chunk.len() as u64;
+        // Sync in steps, so that the log's own syncs never queue behind a whole file.
         if at - synced >= ZERO_SYNC_BYTES {
             file.sync()?;
             synced = at;

@@ -1,8 +1,9 @@
-//! The one owner of the log's end: appends, syncs, cuts, releases.
+//! The log's single writer: appends, syncs, truncates and releases.
 //!
-//! Order is what makes it safe: a segment is synced before the next one begins, a segment's name is
-//! durable before its header is written, and its header before its first frame. A cut never wipes
-//! frames: it begins a segment whose base is the cut, and that outlaws what earlier ones hold above.
+//! Crash safety depends on ordering. A segment is synced before the next one starts, its name is
+//! durable before its header is written, and its header before its first frame. Truncation never
+//! erases frames: it starts a segment whose base is the truncation point, which supersedes the
+//! later entries of earlier segments.
 
 mod start;
 
@@ -15,28 +16,30 @@ use uuid::Uuid;
 use super::frame::{FRAME_HEADER_BYTES, encode_frame, frame_bytes};
 use super::reader::State;
 use super::recovery::LooseFile;
-use super::segment::{Begin, FRAMES_START, Header, Segment, segment_name, spare_name, write_mark};
-use super::segment_pool::Spares;
+use super::segment::{
+    FRAMES_START, Header, Segment, StartKind, segment_name, spare_name, write_mark,
+};
+use super::segment_pool::SegmentPool;
 use super::{Damage, LogError};
 use crate::disk::Disk;
-use crate::limits::{FRAME_PAYLOAD_MAX_BYTES, KEPT_BUFFER_BYTES};
+use crate::limits::{FRAME_PAYLOAD_MAX_BYTES, WRITE_BUFFER_RETAINED_BYTES};
 
-/// The log's end. One thread owns it.
+/// The write handle of a log, owned by one thread.
 pub struct LogWriter {
     disk: Arc<dyn Disk>,
     state: Arc<RwLock<State>>,
-    spares: Spares,
+    spares: SegmentPool,
     segment_bytes: u64,
-    /// Where in the newest segment the next frame goes.
+    /// Offset of the next frame in the newest segment.
     end: u32,
-    /// Below this offset the newest segment is durable.
+    /// Offset below which the newest segment is durable.
     durable: u32,
-    /// What the newest segment's mark says.
+    /// The offset recorded in the newest segment's mark.
     marked: u32,
     poisoned: bool,
     damaged: Option<Damage>,
-    /// Files beyond the damage, kept until the damage is dealt with.
-    beyond: Vec<LooseFile>,
+    /// Segment files after the damage, kept until the log is truncated or reset.
+    after_damage: Vec<LooseFile>,
     buffer: Vec<u8>,
 }
 
@@ -54,21 +57,21 @@ impl LogWriter {
     /// Appends entries. They are readable at once and durable after [`LogWriter::sync`].
     ///
     /// # Errors
-    /// [`LogError::TooLarge`], [`LogError::NoSpace`] and [`LogError::Damaged`] leave the log as it
-    /// was. After [`LogError::Io`] the process must end.
+    /// [`LogError::TooLarge`], [`LogError::NoSpace`] and [`LogError::Damaged`] leave the log
+    /// unchanged. After [`LogError::Io`] the process must exit.
     ///
     /// # Panics
-    /// If an index is not the one after the last, or an epoch is below the last one's.
+    /// If the indexes are not consecutive or an epoch decreases.
     pub fn append(&mut self, entries: &[Entry]) -> Result<(), LogError> {
-        self.check_whole()?;
+        self.check_undamaged()?;
         self.check_entries(entries)?;
         let new_segments = self.segments_needed(entries);
-        self.guarded(|log| {
+        self.poison_on_fatal(|log| {
             log.spares.reserve(new_segments)?;
             let mut rest = entries;
             loop {
-                let fitting = log.fitting(rest);
-                let (now, later) = rest.split_at(fitting);
+                let count_fitting = log.count_fitting(rest);
+                let (now, later) = rest.split_at(count_fitting);
                 log.write(now)?;
                 if later.is_empty() {
                     return Ok(());
@@ -82,73 +85,76 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Makes everything appended durable.
+    /// Makes all appended entries durable.
     ///
     /// # Errors
-    /// After [`LogError::Io`] the process must end.
+    /// After [`LogError::Io`] the process must exit.
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
-        self.guarded(Self::sync_newest)
+        self.poison_on_fatal(Self::sync_newest)
     }
 
-    /// Notes on the disk how far the log is durable. Every frame does so for the ones before it; this
-    /// does it for the last ones, so that their damage is noticed too and not taken for a torn tail.
-    /// For quiet moments (after a second without writes, at a planned end): it costs a sync, and
-    /// nothing if nothing is new.
+    /// Records on disk how far the log is durable. Each frame records this for earlier frames; the
+    /// mark covers the last ones, so that their corruption is not mistaken for a torn tail. It
+    /// costs a sync if anything was appended, so call it when idle or at shutdown.
     ///
     /// # Errors
-    /// After [`LogError::Io`] the process must end.
+    /// After [`LogError::Io`] the process must exit.
     pub fn mark(&mut self) -> Result<(), LogError> {
-        self.check_whole()?;
+        self.check_undamaged()?;
         if self.marked == self.end {
             return Ok(());
         }
-        self.guarded(|log| {
+        self.poison_on_fatal(|log| {
             log.sync_newest()?;
-            let (file, seal) =
-                log.newest(|newest| (Arc::clone(&newest.file), newest.header.seal()));
-            write_mark(file.as_ref(), seal, log.durable).map_err(LogError::io("write a mark"))?;
+            let (file, context) =
+                log.newest(|newest| (Arc::clone(&newest.file), newest.header.context()));
+            write_mark(file.as_ref(), context, log.durable)
+                .map_err(LogError::io("write a mark"))?;
             file.sync().map_err(LogError::io("sync a segment"))?;
             log.marked = log.durable;
             Ok(())
         })
     }
 
-    /// Cuts every entry above `index`, durably: no crash brings one back. Ends damage, which is for a
-    /// volume that has already given up its identity.
+    /// Durably removes all entries after `index`. This also clears the damaged state, so the volume
+    /// of a damaged log must renew its identity first.
     ///
     /// # Errors
-    /// [`LogError::NoSpace`] leaves the log as it was. After [`LogError::Io`] the process must end.
+    /// [`LogError::NoSpace`] leaves the log unchanged. After [`LogError::Io`] the process must
+    /// exit.
     ///
     /// # Panics
-    /// If `index` is not in the log and not its base's.
+    /// If `index` is neither in the log nor its base.
     pub fn truncate_after(&mut self, index: Index) -> Result<(), LogError> {
         self.check_usable()?;
-        let cut = self.state.read().position_of(index);
-        let cut = cut.expect("an entry is cut at most back to the base, and at least at the end");
+        let new_last = self.state.read().position_of(index);
+        let new_last =
+            new_last.expect("the truncation point lies between the base and the last entry");
         if self.state.read().segments.is_empty() {
-            return self.reset(cut);
+            return self.reset(new_last);
         }
-        if cut == self.last() && self.damaged.is_none() {
+        if new_last == self.last() && self.damaged.is_none() {
             return Ok(());
         }
-        self.guarded(|log| {
+        self.poison_on_fatal(|log| {
             log.spares.reserve(1)?;
             log.sync_newest()?;
-            let newest = log.begin_segment(cut, Begin::Continue)?;
-            log.replace_dead(newest, |old| old.header.base.index >= cut.index)
+            let newest = log.begin_segment(new_last, StartKind::Continue)?;
+            log.replace_dead(newest, |old| old.header.base.index >= new_last.index)
         })
     }
 
-    /// Empties the log: `base` is what a snapshot holds, the next entry is the one after it. A crash
-    /// leaves either the old log or the new one. Ends damage, like [`LogWriter::truncate_after`].
+    /// Atomically empties the log and sets its base to a snapshot's position. Clears the damaged
+    /// state, like [`LogWriter::truncate_after`].
     ///
     /// # Errors
-    /// [`LogError::NoSpace`] leaves the log as it was. After [`LogError::Io`] the process must end.
+    /// [`LogError::NoSpace`] leaves the log unchanged. After [`LogError::Io`] the process must
+    /// exit.
     pub fn reset(&mut self, base: Position) -> Result<(), LogError> {
         self.check_usable()?;
-        self.guarded(|log| {
-            let newest = log.begin_segment(base, Begin::Reset)?;
+        self.poison_on_fatal(|log| {
+            let newest = log.begin_segment(base, StartKind::Reset)?;
             log.replace_dead(newest, |_| true)
         })
     }
@@ -157,10 +163,10 @@ impl LogWriter {
     /// most `keep_bytes`. The base advances to the entry before the first one kept.
     ///
     /// # Errors
-    /// After [`LogError::Io`] the process must end.
+    /// After [`LogError::Io`] the process must exit.
     pub fn release_excess(&mut self, index: Index, keep_bytes: u64) -> Result<(), LogError> {
-        self.check_whole()?;
-        self.guarded(|log| {
+        self.check_undamaged()?;
+        self.poison_on_fatal(|log| {
             while log.disk_bytes() > keep_bytes
                 && let Some(file) = log.release_first(index)
             {
@@ -170,37 +176,37 @@ impl LogWriter {
         })
     }
 
-    /// Whether every entry there ever was is in the log, and none is damaged.
+    /// Whether the log is undamaged and still holds every entry from the first.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.damaged.is_none() && self.base() == Position::START
     }
 
-    /// The position just before the first entry.
+    /// The position before the first entry.
     #[must_use]
     pub fn base(&self) -> Position {
         self.state.read().base
     }
 
-    /// The index of the first entry, or of the next one to be written when there is none.
+    /// The index of the first entry, or of the next to be written if the log is empty.
     #[must_use]
     pub fn first(&self) -> Index {
         self.base().index.next()
     }
 
-    /// The last entry's position; the base when there is none.
+    /// The position of the last entry, or the base if the log is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.state.read().last
     }
 
-    /// Each epoch in the log with the first index it has there, ascending.
+    /// Each epoch in the log with its first index, in ascending order.
     #[must_use]
     pub fn epochs(&self) -> Vec<(Epoch, Index)> {
         self.state.read().epochs.clone()
     }
 
-    /// Bytes of disk that the segments take, spare files not counted.
+    /// Bytes used by the segments, excluding spare files.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.state
@@ -211,12 +217,12 @@ impl LogWriter {
             .sum()
     }
 
-    /// The largest payload that an entry can have, in bytes.
+    /// The largest allowed payload in bytes.
     #[must_use]
     pub fn payload_max_bytes(&self) -> usize {
-        let room = usize::try_from(self.segment_bytes - u64::from(FRAMES_START));
-        room.map_or(FRAME_PAYLOAD_MAX_BYTES, |room| {
-            (room - FRAME_HEADER_BYTES).min(FRAME_PAYLOAD_MAX_BYTES)
+        let capacity = usize::try_from(self.segment_bytes - u64::from(FRAMES_START));
+        capacity.map_or(FRAME_PAYLOAD_MAX_BYTES, |capacity| {
+            (capacity - FRAME_HEADER_BYTES).min(FRAME_PAYLOAD_MAX_BYTES)
         })
     }
 
@@ -228,42 +234,46 @@ impl LogWriter {
         }
     }
 
-    fn check_whole(&self) -> Result<(), LogError> {
+    fn check_undamaged(&self) -> Result<(), LogError> {
         self.check_usable()?;
         self.damaged
             .clone()
             .map_or(Ok(()), |damage| Err(LogError::Damaged(damage)))
     }
 
-    /// Runs what touches the disk; a failure of the disk ends all further use.
-    fn guarded(
+    /// Runs a disk operation, and poisons the writer if it fails fatally.
+    fn poison_on_fatal(
         &mut self,
-        act: impl FnOnce(&mut Self) -> Result<(), LogError>,
+        operation: impl FnOnce(&mut Self) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
-        let outcome = act(self);
+        let outcome = operation(self);
         self.poisoned |= outcome.as_ref().is_err_and(LogError::is_fatal);
         outcome
     }
 
     fn check_entries(&self, entries: &[Entry]) -> Result<(), LogError> {
-        let most_bytes = self.payload_max_bytes();
+        let max_bytes = self.payload_max_bytes();
         let mut last = self.last();
         for Entry {
             position, payload, ..
         } in entries
         {
-            assert_eq!(position.index, last.index.next(), "the log is dense");
+            assert_eq!(
+                position.index,
+                last.index.next(),
+                "log indexes must be consecutive"
+            );
             assert!(
                 position.epoch >= last.epoch,
-                "epochs never go back: {position} after {last}"
+                "epochs must not decrease: {position} after {last}"
             );
             last = *position;
-            if payload.len() > most_bytes {
-                let (index, given_bytes) = (position.index, payload.len());
+            if payload.len() > max_bytes {
+                let (index, payload_bytes) = (position.index, payload.len());
                 return Err(LogError::TooLarge {
                     index,
-                    given_bytes,
-                    most_bytes,
+                    payload_bytes,
+                    max_bytes,
                 });
             }
         }
@@ -280,7 +290,7 @@ impl LogWriter {
         )
     }
 
-    /// How many segments have to be begun for these entries.
+    /// Returns how many new segments the entries need.
     fn segments_needed(&self, entries: &[Entry]) -> usize {
         let mut at = u64::from(self.end);
         let mut size = self.newest(|newest| u64::from(newest.size));
@@ -296,8 +306,8 @@ impl LogWriter {
         count
     }
 
-    /// How many of the entries fit into the newest segment.
-    fn fitting(&self, entries: &[Entry]) -> usize {
+    /// Returns how many of the entries fit in the newest segment.
+    fn count_fitting(&self, entries: &[Entry]) -> usize {
         let size = self.newest(|newest| u64::from(newest.size));
         let mut at = u64::from(self.end);
         let fits = |entry: &&Entry| {
@@ -307,22 +317,23 @@ impl LogWriter {
         entries.iter().take_while(fits).count()
     }
 
-    /// Writes entries that fit to the newest segment, in one write.
+    /// Writes entries to the newest segment in a single write. They must fit.
     fn write(&mut self, entries: &[Entry]) -> Result<(), LogError> {
         if entries.is_empty() {
             return Ok(());
         }
-        let (file, seal) = self.newest(|newest| (Arc::clone(&newest.file), newest.header.seal()));
+        let (file, context) =
+            self.newest(|newest| (Arc::clone(&newest.file), newest.header.context()));
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         for entry in entries {
-            encode_frame(seal, self.durable, entry, &mut buffer);
+            encode_frame(context, self.durable, entry, &mut buffer);
         }
         file.write_at(&buffer, u64::from(self.end))
             .map_err(LogError::io("write a segment"))?;
-        let written = u32::try_from(buffer.len()).expect("the entries fit into the segment");
+        let written = u32::try_from(buffer.len()).expect("the entries fit in the segment");
         self.end += written;
-        buffer.shrink_to(KEPT_BUFFER_BYTES);
+        buffer.shrink_to(WRITE_BUFFER_RETAINED_BYTES);
         self.buffer = buffer;
         let mut state = self.state.write();
         for entry in entries {
@@ -341,24 +352,28 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Begins a segment, durably. What came before must be durable, unless it is to be forgotten.
-    fn begin_segment(&mut self, base: Position, begin: Begin) -> Result<Segment, LogError> {
+    /// Durably starts a segment. Earlier segments must be durable, unless this one supersedes them.
+    fn begin_segment(
+        &mut self,
+        base: Position,
+        start_kind: StartKind,
+    ) -> Result<Segment, LogError> {
         self.spares.reserve(1)?;
         let spare = self.spares.take();
         let id = self.spares.next_id();
         let (salt, _) = Uuid::new_v4().as_u64_pair();
-        let size = u32::try_from(self.segment_bytes).expect("checked with the options");
+        let size = u32::try_from(self.segment_bytes).expect("the segment size was validated");
         let header = Header {
             id,
             salt,
             base,
-            begin,
+            start_kind,
             size,
         };
         self.disk
             .rename(&spare_name(spare.id), &segment_name(id))
             .and_then(|()| self.disk.sync_dir())
-            .map_err(LogError::io("name a segment"))?;
+            .map_err(LogError::io("rename a spare to a segment"))?;
         header
             .write(spare.file.as_ref())
             .and_then(|()| spare.file.sync())
@@ -367,42 +382,42 @@ impl LogWriter {
         Ok(Segment::new(header, spare.file, size))
     }
 
-    /// Goes on in a new segment. What came before is durable.
+    /// Rolls over to a new segment. The current one must be durable.
     fn roll(&mut self) -> Result<(), LogError> {
-        let segment = self.begin_segment(self.last(), Begin::Continue)?;
+        let segment = self.begin_segment(self.last(), StartKind::Continue)?;
         self.state.write().segments.push_back(segment);
         Ok(())
     }
 
-    /// After a segment was begun that cuts: goes on in it, forgets what it cut, and gives the files
-    /// of the dead segments back.
+    /// Completes a truncation or reset: switches to `newest`, drops the truncated entries from
+    /// memory, and recycles the superseded segments.
     fn replace_dead(
         &mut self,
         newest: Segment,
         dead: impl Fn(&Segment) -> bool,
     ) -> Result<(), LogError> {
-        let cut = newest.header.base;
+        let new_last = newest.header.base;
         let mut guard = self.state.write();
         let state = &mut *guard;
-        let (gone, kept): (Vec<_>, Vec<_>) = state.segments.drain(..).partition(|it| dead(it));
+        let (removed, kept): (Vec<_>, Vec<_>) = state.segments.drain(..).partition(|it| dead(it));
         state.segments = kept.into();
         if state.segments.is_empty() {
-            state.base = cut;
+            state.base = new_last;
             state.epochs.clear();
             state.cache.clear();
         }
         state.segments.push_back(newest);
-        state.last = cut;
-        state.epochs.retain(|(_, first)| *first <= cut.index);
-        state.cache.truncate_after(cut.index);
+        state.last = new_last;
+        state.epochs.retain(|(_, first)| *first <= new_last.index);
+        state.cache.truncate_after(new_last.index);
         drop(guard);
         self.damaged = None;
-        let gone = gone.into_iter().map(|it| LooseFile {
+        let removed = removed.into_iter().map(|it| LooseFile {
             id: it.header.id,
             file: it.file,
         });
-        for file in gone
-            .chain(std::mem::take(&mut self.beyond))
+        for file in removed
+            .chain(std::mem::take(&mut self.after_damage))
             .collect::<Vec<_>>()
         {
             self.spares.recycle(file)?;
@@ -410,7 +425,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Takes the oldest segment out of the chain, if it is not the newest and lies below `index`.
+    /// Removes the oldest segment from the chain, if it is not the newest and lies entirely below
+    /// `index`.
     fn release_first(&mut self, index: Index) -> Option<LooseFile> {
         let mut state = self.state.write();
         let next = state.segments.get(1)?.header.base;
@@ -420,8 +436,8 @@ impl LogWriter {
         let old = state.segments.pop_front()?;
         state.base = next;
         let above = next.index.next();
-        let gone = state.epochs.partition_point(|(_, first)| *first <= above);
-        state.epochs.drain(..gone.saturating_sub(1));
+        let removed = state.epochs.partition_point(|(_, first)| *first <= above);
+        state.epochs.drain(..removed.saturating_sub(1));
         if let Some((_, first)) = state.epochs.first_mut() {
             *first = (*first).max(above);
         }

@@ -1,8 +1,8 @@
-//! The data directory of a node: who may use it, who it is, and which view it has adopted.
+//! A node's data directory: its lock, its identity and the adopted view.
 //!
-//! Small files only. The identity is replaced as a whole: written beside, synced, renamed, and the directory
-//! synced. The view is written in place, into the older of two slots. A file that is missing and one that is damaged are never taken for each other, and
-//! neither for an empty one. This module never decides which view to adopt.
+//! The identity is replaced atomically: write a temporary file, sync, rename, sync the directory.
+//! The view is written in place, to the older of two slots. Missing and damaged files are distinct
+//! errors, and neither is treated as empty.
 
 mod checksummed;
 mod identity;
@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, VolumeId};
 
-use crate::disk::{DirectoryDisk, Disk, make_directory};
+use crate::disk::{DirectoryDisk, Disk, create_directory};
 
-use checksummed::Folder;
+use checksummed::Dir;
 use slots::Slots;
 
 const LOCK_FILE: &str = "lock";
@@ -32,63 +32,63 @@ const STATE_FILE: &str = "state";
 /// Why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    /// The file system failed. After a failed write the process must end.
+    /// An I/O error. After a failed write the process must exit.
     #[error("data directory: cannot {operation} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         operation: &'static str,
-        /// With which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Another process uses the directory.
+    /// Another process holds the directory's lock.
     #[error(
-        "data directory {} is in use by another process (lock file {LOCK_FILE:?} is held); \
-         give each node a directory of its own",
+        "data directory {} is in use by another process (lock file {LOCK_FILE:?} is held); give \
+         each node its own directory",
         path.display()
     )]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// A file is not what was written.
-    #[error("data directory: {} is damaged: {what}", path.display())]
+    /// A file is corrupt.
+    #[error("data directory: {} is damaged: {reason}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
-        what: String,
+        /// Which check failed.
+        reason: String,
     },
-    /// A file of a newer program.
-    #[error("data directory: {} has format version {found}, this program knows {known}", path.display())]
+    /// A file was written in a newer format.
+    #[error("data directory: {} has format version {found}, but this build supports {known}", path.display())]
     Version {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The version in the file.
         found: u32,
-        /// What this program reads and writes.
+        /// The version this build supports.
         known: u32,
     },
-    /// The directory holds data but no identity: it is not empty, and whose it is cannot be told.
+    /// The directory holds data but no identity, so its owner is unknown.
     #[error(
-        "data directory {} holds {found:?} but no file {IDENTITY_FILE:?}: \
-         give an empty directory, or the whole one",
+        "data directory {} contains {found:?} but no {IDENTITY_FILE:?} file; use an empty \
+         directory or restore the complete one",
         path.display()
     )]
     IdentityMissing {
         /// The directory.
         path: PathBuf,
-        /// One of the things found in it.
+        /// One of the directory's entries.
         found: String,
     },
     /// The volume belongs to another cluster.
-    #[error("{FOREIGN_VOLUME_MESSAGE} {is}, not {given}; its data is left as it is")]
+    #[error("{FOREIGN_VOLUME_MESSAGE} {actual}, not {given}; its data is left untouched")]
     OtherCluster {
-        /// What the volume says.
-        is: ClusterId,
-        /// What was given.
+        /// The cluster in the volume's identity.
+        actual: ClusterId,
+        /// The requested cluster.
         given: ClusterId,
     },
 }
@@ -106,12 +106,12 @@ impl VolumeError {
     }
 }
 
-/// A data directory that this process alone uses, until this is dropped.
+/// A data directory, locked by this process until the value is dropped.
 pub struct Volume {
     path: PathBuf,
     disk: Arc<dyn Disk>,
     identity: Identity,
-    /// How the file with the view stands; none before it was looked at.
+    /// State of the view file's slots, or `None` if not yet read.
     slots: Option<Slots>,
     _lock: Option<File>,
 }
@@ -126,29 +126,29 @@ impl fmt::Debug for Volume {
 }
 
 impl Volume {
-    /// Whether the volume that was opened at `path` is certainly not there any more.
+    /// Whether the volume that was opened at `path` is known to have been removed.
     #[must_use]
     pub fn is_removed(path: &Path) -> bool {
         matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
     }
 
-    /// Takes the directory for this process; makes it, and gives it an identity, if it is new.
+    /// Locks the directory for this process. A new one is created and given an identity.
     ///
     /// # Errors
-    /// [`VolumeError::InUse`]; [`VolumeError::Damaged`], [`VolumeError::Version`] or
-    /// [`VolumeError::IdentityMissing`] if its identity cannot be told; [`VolumeError::Io`].
+    /// [`VolumeError::InUse`] or [`VolumeError::Io`]. [`VolumeError::Damaged`],
+    /// [`VolumeError::Version`] or [`VolumeError::IdentityMissing`] if the identity cannot be read.
     pub fn open(path: &Path, node_name: &str) -> Result<Self, VolumeError> {
-        make_directory(path).map_err(VolumeError::io("make", path))?;
+        create_directory(path).map_err(VolumeError::io("create", path))?;
         let lock = lock(path)?;
         let disk = DirectoryDisk::open(path).map_err(VolumeError::io("open", path))?;
         Self::begin(Arc::new(disk), path, node_name, Some(lock))
     }
 
-    /// As [`Volume::open`], on a disk of the caller's, which nobody else uses. `path` is what errors
-    /// call it, and where log and engine are looked for.
+    /// Like [`Volume::open`], on the given disk and without locking. `path` is used in errors and
+    /// to locate the log and the engine.
     ///
     /// # Errors
-    /// As [`Volume::open`], but [`VolumeError::InUse`].
+    /// Like [`Volume::open`], except for [`VolumeError::InUse`].
     pub fn open_on(disk: Arc<dyn Disk>, path: &Path, node_name: &str) -> Result<Self, VolumeError> {
         Self::begin(disk, path, node_name, None)
     }
@@ -159,13 +159,13 @@ impl Volume {
         node_name: &str,
         lock: Option<File>,
     ) -> Result<Self, VolumeError> {
-        let folder = Folder {
+        let dir = Dir {
             disk: disk.as_ref(),
             path,
         };
-        let identity = match Identity::read(folder)? {
+        let identity = match Identity::read(dir)? {
             Some(identity) => identity,
-            None => Identity::create(folder, node_name)?,
+            None => Identity::create(dir, node_name)?,
         };
         let mut volume = Self {
             path: path.to_owned(),
@@ -190,39 +190,39 @@ impl Volume {
         &self.path
     }
 
-    /// Where the commit log lives.
+    /// The directory of the write-ahead log.
     #[must_use]
     pub fn log_dir(&self) -> PathBuf {
         self.path.join("log")
     }
 
-    /// Where the engine lives.
+    /// The directory of the engine.
     #[must_use]
     pub fn engine_dir(&self) -> PathBuf {
         self.path.join("engine")
     }
 
-    /// Where an engine is put aside that cannot be read any more.
+    /// The directory in which a corrupt engine is quarantined.
     #[must_use]
     pub fn damaged_engine_dir(&self) -> PathBuf {
         self.path.join("engine.damaged")
     }
 
-    /// Who this volume is.
+    /// The volume's identity.
     #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Binds the volume to a cluster, durably and for ever.
+    /// Durably and permanently binds the volume to a cluster.
     ///
     /// # Errors
-    /// [`VolumeError::OtherCluster`] if it is bound to another one already.
+    /// [`VolumeError::OtherCluster`] if it is already bound to another cluster.
     pub fn bind(&mut self, cluster_id: &ClusterId) -> Result<(), VolumeError> {
         match &self.identity.cluster_id {
-            Some(is) if is == cluster_id => Ok(()),
-            Some(is) => Err(VolumeError::OtherCluster {
-                is: is.clone(),
+            Some(actual) if actual == cluster_id => Ok(()),
+            Some(actual) => Err(VolumeError::OtherCluster {
+                actual: actual.clone(),
                 given: cluster_id.clone(),
             }),
             None => {
@@ -235,8 +235,9 @@ impl Volume {
         }
     }
 
-    /// Gives the volume a new random identity, durably: to its cluster it is then a new, empty one.
-    /// For a volume that has lost what it acknowledged (V11); before the log is cut or reset.
+    /// Durably gives the volume a new random ID, so that the cluster treats it as a new, empty
+    /// volume. Call it when the volume has lost acknowledged entries (V11), before truncating or
+    /// resetting the log.
     pub fn renew_identity(&mut self) -> Result<VolumeId, VolumeError> {
         let volume = identity::random_volume_id();
         self.replace_identity(Identity {
@@ -246,28 +247,28 @@ impl Volume {
         Ok(volume)
     }
 
-    /// The view that was adopted last, and what is known beside it. Nothing if there never was one.
+    /// Returns the last adopted view with its addresses, or `None` if none was ever stored.
     ///
     /// # Errors
-    /// [`VolumeError::Damaged`] also when the file is gone although there was one.
+    /// [`VolumeError::Damaged`] if the file is corrupt, or missing although a view was stored.
     pub fn load_view(&self) -> Result<Option<StoredView>, VolumeError> {
         Ok(self.read_view()?.map(|(stored, _)| stored))
     }
 
     fn read_view(&self) -> Result<Option<(StoredView, Slots)>, VolumeError> {
-        let found = StoredView::read(self.folder(), STATE_FILE)?;
+        let found = StoredView::read(self.dir(), STATE_FILE)?;
         if found.is_none() && self.identity.view_stored {
             let path = self.path.join(STATE_FILE);
-            let what = "the file is missing, although a view was adopted".to_owned();
-            return Err(VolumeError::Damaged { path, what });
+            let reason = "the file is missing, although a view was adopted".to_owned();
+            return Err(VolumeError::Damaged { path, reason });
         }
         Ok(found)
     }
 
-    /// Stores the adopted view, durably (V2: before anything is done in its epoch).
+    /// Durably stores the adopted view. This must precede any action in its epoch (V2).
     ///
     /// # Errors
-    /// After [`VolumeError::Io`] the process must end.
+    /// After [`VolumeError::Io`] the process must exit.
     pub fn store_view(&mut self, stored: &StoredView) -> Result<(), VolumeError> {
         let known = match self.slots.take() {
             Some(slots) => Some(slots),
@@ -275,10 +276,10 @@ impl Volume {
         };
         self.slots = Some(match known {
             Some(mut slots) => {
-                stored.store(&mut slots, self.folder(), STATE_FILE)?;
+                stored.store(&mut slots, self.dir(), STATE_FILE)?;
                 slots
             }
-            None => stored.create(self.folder(), STATE_FILE)?,
+            None => stored.create(self.dir(), STATE_FILE)?,
         });
         if !self.identity.view_stored {
             self.replace_identity(Identity {
@@ -289,41 +290,41 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes sure that the view which can be read is on the disk: after a sync that failed, and ended the process, the
-    /// next one may read it from the system's memory alone.
+    /// Rewrites and syncs the stored view. If the previous process exited on a failed fsync, the
+    /// view may exist only in the page cache.
     ///
     /// # Errors
-    /// After [`VolumeError::Io`] the process must end.
+    /// After [`VolumeError::Io`] the process must exit.
     pub fn ensure_view_durable(&mut self) -> Result<(), VolumeError> {
         match self.read_view()? {
-            Some((_, slots)) => slots.confirm(self.folder(), STATE_FILE),
+            Some((_, slots)) => slots.rewrite(self.dir(), STATE_FILE),
             None => Ok(()),
         }
     }
 
-    /// Writes the view that was stored last a second time, unless it stands there twice: from then on one of the
-    /// two may be damaged. For moments in which nobody waits.
+    /// Copies the last stored view to the other slot if needed, so that it survives the corruption
+    /// of either. Call it when idle.
     ///
     /// # Errors
-    /// After [`VolumeError::Io`] the process must end.
+    /// After [`VolumeError::Io`] the process must exit.
     pub fn mirror_view(&mut self) -> Result<(), VolumeError> {
         let Some(mut slots) = self.slots.take() else {
             return Ok(());
         };
-        slots.settle(self.folder(), STATE_FILE)?;
+        slots.mirror(self.dir(), STATE_FILE)?;
         self.slots = Some(slots);
         Ok(())
     }
 
-    fn folder(&self) -> Folder<'_> {
-        Folder {
+    fn dir(&self) -> Dir<'_> {
+        Dir {
             disk: self.disk.as_ref(),
             path: &self.path,
         }
     }
 
     fn replace_identity(&mut self, identity: Identity) -> Result<(), VolumeError> {
-        identity.write(self.folder())?;
+        identity.write(self.dir())?;
         self.identity = identity;
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! A disk in memory that can do everything a real one is feared for: fail any access, tear a write,
-//! and forget on a crash whatever was not synced, block by block. Shared by the tests of the log.
+//! An in-memory disk for tests. It can fail any access, tear writes, and lose unsynced blocks in a
+//! crash.
 
-#![allow(dead_code, reason = "each test uses its part")]
-#![allow(clippy::unwrap_used, reason = "a test ends where it fails")]
+#![allow(dead_code, reason = "each test binary uses a subset")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,19 +17,19 @@ use standby_store::log::{Log, LogError, LogOptions, LogReader, LogWriter, Recove
 pub const BLOCK: usize = 4096;
 pub const SEGMENT: u64 = 16 * 1024;
 
-/// A small generator, so that a crash is determined by a number.
-pub struct Dice(u64);
+/// A small seeded random number generator, which makes crashes reproducible.
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(2).wrapping_add(1))
     }
 
-    pub fn roll(&mut self, sides: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        self.0 % sides
+        self.0 % bound
     }
 }
 
@@ -53,7 +53,7 @@ fn change(names: &mut Names, change: &NameChange) {
             names.insert(name.clone(), Arc::clone(content));
         }
         NameChange::Rename(from, to) => {
-            let content = names.remove(from).expect("renamed files exist");
+            let content = names.remove(from).expect("the renamed file exists");
             names.insert(to.clone(), content);
         }
         NameChange::Remove(name) => {
@@ -62,12 +62,12 @@ fn change(names: &mut Names, change: &NameChange) {
     }
 }
 
-/// What goes wrong, and when.
+/// An injected disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The access fails and does nothing.
+    /// The access fails with no effect.
     Fails(io::ErrorKind),
-    /// A write does only its first bytes and fails.
+    /// A write stores only this many bytes and then fails.
     Torn(usize),
 }
 
@@ -76,10 +76,10 @@ struct Inner {
     names: Names,
     durable_names: Names,
     pending: Vec<NameChange>,
-    /// Accesses that change something, counted.
+    /// Number of modifying accesses so far.
     accesses: u64,
     fault: Option<(u64, Fault)>,
-    /// After a fault everything fails until the next crash or start.
+    /// After a fault every access fails until the next crash or kill.
     broken: bool,
     space: Option<u64>,
 }
@@ -110,32 +110,32 @@ struct FaultyFile {
 }
 
 impl FaultyDisk {
-    /// Lets the access with this number fail.
+    /// Injects `fault` into the access with the given number.
     pub fn fail_at(&self, access: u64, fault: Fault) {
         self.0.lock().fault = Some((access, fault));
     }
 
-    /// Accesses so far.
+    /// Number of modifying accesses so far.
     pub fn accesses(&self) -> u64 {
         self.0.lock().accesses
     }
 
-    /// Files may take so many bytes together.
+    /// Limits the total size of all files.
     pub fn set_space(&self, bytes: Option<u64>) {
         self.0.lock().space = bytes;
     }
 
-    /// Takes the power away: of what was not synced, each block and a prefix of the names stay or
-    /// not, as the dice say.
-    pub fn crash(&self, dice: &mut Dice) {
+    /// Simulates a power loss. A random subset of the unsynced blocks and a random prefix of the
+    /// unsynced directory changes survive.
+    pub fn crash(&self, rng: &mut Rng) {
         let mut inner = self.0.lock();
-        let keep = dice.roll(inner.pending.len() as u64 + 1);
+        let keep = rng.below(inner.pending.len() as u64 + 1);
         let mut names = std::mem::take(&mut inner.durable_names);
         for pending in inner.pending.drain(..).take(usize::try_from(keep).unwrap()) {
             change(&mut names, &pending);
         }
         for content in names.values() {
-            crash_content(&mut content.lock(), dice);
+            crash_content(&mut content.lock(), rng);
         }
         inner.names.clone_from(&names);
         inner.durable_names = names;
@@ -143,7 +143,7 @@ impl FaultyDisk {
         inner.broken = false;
     }
 
-    /// The process dies, the machine lives: everything written stays.
+    /// Simulates a process kill: all writes survive.
     pub fn kill(&self) {
         let mut inner = self.0.lock();
         inner.fault = None;
@@ -154,7 +154,7 @@ impl FaultyDisk {
         self.0.lock().names.keys().cloned().collect()
     }
 
-    /// The only, or newest, segment file.
+    /// The name of the newest segment file.
     pub fn newest_segment(&self) -> String {
         self.names()
             .into_iter()
@@ -166,7 +166,7 @@ impl FaultyDisk {
         self.0.lock().names[name].lock().now.clone()
     }
 
-    /// Changes what a file holds, durably, behind the log's back.
+    /// Modifies a file durably, bypassing the log.
     pub fn edit(&self, name: &str, edit: impl FnOnce(&mut Vec<u8>)) {
         let inner = self.0.lock();
         let mut content = inner.names[name].lock();
@@ -175,7 +175,7 @@ impl FaultyDisk {
         durable.clone_from(now);
     }
 
-    /// A disk with the same durable content.
+    /// Returns a copy of the disk in which all data is durable.
     pub fn copy(&self) -> Self {
         let copy = Self::default();
         let inner = self.0.lock();
@@ -201,7 +201,7 @@ impl FaultyDisk {
     }
 }
 
-fn crash_content(content: &mut Content, dice: &mut Dice) {
+fn crash_content(content: &mut Content, rng: &mut Rng) {
     let Content { now, durable } = content;
     let mut kept = durable.clone();
     for (at, block) in now.chunks(BLOCK).enumerate() {
@@ -209,7 +209,7 @@ fn crash_content(content: &mut Content, dice: &mut Dice) {
         let old = durable
             .get(from..(from + block.len()).min(durable.len()))
             .unwrap_or(&[]);
-        if old != block && dice.roll(2) == 0 {
+        if old != block && rng.below(2) == 0 {
             kept.resize(kept.len().max(from + block.len()), 0);
             kept[from..from + block.len()].copy_from_slice(block);
         }
@@ -315,7 +315,7 @@ impl DiskFile for FaultyFile {
     }
 }
 
-/// Small segments, no helper thread, next to no cache: every read goes to the disk.
+/// Small segments, no preallocation thread and no cache, so that every read goes to the disk.
 pub fn options() -> LogOptions {
     LogOptions {
         segment_bytes: SEGMENT,
@@ -336,7 +336,7 @@ pub fn at(epoch: u64, index: u64) -> Position {
     Position::new(Epoch(epoch), Index(index))
 }
 
-/// The entry of that position, with content that tells it from every other.
+/// Builds an entry whose payload is unique to its position.
 pub fn entry(epoch: u64, index: u64, size: usize) -> Entry {
     let mut payload = format!("{index}@{epoch} ").into_bytes();
     payload.resize(size.max(payload.len()), b'.');
@@ -347,14 +347,14 @@ pub fn entries(epoch: u64, indexes: std::ops::RangeInclusive<u64>, size: usize) 
     indexes.map(|index| entry(epoch, index, size)).collect()
 }
 
-/// Everything in the log, read piece by piece.
+/// Reads the whole log in small chunks.
 pub fn read_all(reader: &LogReader) -> Vec<Entry> {
     let mut all = Vec::new();
     let mut next = reader.base().index.next();
     loop {
-        let piece = reader.read(next, 1000).unwrap();
-        let Some(last) = piece.last() else { return all };
+        let chunk = reader.read(next, 1000).unwrap();
+        let Some(last) = chunk.last() else { return all };
         next = last.position.index.next();
-        all.extend(piece);
+        all.extend(chunk);
     }
 }

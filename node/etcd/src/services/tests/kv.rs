@@ -1,55 +1,65 @@
+//! Tests of the KV service.
+
 use super::*;
 
 #[tokio::test]
-async fn a_linearizable_read_asks_for_proof_and_a_serializable_one_does_not() {
-    let bed = Bed::new();
-    bed.put(put("b", "1")).await.unwrap();
-    let before = bed.node.view().applied();
-    let barriers = || bed.local.barriers.load(Ordering::Relaxed);
+async fn only_linearizable_reads_wait_for_a_barrier() {
+    let fixture = Fixture::new();
+    fixture.put(put("b", "1")).await.unwrap();
+    let before = fixture.node.view().applied();
+    let barriers = || fixture.replication.barriers.load(Ordering::Relaxed);
     let stale = RangeRequest {
         serializable: true,
         ..range("a", "")
     };
-    bed.kv().range(Request::new(stale.clone())).await.unwrap();
+    fixture
+        .kv()
+        .range(Request::new(stale.clone()))
+        .await
+        .unwrap();
     let read = |range| TxnRequest {
         success: vec![op(Op::RequestRange(range))],
         ..TxnRequest::default()
     };
-    bed.txn(read(stale)).await.unwrap();
+    fixture.txn(read(stale)).await.unwrap();
     assert_eq!(barriers(), 0);
-    bed.kv().range(Request::new(range("a", ""))).await.unwrap();
-    bed.txn(read(range("a", ""))).await.unwrap();
+    fixture
+        .kv()
+        .range(Request::new(range("a", "")))
+        .await
+        .unwrap();
+    fixture.txn(read(range("a", ""))).await.unwrap();
     assert_eq!(barriers(), 2);
-    // One that only compares asks who owns a lock.
-    bed.txn(TxnRequest::default()).await.unwrap();
+    // A compare-only transaction checks lock ownership, so it must be linearizable.
+    fixture.txn(TxnRequest::default()).await.unwrap();
     assert_eq!(barriers(), 3);
     assert_eq!(
-        bed.node.view().applied(),
+        fixture.node.view().applied(),
         before,
-        "nothing of it was logged"
+        "reads are not logged"
     );
 }
 
 #[tokio::test]
-async fn a_node_that_was_never_filled_does_not_say_that_there_is_nothing() {
-    let bed = Bed::new();
+async fn node_that_has_applied_nothing_rejects_serializable_reads() {
+    let fixture = Fixture::new();
     let stale = || RangeRequest {
         serializable: true,
         ..range("a", "")
     };
-    bed.become_role(Role::Follower);
-    let (code, _) = refused(bed.kv().range(Request::new(stale())).await);
+    fixture.set_role(Role::Follower);
+    let (code, _) = rejection(fixture.kv().range(Request::new(stale())).await);
     assert_eq!(code, Code::Unavailable);
-    bed.become_role(Role::Primary);
-    bed.put(put("a", "1")).await.unwrap();
-    bed.become_role(Role::Follower);
-    let answer = bed.kv().range(Request::new(stale())).await.unwrap();
-    assert_eq!(answer.into_inner().count, 1);
+    fixture.set_role(Role::Primary);
+    fixture.put(put("a", "1")).await.unwrap();
+    fixture.set_role(Role::Follower);
+    let response = fixture.kv().range(Request::new(stale())).await.unwrap();
+    assert_eq!(response.into_inner().count, 1);
 }
 
 #[tokio::test]
-async fn malformed_requests_are_refused_in_etcds_words() {
-    let bed = Bed::new();
+async fn invalid_requests_get_etcd_errors() {
+    let fixture = Fixture::new();
     let expected = [
         (put("", "1"), "key is not provided"),
         (
@@ -81,7 +91,7 @@ async fn malformed_requests_are_refused_in_etcds_words() {
     ];
     for (request, text) in expected {
         assert_eq!(
-            refused(bed.put(request).await).1,
+            rejection(fixture.put(request).await).1,
             format!("etcdserver: {text}")
         );
     }
@@ -89,8 +99,8 @@ async fn malformed_requests_are_refused_in_etcds_words() {
         sort_order: 9,
         ..range("a", "")
     };
-    let answer = bed.kv().range(Request::new(sorted)).await;
-    assert_eq!(refused(answer).1, "etcdserver: invalid sort option");
+    let response = fixture.kv().range(Request::new(sorted)).await;
+    assert_eq!(rejection(response).1, "etcdserver: invalid sort option");
 }
 
 fn success(ops: Vec<Op>) -> TxnRequest {
@@ -119,7 +129,7 @@ fn either(then: Vec<Op>, otherwise: Vec<Op>) -> Op {
 #[tokio::test]
 async fn no_key_is_changed_twice_in_a_transaction() {
     let nest = |op| either(vec![op], Vec::new());
-    let refused_ones = [
+    let duplicates = [
         vec![puts("a"), puts("a")],
         vec![puts("a"), deletes("a", "")],
         vec![deletes("a", "c"), puts("b")],
@@ -129,11 +139,11 @@ async fn no_key_is_changed_twice_in_a_transaction() {
         vec![nest(deletes("a", "z")), puts("b")],
         vec![nest(deletes("b", "")), puts("b")],
     ];
-    for ops in refused_ones {
+    for ops in duplicates {
         let request = success(ops);
-        let answer = Bed::new().txn(request.clone()).await;
+        let response = Fixture::new().txn(request.clone()).await;
         assert_eq!(
-            refused(answer).1,
+            rejection(response).1,
             "etcdserver: duplicate key given in txn request",
             "{request:?}"
         );
@@ -142,28 +152,31 @@ async fn no_key_is_changed_twice_in_a_transaction() {
         vec![puts("a"), deletes("b", "c")],
         vec![deletes("a", "c"), deletes("b", "z")],
         vec![either(vec![puts("a")], vec![puts("a")])],
-        // As in etcd: a deletion of everything from a key is not looked into.
+        // As in etcd, an open-ended deletion is not checked for overlap.
         vec![deletes("a", "\0"), puts("b")],
     ];
     for ops in allowed {
-        Bed::new().txn(success(ops)).await.unwrap();
+        Fixture::new().txn(success(ops)).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_transaction_has_a_limit_of_operations_that_nested_ones_share() {
+async fn nested_transactions_share_the_operation_limit() {
     let many = |count: usize| {
         (0..count)
             .map(|n| puts(&format!("k{n}")))
             .collect::<Vec<_>>()
     };
-    Bed::new().txn(success(many(MAX_TXN_OPS))).await.unwrap();
+    Fixture::new()
+        .txn(success(many(MAX_TXN_OPS)))
+        .await
+        .unwrap();
     let mut nested = many(MAX_TXN_OPS - 1);
     nested.push(either(vec![puts("x"), puts("y")], Vec::new()));
     for ops in [many(MAX_TXN_OPS + 1), nested] {
-        let answer = Bed::new().txn(success(ops)).await;
+        let response = Fixture::new().txn(success(ops)).await;
         assert_eq!(
-            refused(answer).1,
+            rejection(response).1,
             "etcdserver: too many operations in txn request"
         );
     }
@@ -172,122 +185,137 @@ async fn a_transaction_has_a_limit_of_operations_that_nested_ones_share() {
         ..TxnRequest::default()
     };
     assert_eq!(
-        refused(Bed::new().txn(empty).await).1,
+        rejection(Fixture::new().txn(empty).await).1,
         "etcdserver: key not found"
     );
 }
 
 #[tokio::test]
-async fn beyond_the_quota_only_what_frees_space_goes_on() {
-    let bed = Bed::with_quota(Some(10));
+async fn only_writes_that_free_space_succeed_over_quota() {
+    let fixture = Fixture::with_quota(Some(10));
     let no_space = "etcdserver: mvcc: database space exceeded";
-    assert_eq!(refused(bed.put(put("a", "1")).await).1, no_space);
-    assert_eq!(refused(bed.grant(0, 10).await).1, no_space);
-    assert_eq!(refused(bed.txn(success(vec![puts("a")])).await).1, no_space);
-    bed.txn(success(vec![deletes("a", "")])).await.unwrap();
-    bed.kv()
+    assert_eq!(rejection(fixture.put(put("a", "1")).await).1, no_space);
+    assert_eq!(rejection(fixture.grant(0, 10).await).1, no_space);
+    assert_eq!(
+        rejection(fixture.txn(success(vec![puts("a")])).await).1,
+        no_space
+    );
+    fixture.txn(success(vec![deletes("a", "")])).await.unwrap();
+    fixture
+        .kv()
         .delete_range(Request::new(delete("a", "")))
         .await
         .unwrap();
-    assert!(bed.node.is_out_of_space());
-    bed.refuse(ReplicationError::DiskFull {
+    assert!(fixture.node.is_out_of_space());
+    fixture.fail_with(ReplicationError::DiskFull {
         free_bytes: 1,
         needed_bytes: 2,
     });
-    bed.kv()
+    fixture
+        .kv()
         .delete_range(Request::new(delete("a", "")))
         .await
         .unwrap();
 }
 
 #[tokio::test]
-async fn a_physical_compaction_ends_when_the_deletions_are_done() {
-    let bed = Bed::new();
+async fn physical_compaction_waits_for_its_deletions() {
+    let fixture = Fixture::new();
     for n in 0..3_000 {
-        bed.put(put(&format!("k{n}"), "1")).await.unwrap();
+        fixture.put(put(&format!("k{n}"), "1")).await.unwrap();
     }
     let compact = |physical: bool| {
-        let revision = bed.node.view().current_revision() - i64::from(!physical);
+        let revision = fixture.node.view().current_revision() - i64::from(!physical);
         CompactionRequest { revision, physical }
     };
-    bed.kv()
+    fixture
+        .kv()
         .compact(Request::new(compact(false)))
         .await
         .unwrap();
-    assert!(bed.node.view().is_sweeping());
-    bed.kv().compact(Request::new(compact(true))).await.unwrap();
-    assert!(!bed.node.view().is_sweeping());
+    assert!(fixture.node.view().is_sweeping());
+    fixture
+        .kv()
+        .compact(Request::new(compact(true)))
+        .await
+        .unwrap();
+    assert!(!fixture.node.view().is_sweeping());
 }
 
 #[tokio::test]
-async fn a_streamed_range_is_the_range_in_pieces() {
-    let bed = Bed::new();
+async fn streamed_range_matches_the_unary_range() {
+    let fixture = Fixture::new();
     for n in 0..50 {
-        bed.put(put(&format!("k{n:02}"), "1")).await.unwrap();
+        fixture.put(put(&format!("k{n:02}"), "1")).await.unwrap();
     }
     for limit in [0, 1, 10, 25, 50, 60] {
         let request = RangeRequest {
             limit,
             ..range("k", "l")
         };
-        let whole = bed
+        let whole = fixture
             .kv()
             .range(Request::new(request.clone()))
             .await
             .unwrap()
             .into_inner();
-        let stream = bed
+        let stream = fixture
             .kv()
             .range_stream(Request::new(request))
             .await
             .unwrap()
             .into_inner();
-        let pieces: Vec<_> = stream
-            .map(|piece| piece.unwrap().range_response.unwrap())
+        let chunks: Vec<_> = stream
+            .map(|chunk| chunk.unwrap().range_response.unwrap())
             .collect()
             .await;
-        let last = pieces.last().unwrap();
+        let last = chunks.last().unwrap();
         assert_eq!(
             (last.header, last.more, last.count),
             (whole.header, whole.more, whole.count)
         );
         assert!(
-            pieces[..pieces.len() - 1]
+            chunks[..chunks.len() - 1]
                 .iter()
                 .all(|p| p.header.is_none() && p.count == 0)
         );
-        let kvs: Vec<_> = pieces.into_iter().flat_map(|piece| piece.kvs).collect();
+        let kvs: Vec<_> = chunks.into_iter().flat_map(|chunk| chunk.kvs).collect();
         assert_eq!(kvs, whole.kvs, "limit {limit}");
     }
 }
 
 #[tokio::test]
-async fn a_put_that_keeps_its_value_weighs_as_much_as_that_value() {
-    let bed = Bed::new();
+async fn ignore_value_put_counts_the_current_value_against_limits() {
+    let fixture = Fixture::new();
     let keep = |key| PutRequest {
         ignore_value: true,
         ..put(key, "")
     };
     for key in ["a", "b"] {
-        bed.put(put(key, &"v".repeat(1 << 20))).await.unwrap();
-        bed.put(keep(key)).await.unwrap();
+        fixture.put(put(key, &"v".repeat(1 << 20))).await.unwrap();
+        fixture.put(keep(key)).await.unwrap();
     }
     let both = success(vec![Op::RequestPut(keep("a")), Op::RequestPut(keep("b"))]);
     assert_eq!(
-        refused(bed.txn(both).await).1,
+        rejection(fixture.txn(both).await).1,
         "etcdserver: request is too large"
     );
-    bed.node.set_quota(bed.node.view().disk_bytes() + 10_000);
-    assert_eq!(refused(bed.put(keep("a")).await).0, Code::ResourceExhausted);
+    fixture
+        .node
+        .set_quota(fixture.node.view().disk_bytes() + 10_000);
+    assert_eq!(
+        rejection(fixture.put(keep("a")).await).0,
+        Code::ResourceExhausted
+    );
 }
 
 #[tokio::test]
-async fn nesting_does_not_multiply_the_ranges_that_a_transaction_goes_through() {
-    let bed = Bed::new();
+async fn scan_limit_applies_across_nested_transactions() {
+    let fixture = Fixture::new();
     let square = |side| success(vec![either(vec![deletes("a", "z"); side], vec![]); side]);
-    bed.txn(square(16)).await.unwrap();
+    fixture.txn(square(16)).await.unwrap();
     assert!(
-        refused(bed.txn(square(17)).await)
+        rejection(fixture.txn(square(17)).await)
             .1
             .contains("too many operations")
     );

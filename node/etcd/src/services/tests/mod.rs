@@ -1,4 +1,4 @@
-//! Tests of the services over one copy that does what the test says.
+//! Tests of the services on a single node with fake replication.
 
 mod kv;
 mod lease;
@@ -48,32 +48,32 @@ impl Clock for ManualClock {
     }
 }
 
-/// Replication of one copy that does what the test says.
-struct Local {
+/// Single-node replication whose role and failures the test controls.
+struct FakeReplication {
     machine: Mutex<Machine>,
     role: watch::Sender<RoleInfo>,
-    refusal: Mutex<Option<ReplicationError>>,
+    failure: Mutex<Option<ReplicationError>>,
     barriers: AtomicU64,
-    /// Every command needs one of these on its way.
-    ways: Semaphore,
-    /// Whom it was asked to make primary.
+    /// Each proposal needs a permit. A test can take them all to block writes.
+    permits: Semaphore,
+    /// The targets of `move_primary` calls.
     moves: Mutex<Vec<String>>,
 }
 
-/// Commands that may be on their way at once, unless a test takes the ways.
-const WAYS: usize = 1_000;
+/// Number of proposal permits.
+const PERMITS: usize = 1_000;
 
 fn node_id() -> NodeId {
     NodeId::new("db-1", "00ff")
 }
 
-impl Local {
+impl FakeReplication {
     fn check(&self) -> Result<(), ReplicationError> {
-        self.refusal.lock().clone().map_or(Ok(()), Err)
+        self.failure.lock().clone().map_or(Ok(()), Err)
     }
 }
 
-impl Replication<Outcome> for Local {
+impl Replication<Outcome> for FakeReplication {
     fn propose(
         &self,
         payload: Bytes,
@@ -84,13 +84,22 @@ impl Replication<Outcome> for Local {
                 Err(ReplicationError::DiskFull { .. }) if frees_space => {}
                 other => other?,
             }
-            let _way = self.ways.acquire().await.expect("never closed");
+            let _permit = self
+                .permits
+                .acquire()
+                .await
+                .expect("the semaphore is never closed");
             let epoch = self.role.borrow().epoch;
             let mut machine = self.machine.lock();
             let index = Index(machine.state.applied().index.0 + 1);
             let position = Position::new(epoch, index);
             let outcomes = machine.state.apply(&[Entry::data(position, payload)]);
-            Ok((position, outcomes.expect("memory does not fail").remove(0)))
+            Ok((
+                position,
+                outcomes
+                    .expect("the in-memory engine does not fail")
+                    .remove(0),
+            ))
         })
     }
 
@@ -127,13 +136,13 @@ impl Replication<Outcome> for Local {
     }
 }
 
-struct Bed {
-    local: Arc<Local>,
+struct Fixture {
+    replication: Arc<FakeReplication>,
     clock: Arc<ManualClock>,
-    node: Node<Arc<Local>>,
+    node: Node<Arc<FakeReplication>>,
 }
 
-impl Bed {
+impl Fixture {
     fn with_quota(quota_backend_bytes: Option<u64>) -> Self {
         Self::on(Machine::new(), quota_backend_bytes)
     }
@@ -146,42 +155,48 @@ impl Bed {
             primary: Some(node_id()),
             primary_alive: true,
         };
-        let local = Arc::new(Local {
+        let replication = Arc::new(FakeReplication {
             machine: Mutex::new(machine),
             role: watch::Sender::new(role),
-            refusal: Mutex::new(None),
+            failure: Mutex::new(None),
             barriers: AtomicU64::new(0),
-            ways: Semaphore::new(WAYS),
+            permits: Semaphore::new(PERMITS),
             moves: Mutex::default(),
         });
         let clock = Arc::new(ManualClock::default());
         let node = Node::new(NodeParts {
-            replication: Arc::clone(&local),
+            replication: Arc::clone(&replication),
             view,
             quota_backend_bytes,
             clock: Arc::<ManualClock>::clone(&clock),
         });
-        Self { local, clock, node }
+        Self {
+            replication,
+            clock,
+            node,
+        }
     }
 
     fn new() -> Self {
         Self::with_quota(None)
     }
 
-    fn become_role(&self, role: Role) {
-        self.local.role.send_modify(|info| info.role = role);
+    fn set_role(&self, role: Role) {
+        self.replication.role.send_modify(|info| info.role = role);
     }
 
-    fn refuse(&self, refusal: ReplicationError) {
-        *self.local.refusal.lock() = Some(refusal);
+    fn fail_with(&self, failure: ReplicationError) {
+        *self.replication.failure.lock() = Some(failure);
     }
 
-    /// Time in which the process runs, and proves its primacy if it can.
-    fn pass(&self, seconds: u64) {
+    /// Advances time with the process running, so that it proves its primacy if it can.
+    fn advance(&self, seconds: u64) {
         for _ in 0..seconds {
             self.pause(1);
-            if self.local.check().is_ok() {
-                self.node.lessor().proven(self.node.view(), self.node.now());
+            if self.replication.check().is_ok() {
+                self.node
+                    .lessor()
+                    .record_proof(self.node.view(), self.node.now());
             }
         }
     }
@@ -192,20 +207,20 @@ impl Bed {
             .fetch_add(seconds * 1_000_000, Ordering::Relaxed);
     }
 
-    fn kv(&self) -> KvService<Arc<Local>> {
+    fn kv(&self) -> KvService<Arc<FakeReplication>> {
         KvService::new(self.node.clone())
     }
 
-    fn lease(&self) -> LeaseService<Arc<Local>> {
+    fn lease(&self) -> LeaseService<Arc<FakeReplication>> {
         LeaseService::new(self.node.clone())
     }
 
     async fn put(&self, request: PutRequest) -> Result<i64, Status> {
-        let answer = self.kv().put(Request::new(request)).await?;
-        Ok(answer
+        let response = self.kv().put(Request::new(request)).await?;
+        Ok(response
             .into_inner()
             .header
-            .expect("every answer has one")
+            .expect("every response has a header")
             .revision)
     }
 
@@ -232,7 +247,7 @@ impl Bed {
     }
 }
 
-fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
-    let status = answer.expect_err("it must be refused");
+fn rejection<T: std::fmt::Debug>(response: Result<T, Status>) -> (Code, String) {
+    let status = response.expect_err("the request is rejected");
     (status.code(), status.message().to_owned())
 }

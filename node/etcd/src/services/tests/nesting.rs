@@ -1,4 +1,5 @@
-//! Transactions inside one another: what is accepted must come back from the log, or no node starts again.
+//! Tests of nested transactions. Every accepted one must be decodable from the log, or no node
+//! could restart.
 
 use prost::Message;
 
@@ -6,35 +7,42 @@ use super::*;
 use crate::error::EtcdError;
 use crate::limits::MAX_TXN_LEVELS;
 
-/// A put inside so many transactions.
+/// A put nested `levels` transactions deep.
 fn nested(levels: usize) -> TxnRequest {
-    let around = |inner| TxnRequest {
+    let wrap = |inner| TxnRequest {
         success: vec![op(inner)],
         ..TxnRequest::default()
     };
-    let innermost = around(Op::RequestPut(put("a", "1")));
-    (1..levels).fold(innermost, |inner, _| around(Op::RequestTxn(inner)))
+    let innermost = wrap(Op::RequestPut(put("a", "1")));
+    (1..levels).fold(innermost, |inner, _| wrap(Op::RequestTxn(inner)))
 }
 
 #[tokio::test]
-async fn transactions_lie_in_one_another_up_to_a_limit() {
-    Bed::new().txn(nested(MAX_TXN_LEVELS)).await.unwrap();
-    let answer = Bed::new().txn(nested(MAX_TXN_LEVELS + 1)).await;
-    let text = "standby: more than 32 transactions inside one another";
-    assert_eq!(refused(answer), (Code::InvalidArgument, text.to_owned()));
+async fn nesting_depth_is_limited() {
+    Fixture::new().txn(nested(MAX_TXN_LEVELS)).await.unwrap();
+    let response = Fixture::new().txn(nested(MAX_TXN_LEVELS + 1)).await;
+    let text = "standby: transactions are nested more than 32 levels deep";
+    assert_eq!(
+        rejection(response),
+        (Code::InvalidArgument, text.to_owned())
+    );
 }
 
 #[tokio::test]
-async fn a_transaction_that_could_not_be_read_back_from_the_log_is_not_written() {
-    let arrives = |levels: &usize| {
+async fn undecodable_transaction_is_not_logged() {
+    let decodes = |levels: &usize| {
         let request = nested(*levels).encode_to_vec();
         TxnRequest::decode(&request[..]).is_ok()
     };
-    let deepest = (1..MAX_TXN_OPS).take_while(arrives).last().unwrap();
-    let bed = Bed::new();
-    let written = bed.node.write(nested(deepest).into()).await;
+    let deepest = (1..MAX_TXN_OPS).take_while(decodes).last().unwrap();
+    let fixture = Fixture::new();
+    let written = fixture.node.write(nested(deepest).into()).await;
     assert_eq!(written, Err(EtcdError::TxnTooDeep));
-    assert_eq!(bed.node.view().applied(), Position::START);
-    // The entry around it takes one level, of which a transaction has two.
-    bed.node.write(nested(deepest - 1).into()).await.unwrap();
+    assert_eq!(fixture.node.view().applied(), Position::START);
+    // The command envelope adds one message level, and a transaction takes two.
+    fixture
+        .node
+        .write(nested(deepest - 1).into())
+        .await
+        .unwrap();
 }

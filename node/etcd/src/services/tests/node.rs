@@ -1,50 +1,52 @@
+//! Tests of headers, error mapping, status and membership.
+
 use super::*;
 
 #[tokio::test]
 async fn headers_are_complete() {
-    let bed = Bed::new();
-    let answer = bed
+    let fixture = Fixture::new();
+    let response = fixture
         .kv()
         .put(Request::new(put("a", "1")))
         .await
         .unwrap()
         .into_inner();
-    let header = answer.header.unwrap();
+    let header = response.header.unwrap();
     assert_eq!((header.revision, header.raft_term), (2, 5));
     assert_eq!(header.member_id, member_id(&node_id().name));
     assert_ne!(header.cluster_id, 0);
 }
 
 #[tokio::test]
-async fn a_follower_answers_what_an_etcd_learner_answers() {
-    let bed = Bed::new();
-    bed.put(put("a", "1")).await.unwrap();
-    bed.become_role(Role::Follower);
+async fn follower_behaves_like_an_etcd_learner() {
+    let fixture = Fixture::new();
+    fixture.put(put("a", "1")).await.unwrap();
+    fixture.set_role(Role::Follower);
     let learner = (
         Code::FailedPrecondition,
         "etcdserver: rpc not supported for learner".to_owned(),
     );
-    assert_eq!(refused(bed.put(put("a", "2")).await), learner);
+    assert_eq!(rejection(fixture.put(put("a", "2")).await), learner);
     assert_eq!(
-        refused(bed.kv().range(Request::new(range("a", ""))).await),
+        rejection(fixture.kv().range(Request::new(range("a", ""))).await),
         learner
     );
-    assert_eq!(refused(bed.grant(0, 10).await), learner);
+    assert_eq!(rejection(fixture.grant(0, 10).await), learner);
     let stale = RangeRequest {
         serializable: true,
         ..range("a", "")
     };
-    let answer = bed
+    let response = fixture
         .kv()
         .range(Request::new(stale))
         .await
         .unwrap()
         .into_inner();
-    assert_eq!(answer.count, 1);
+    assert_eq!(response.count, 1);
 }
 
 #[tokio::test]
-async fn refusals_of_replication_get_etcds_words() {
+async fn replication_errors_map_to_etcd_errors() {
     let timeout = ReplicationError::Timeout { after_ms: 1 };
     let full = ReplicationError::DiskFull {
         free_bytes: 1,
@@ -64,7 +66,7 @@ async fn refusals_of_replication_get_etcds_words() {
             "request timed out",
         ),
         (
-            // It may be committed yet.
+            // The write may still commit.
             Role::PrimaryWaiting,
             timeout,
             Code::Unavailable,
@@ -95,22 +97,22 @@ async fn refusals_of_replication_get_etcds_words() {
             "server stopped",
         ),
     ];
-    for (role, refusal, code, text) in expected {
-        let bed = Bed::new();
-        bed.become_role(role);
-        bed.refuse(refusal);
+    for (role, failure, code, text) in expected {
+        let fixture = Fixture::new();
+        fixture.set_role(role);
+        fixture.fail_with(failure);
         assert_eq!(
-            refused(bed.put(put("a", "1")).await),
+            rejection(fixture.put(put("a", "1")).await),
             (code, format!("etcdserver: {text}"))
         );
     }
 }
 
 #[tokio::test]
-async fn status_names_the_leader_and_who_is_a_learner() {
-    let bed = Bed::new();
-    bed.put(put("a", "1")).await.unwrap();
-    let service = MaintenanceService::new(bed.node.clone());
+async fn status_reports_the_leader_and_learner_state() {
+    let fixture = Fixture::new();
+    fixture.put(put("a", "1")).await.unwrap();
+    let service = MaintenanceService::new(fixture.node.clone());
     let status = service
         .status(Request::new(StatusRequest {}))
         .await
@@ -126,7 +128,7 @@ async fn status_names_the_leader_and_who_is_a_learner() {
         (1, 1, 5)
     );
     assert!(!status.is_learner && status.errors.is_empty());
-    bed.local.role.send_modify(|info| {
+    fixture.replication.role.send_modify(|info| {
         info.role = Role::Follower;
         info.primary_alive = false;
     });
@@ -143,9 +145,9 @@ async fn status_names_the_leader_and_who_is_a_learner() {
 }
 
 #[tokio::test]
-async fn the_primary_is_the_one_full_member() {
-    let bed = Bed::new();
-    let service = ClusterService::new(bed.node.clone());
+async fn primary_is_the_only_full_member() {
+    let fixture = Fixture::new();
+    let service = ClusterService::new(fixture.node.clone());
     let list = Request::new(MemberListRequest { linearizable: true });
     let members = service
         .member_list(list)
@@ -156,7 +158,7 @@ async fn the_primary_is_the_one_full_member() {
     assert_eq!(members[0].id, member_id(&node_id().name));
     let learners: Vec<bool> = members.iter().map(|member| member.is_learner).collect();
     assert_eq!(learners, [false, true]);
-    let (code, text) = refused(
+    let (code, text) = rejection(
         service
             .member_add(Request::new(MemberAddRequest::default()))
             .await,
@@ -166,21 +168,21 @@ async fn the_primary_is_the_one_full_member() {
 }
 
 #[tokio::test]
-async fn a_member_is_listed_by_the_id_that_its_own_answers_have() {
-    let bed = Bed::new();
-    let service = ClusterService::new(bed.node.clone());
+async fn listed_member_id_matches_the_header() {
+    let fixture = Fixture::new();
+    let service = ClusterService::new(fixture.node.clone());
     let list = Request::new(MemberListRequest::default());
     let listed = service.member_list(list).await.unwrap().into_inner();
     assert_eq!(listed.members[0].id, listed.header.unwrap().member_id);
 }
 
 #[tokio::test]
-async fn after_a_loss_cluster_and_members_have_other_ids() {
-    let bed = Bed::new();
-    bed.put(put("a", "1")).await.unwrap();
-    let before = bed.node.current_header();
+async fn data_loss_changes_the_cluster_and_member_ids() {
+    let fixture = Fixture::new();
+    fixture.put(put("a", "1")).await.unwrap();
+    let before = fixture.node.current_header();
     {
-        let mut machine = bed.local.machine.lock();
+        let mut machine = fixture.replication.machine.lock();
         let index = Index(machine.state.applied().index.0 + 1);
         let history = NewHistory {
             epoch: Epoch(5),
@@ -189,28 +191,28 @@ async fn after_a_loss_cluster_and_members_have_other_ids() {
         let opening = Entry::open_history(Position::new(Epoch(5), index), history);
         machine.state.apply(&[opening]).unwrap();
     }
-    let after = bed.node.current_header();
+    let after = fixture.node.current_header();
     assert_ne!(after.cluster_id, before.cluster_id);
     assert_ne!(after.member_id, before.member_id);
     assert_eq!(after.revision, before.revision + 4);
-    let service = MaintenanceService::new(bed.node.clone());
+    let service = MaintenanceService::new(fixture.node.clone());
     let status = service
         .status(Request::new(StatusRequest {}))
         .await
         .unwrap()
         .into_inner();
     assert_eq!(status.leader, after.member_id);
-    let service = ClusterService::new(bed.node.clone());
+    let service = ClusterService::new(fixture.node.clone());
     let list = Request::new(MemberListRequest { linearizable: true });
     let members = service.member_list(list).await.unwrap().into_inner();
     assert_eq!(members.members[0].id, after.member_id);
 }
 
 #[tokio::test]
-async fn a_leader_is_moved_to_a_member_by_its_id() {
-    let bed = Bed::new();
-    let service = MaintenanceService::new(bed.node.clone());
-    let ask = async |target_id| {
+async fn move_leader_targets_a_member_by_id() {
+    let fixture = Fixture::new();
+    let service = MaintenanceService::new(fixture.node.clone());
+    let move_to = async |target_id| {
         let moved = service
             .move_leader(Request::new(MoveLeaderRequest { target_id }))
             .await;
@@ -218,19 +220,31 @@ async fn a_leader_is_moved_to_a_member_by_its_id() {
             .map(drop)
             .map_err(|status| (status.code(), status.message().to_owned()))
     };
-    let bad = "etcdserver: bad leader transferee".to_owned();
-    assert_eq!(ask(77).await, Err((Code::FailedPrecondition, bad.clone())));
+    let bad_transferee = "etcdserver: bad leader transferee".to_owned();
+    assert_eq!(
+        move_to(77).await,
+        Err((Code::FailedPrecondition, bad_transferee.clone()))
+    );
     let other = member_id("db-2");
-    assert!(ask(other).await.is_ok());
-    assert_eq!(*bed.local.moves.lock(), ["db-2"]);
-    bed.refuse(ReplicationError::NotSynchronous {
+    assert!(move_to(other).await.is_ok());
+    assert_eq!(*fixture.replication.moves.lock(), ["db-2"]);
+    fixture.fail_with(ReplicationError::NotSynchronous {
         name: "db-2".into(),
     });
-    assert_eq!(ask(other).await, Err((Code::FailedPrecondition, bad)));
-    bed.refuse(ReplicationError::Timeout { after_ms: 1 });
-    let late = "etcdserver: request timed out, leader transfer took too long";
-    assert_eq!(ask(other).await, Err((Code::Unknown, late.to_owned())));
-    bed.become_role(Role::Follower);
-    let not = "etcdserver: not leader".to_owned();
-    assert_eq!(ask(other).await, Err((Code::FailedPrecondition, not)));
+    assert_eq!(
+        move_to(other).await,
+        Err((Code::FailedPrecondition, bad_transferee))
+    );
+    fixture.fail_with(ReplicationError::Timeout { after_ms: 1 });
+    let timed_out = "etcdserver: request timed out, leader transfer took too long";
+    assert_eq!(
+        move_to(other).await,
+        Err((Code::Unknown, timed_out.to_owned()))
+    );
+    fixture.set_role(Role::Follower);
+    let not_leader = "etcdserver: not leader".to_owned();
+    assert_eq!(
+        move_to(other).await,
+        Err((Code::FailedPrecondition, not_leader))
+    );
 }

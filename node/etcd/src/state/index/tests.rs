@@ -26,7 +26,7 @@ fn at(index: &KeyIndex, revision: i64) -> Option<(i64, i64, i64)> {
 }
 
 #[test]
-fn a_key_is_found_as_it_was_at_each_revision() {
+fn lookup_returns_the_version_at_each_revision() {
     let index = index();
     let expected = [
         (1, None),
@@ -45,8 +45,8 @@ fn a_key_is_found_as_it_was_at_each_revision() {
 }
 
 #[test]
-fn compaction_keeps_what_can_still_be_read() {
-    // Compacted at, revisions dropped.
+fn compaction_keeps_readable_versions() {
+    // The compacted revision, and the revisions dropped.
     let expected: [(i64, &[i64]); 7] = [
         (1, &[]),
         (2, &[]),
@@ -56,7 +56,7 @@ fn compaction_keeps_what_can_still_be_read() {
         (7, &[2, 4, 6]),
         (9, &[2, 4, 6]),
     ];
-    for (revision, gone) in expected {
+    for (revision, expected_dropped) in expected {
         let mut compacted = index();
         let mut dropped = Vec::new();
         assert_eq!(
@@ -64,7 +64,7 @@ fn compaction_keeps_what_can_still_be_read() {
             Swept::All
         );
         let dropped: Vec<i64> = dropped.into_iter().map(|rev| rev.main).collect();
-        assert_eq!(dropped, gone, "compacted at {revision}");
+        assert_eq!(dropped, expected_dropped, "compacted at {revision}");
         for later in revision..10 {
             assert_eq!(
                 at(&compacted, later),
@@ -76,7 +76,7 @@ fn compaction_keeps_what_can_still_be_read() {
 }
 
 #[test]
-fn the_deletion_at_the_compacted_revision_goes_with_the_next_compaction() {
+fn tombstone_at_the_compacted_revision_survives_until_the_next_compaction() {
     let mut index = KeyIndex::default();
     index.put(b"k", rev(2, 0));
     index.delete(b"k", rev(3, 0));
@@ -90,7 +90,7 @@ fn the_deletion_at_the_compacted_revision_goes_with_the_next_compaction() {
 }
 
 #[test]
-fn a_sweep_goes_on_where_it_stopped() {
+fn sweep_resumes_at_its_cursor() {
     let mut index = KeyIndex::default();
     for key in [b"a", b"b", b"c"] {
         index.put(key, rev(2, 0));
@@ -106,7 +106,7 @@ fn a_sweep_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn a_key_with_many_versions_is_swept_in_parts() {
+fn key_with_many_versions_is_swept_in_parts() {
     let mut whole = Vec::new();
     index().sweep(7, None, ALL, &mut whole);
     let mut index = index();
@@ -127,15 +127,15 @@ fn a_key_with_many_versions_is_swept_in_parts() {
 }
 
 #[test]
-fn an_index_built_again_answers_the_same() {
-    let mut again = KeyIndex::default();
-    // The put at 2 is compacted away; the rest stands in the records.
-    again.restore(b"k", rev(4, 1), 2, 2);
-    again.restore(b"k", rev(6, 0), 0, 0);
-    again.restore(b"k", rev(8, 0), 8, 1);
+fn rebuilt_index_matches_the_original() {
+    let mut rebuilt = KeyIndex::default();
+    // The put at 2 was compacted; the other changes have records.
+    rebuilt.restore(b"k", rev(4, 1), 2, 2);
+    rebuilt.restore(b"k", rev(6, 0), 0, 0);
+    rebuilt.restore(b"k", rev(8, 0), 8, 1);
     for revision in 4..10 {
         assert_eq!(
-            at(&again, revision),
+            at(&rebuilt, revision),
             at(&index(), revision),
             "at {revision}"
         );
@@ -143,7 +143,7 @@ fn an_index_built_again_answers_the_same() {
 }
 
 #[test]
-fn a_range_ends_before_its_end() {
+fn range_end_is_exclusive() {
     let mut index = KeyIndex::default();
     for (sub, key) in [b"a", b"b", b"c"].into_iter().enumerate() {
         index.put(key, rev(2, u32::try_from(sub).unwrap()));
@@ -169,7 +169,7 @@ fn a_range_ends_before_its_end() {
 enum Op {
     Put(u8),
     Delete(u8),
-    /// So many revisions back, in steps of so many keys and versions.
+    /// Compacts this many revisions back, sweeping in steps of this many keys and versions.
     Compact(i64, usize, usize),
 }
 
@@ -182,7 +182,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op, 0..300)
 }
 
-/// What every key was at every revision: the revision that made it, or nothing.
+/// For each revision, the mod revision of every existing key.
 type Model = Vec<BTreeMap<u8, i64>>;
 
 fn assert_like_model(index: &KeyIndex, model: &Model, revision: usize) {
@@ -206,9 +206,9 @@ fn assert_like_model(index: &KeyIndex, model: &Model, revision: usize) {
 }
 
 proptest! {
-    /// With so few shards keys take one another's places all the time.
+    /// With few shards, removals constantly move keys between slots.
     #[test]
-    fn every_revision_that_is_not_compacted_is_as_in_a_plain_map(ops in ops(), shards in 1..4_u32) {
+    fn uncompacted_revisions_match_the_model(ops in ops(), shards in 1..4_u32) {
         let mut index = KeyIndex::with_shards(shards);
         let mut model: Model = vec![BTreeMap::new()];
         let mut compacted = 0;

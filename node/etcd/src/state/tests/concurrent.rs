@@ -1,4 +1,4 @@
-//! Readers beside the one that applies.
+//! Tests readers running concurrently with the apply thread.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,12 +6,12 @@ use std::thread;
 use super::*;
 use crate::pb::etcdserverpb::response_op::Response;
 use crate::state::ReadView;
-use crate::watch::{History, HistoryError, Want};
+use crate::watch::{History, HistoryError, Interest};
 
 const REVISIONS: i64 = 3_000;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Writes all keys in each revision, and compacts close behind.
+/// Writes all keys in each revision, and compacts right behind.
 fn write(m: &mut Machine) {
     for n in 0..REVISIONS {
         let puts = KEYS.map(|key| op(Request::RequestPut(put(key, &n.to_string()))));
@@ -27,7 +27,7 @@ fn write(m: &mut Machine) {
     }
 }
 
-/// Reads both halves of what is written together, until told to stop.
+/// Reads the keys as two ranges in one transaction, until `done` is set.
 fn transact(view: &ReadView, done: &AtomicBool) {
     let half = |from, to| op(Request::RequestRange(range(from, to)));
     let halves = TxnRequest {
@@ -35,15 +35,19 @@ fn transact(view: &ReadView, done: &AtomicBool) {
         ..TxnRequest::default()
     };
     while !done.load(Ordering::Relaxed) {
-        let answer = match view.txn(&halves) {
-            Ok(answer) => answer,
+        let response = match view.txn(&halves) {
+            Ok(response) => response,
             Err(error) => {
-                assert_eq!(error, EtcdError::Timeout, "only compactions are in its way");
+                assert_eq!(
+                    error,
+                    EtcdError::Timeout,
+                    "only compactions can fail the read"
+                );
                 continue;
             }
         };
-        let revision = answer.header.unwrap().revision;
-        for half in answer.responses {
+        let revision = response.header.unwrap().revision;
+        for half in response.responses {
             let Some(Response::ResponseRange(half)) = half.response else {
                 panic!("{half:?}");
             };
@@ -54,7 +58,7 @@ fn transact(view: &ReadView, done: &AtomicBool) {
     }
 }
 
-/// Ends the readers, also when the writer fails.
+/// Stops the readers on drop, even if the writer panics.
 struct Done<'a>(&'a AtomicBool);
 
 impl Drop for Done<'_> {
@@ -72,19 +76,19 @@ fn readers_never_see_part_of_a_revision() {
         let reader = || {
             let mut last = 0;
             while !done.load(Ordering::Relaxed) {
-                let answer = view
+                let response = view
                     .range(&range("a", "z"))
-                    .expect("the newest is readable");
-                let revision = answer.header.unwrap().revision;
-                assert!(revision >= last, "time does not run backwards");
+                    .expect("the current revision is readable");
+                let revision = response.header.unwrap().revision;
+                assert!(revision >= last, "the revision must not decrease");
                 last = revision;
                 let expected = if revision == 1 { 0 } else { KEYS.len() };
-                assert_eq!(answer.kvs.len(), expected);
-                assert!(answer.kvs.iter().all(|kv| kv.mod_revision == revision));
+                assert_eq!(response.kvs.len(), expected);
+                assert!(response.kvs.iter().all(|kv| kv.mod_revision == revision));
             }
         };
         let watcher = || {
-            let all = |_: &Bytes| Want::WithPrevious;
+            let all = |_: &Bytes| Interest::WithPrevious;
             while !done.load(Ordering::Relaxed) {
                 let from = view.current_revision();
                 match view.read(from + 1, i64::MAX, &all, usize::MAX) {
@@ -99,7 +103,7 @@ fn readers_never_see_part_of_a_revision() {
         scope.spawn(reader);
         scope.spawn(|| transact(&view, &done));
         scope.spawn(watcher);
-        let _ends = Done(&done);
+        let _stop_readers = Done(&done);
         write(&mut m);
     });
     assert_eq!(view.current_revision(), REVISIONS + 1);

@@ -1,5 +1,5 @@
-//! A process that ends at any instant: the engine keeps some first part of what was written, the log
-//! gives back the rest.
+//! Tests crashes at any point: the engine keeps a prefix of its writes, and the rest is replayed
+//! from the log.
 
 use std::ops::Bound;
 use std::sync::Mutex;
@@ -10,16 +10,16 @@ use standby_store::engine::{Batch, EngineError, EngineSnapshot, PairIter, Reclai
 use super::property::commands;
 use super::*;
 
-/// An engine that remembers what was written, to lose the end of it.
+/// An engine that records its writes, so that a crash can lose the last ones.
 #[derive(Default)]
-struct Losing {
+struct CrashingEngine {
     inner: MemoryEngine,
     written: Mutex<Vec<Batch>>,
     durable: Mutex<usize>,
 }
 
-impl Losing {
-    /// The engine as a crash may leave it: `lost` of what was not yet durable is gone.
+impl CrashingEngine {
+    /// Returns the engine after a crash that loses up to `lost` unsynced batches.
     fn crashed(&self, lost: usize) -> Self {
         let written = self.written.lock().unwrap();
         let durable = *self.durable.lock().unwrap();
@@ -33,7 +33,7 @@ impl Losing {
     }
 }
 
-impl Engine for Losing {
+impl Engine for CrashingEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.inner.get(key)
     }
@@ -57,15 +57,15 @@ impl Engine for Losing {
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
-        unreachable!("no snapshot comes in here")
+        unreachable!("this test restores no snapshot")
     }
 
     fn write_resync(&self, _: Batch) -> Result<(), EngineError> {
-        unreachable!("no snapshot comes in here")
+        unreachable!("this test restores no snapshot")
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {
-        unreachable!("no snapshot comes in here")
+        unreachable!("this test restores no snapshot")
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -94,21 +94,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn a_crash_at_any_instant_applies_nothing_twice_and_skips_nothing(
+    fn crash_recovery_applies_each_entry_exactly_once(
         groups in prop::collection::vec(group(), 1..20),
     ) {
-        let mut engine = Arc::new(Losing::default());
-        let open = |engine: &Arc<Losing>| {
-            EtcdState::open(Arc::<Losing>::clone(engine)).unwrap()
+        let mut engine = Arc::new(CrashingEngine::default());
+        let open = |engine: &Arc<CrashingEngine>| {
+            EtcdState::open(Arc::<CrashingEngine>::clone(engine)).unwrap()
         };
         let mut state = open(&engine);
-        // The same log, applied without any crash.
-        let mut smooth = Machine::new();
+        // The reference: the same log applied without crashes.
+        let mut reference = Machine::new();
         let (mut log, mut outcomes) = (Vec::new(), Vec::new());
         for (commands, checkpoint, lost) in groups {
             let entries: Vec<Entry> =
-                (0..).zip(commands).map(|(n, c)| smooth.entry(n, c)).collect();
-            outcomes.extend(smooth.state.apply(&entries).unwrap());
+                (0..).zip(commands).map(|(n, c)| reference.entry(n, c)).collect();
+            outcomes.extend(reference.state.apply(&entries).unwrap());
             state.apply(&entries).unwrap();
             log.extend(entries);
             if checkpoint {
@@ -123,10 +123,10 @@ proptest! {
             }
             let all = range("\0", "\0");
             let view = state.view();
-            prop_assert_eq!(view.range(&all), smooth.range(&all));
-            prop_assert_eq!(view.compacted_revision(), smooth.state.view().compacted_revision());
-            prop_assert_eq!(view.lease(1), smooth.state.view().lease(1));
-            prop_assert_eq!(state.applied(), smooth.state.applied());
+            prop_assert_eq!(view.range(&all), reference.range(&all));
+            prop_assert_eq!(view.compacted_revision(), reference.state.view().compacted_revision());
+            prop_assert_eq!(view.lease(1), reference.state.view().lease(1));
+            prop_assert_eq!(state.applied(), reference.state.applied());
         }
     }
 }

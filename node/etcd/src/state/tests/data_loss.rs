@@ -1,4 +1,4 @@
-//! Acknowledged writes were given up by consent: what a client can see of that.
+//! Tests what clients see after a forced promotion discards acknowledged writes.
 
 use std::sync::Mutex;
 
@@ -6,19 +6,19 @@ use standby_core::NewHistory;
 
 use super::*;
 use crate::state::EventSink;
-use crate::watch::{History, HistoryError, RevisionEvents, Want};
+use crate::watch::{History, HistoryError, Interest, RevisionEvents};
 
-/// What watchers were told: revisions, and jumps as negative numbers.
+/// Records the revisions published to watchers, with jumps as negative numbers.
 #[derive(Default)]
-struct Told(Mutex<Vec<i64>>);
+struct RecordingSink(Mutex<Vec<i64>>);
 
-impl EventSink for Told {
+impl EventSink for RecordingSink {
     fn applied(&self, revisions: &[RevisionEvents]) {
         let revisions = revisions.iter().map(|events| events.revision);
         self.0.lock().unwrap().extend(revisions);
     }
 
-    fn listens(&self) -> bool {
+    fn has_synced_watchers(&self) -> bool {
         true
     }
 
@@ -54,8 +54,8 @@ impl Machine {
     }
 }
 
-/// `a` was put at revision 2, and 10 entries may have been written behind that and lost.
-fn after_a_loss() -> Machine {
+/// `a` was put at revision 2, and up to 10 later entries were lost.
+fn after_data_loss() -> Machine {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
     m.lose(7, 10);
@@ -63,15 +63,15 @@ fn after_a_loss() -> Machine {
 }
 
 #[test]
-fn the_revision_jumps_above_everything_that_may_have_been_lost() {
-    let mut m = after_a_loss();
+fn revision_jumps_above_everything_that_may_have_been_lost() {
+    let mut m = after_data_loss();
     assert_eq!(m.state.view().current_revision(), 13);
     assert_eq!(m.put(put("a", "2")).unwrap().header.unwrap().revision, 14);
 }
 
 #[test]
-fn what_survived_is_read_and_revisions_before_the_jump_are_compacted() {
-    let m = after_a_loss();
+fn surviving_keys_are_readable_and_earlier_revisions_are_compacted() {
+    let m = after_data_loss();
     let kv = m.at(0).unwrap().kvs.remove(0);
     assert_eq!((kv.value, kv.mod_revision), (bytes("1"), 2));
     assert_eq!(m.at(13).unwrap().kvs.len(), 1);
@@ -79,7 +79,7 @@ fn what_survived_is_read_and_revisions_before_the_jump_are_compacted() {
         assert_eq!(m.at(lost_or_before), Err(EtcdError::Compacted));
     }
     assert_eq!(m.at(14), Err(EtcdError::FutureRevision));
-    let all = |_: &Bytes| Want::Events;
+    let all = |_: &Bytes| Interest::Events;
     let history = m.state.view().read(5, 13, &all, 1 << 20);
     assert!(matches!(
         history,
@@ -88,8 +88,8 @@ fn what_survived_is_read_and_revisions_before_the_jump_are_compacted() {
 }
 
 #[test]
-fn a_transaction_that_compares_with_a_lost_revision_fails() {
-    let mut m = after_a_loss();
+fn transaction_that_compares_with_a_lost_revision_fails() {
+    let mut m = after_data_loss();
     for lost in 3..=13 {
         let unchanged = compare(
             "a",
@@ -107,8 +107,8 @@ fn a_transaction_that_compares_with_a_lost_revision_fails() {
 }
 
 #[test]
-fn later_epochs_say_it_again_and_nothing_jumps_twice() {
-    let mut m = after_a_loss();
+fn repeated_history_entry_does_not_jump_again() {
+    let mut m = after_data_loss();
     m.lose(7, 400);
     assert_eq!(m.state.view().current_revision(), 13);
     assert_eq!(m.state.view().history(), 7);
@@ -118,30 +118,30 @@ fn later_epochs_say_it_again_and_nothing_jumps_twice() {
 }
 
 #[test]
-fn watchers_are_told_between_what_lies_before_and_behind() {
+fn jump_is_published_in_order_with_events() {
     let mut m = Machine::new();
-    let told = Arc::new(Told::default());
-    m.state.set_event_sink(Arc::<Told>::clone(&told));
+    let sink = Arc::new(RecordingSink::default());
+    m.state.set_event_sink(Arc::<RecordingSink>::clone(&sink));
     let entries = [
         m.entry(0, put("a", "1").into()),
         m.opening(1, 7, 10),
         m.entry(2, put("a", "2").into()),
     ];
     assert_eq!(m.state.apply(&entries).unwrap().len(), 3);
-    assert_eq!(*told.0.lock().unwrap(), [2, -13, 14]);
+    assert_eq!(*sink.0.lock().unwrap(), [2, -13, 14]);
 }
 
 #[test]
-fn the_history_survives_a_restart_and_travels_in_a_snapshot() {
-    let mut m = after_a_loss();
+fn history_epoch_survives_restarts_and_snapshots() {
+    let mut m = after_data_loss();
     m.reopen();
     assert_eq!(m.state.view().history(), 7);
     assert_eq!(m.at(12), Err(EtcdError::Compacted));
     let mut source = m.state.snapshot().unwrap();
     let mut other = Machine::new();
     other.state.begin_restore().unwrap();
-    while let Some(piece) = source.next_chunk().unwrap() {
-        other.state.restore_chunk(piece).unwrap();
+    while let Some(chunk) = source.next_chunk().unwrap() {
+        other.state.restore_chunk(chunk).unwrap();
     }
     other.state.finish_restore(source.position()).unwrap();
     assert_eq!(other.state.view().history(), 7);
@@ -150,7 +150,7 @@ fn the_history_survives_a_restart_and_travels_in_a_snapshot() {
 }
 
 #[test]
-fn an_opening_of_a_newer_version_is_not_passed_over() {
+fn opening_entry_of_a_newer_format_is_an_error() {
     let mut m = Machine::new();
     let mut opening = m.opening(0, 7, 10);
     opening.payload = Bytes::from_static(b"\x02something");

@@ -1,3 +1,5 @@
+//! Tests of live events and history reads.
+
 use std::collections::HashSet;
 use std::sync::Mutex;
 
@@ -5,19 +7,19 @@ use super::*;
 use crate::limits::WATCH_SEARCH_REVISIONS_MIN;
 use crate::pb::mvccpb::event::EventType;
 use crate::state::EventSink;
-use crate::watch::{History, HistoryError, KeyRange, RevisionEvents, Want, Wants};
+use crate::watch::{History, HistoryError, Interest, KeyFilter, KeyRange, RevisionEvents};
 
 #[derive(Default)]
-struct Told(Mutex<Vec<RevisionEvents>>);
+struct RecordingSink(Mutex<Vec<RevisionEvents>>);
 
-impl EventSink for Told {
+impl EventSink for RecordingSink {
     fn applied(&self, revisions: &[RevisionEvents]) {
         self.0.lock().unwrap().extend_from_slice(revisions);
     }
 
     fn jumped(&self, _: i64) {}
 
-    fn listens(&self) -> bool {
+    fn has_synced_watchers(&self) -> bool {
         true
     }
 
@@ -26,11 +28,11 @@ impl EventSink for Told {
     fn restored(&self, _: i64) {}
 }
 
-/// A machine whose watchers were told of a put, an overwrite of two keys, and a deletion.
-fn machine() -> (Machine, Arc<Told>) {
-    let told = Arc::new(Told::default());
+/// A state whose sink received a put, a two-key transaction and a deletion.
+fn machine() -> (Machine, Arc<RecordingSink>) {
+    let sink = Arc::new(RecordingSink::default());
     let mut m = Machine::new();
-    m.state.set_event_sink(Arc::<Told>::clone(&told));
+    m.state.set_event_sink(Arc::<RecordingSink>::clone(&sink));
     m.put(put("a", "1")).unwrap();
     let request = TxnRequest {
         success: vec![
@@ -41,7 +43,7 @@ fn machine() -> (Machine, Arc<Told>) {
     };
     m.txn(request).unwrap();
     m.delete(delete("a", ""));
-    (m, told)
+    (m, sink)
 }
 
 fn history(
@@ -49,7 +51,7 @@ fn history(
     from: i64,
     limit_bytes: usize,
 ) -> Result<Vec<RevisionEvents>, HistoryError> {
-    let all = |_: &Bytes| Want::WithPrevious;
+    let all = |_: &Bytes| Interest::WithPrevious;
     m.state
         .view()
         .read(from, i64::MAX, &all, limit_bytes)
@@ -57,16 +59,16 @@ fn history(
 }
 
 #[test]
-fn watchers_are_told_each_revision_whole_with_what_was_before() {
-    let (_, told) = machine();
-    let told = told.0.lock().unwrap();
-    let revisions: Vec<i64> = told.iter().map(|events| events.revision).collect();
+fn sink_receives_whole_revisions_with_previous_values() {
+    let (_, sink) = machine();
+    let sink = sink.0.lock().unwrap();
+    let revisions: Vec<i64> = sink.iter().map(|events| events.revision).collect();
     assert_eq!(revisions, [2, 3, 4]);
-    let second = &told[1].events;
+    let second = &sink[1].events;
     assert_eq!(second.len(), 2);
     assert_eq!(second[0].prev_kv.as_ref().unwrap().value, bytes("1"));
     assert_eq!(second[1].prev_kv, None);
-    let deletion = &told[2].events[0];
+    let deletion = &sink[2].events[0];
     let kv = deletion.kv.as_ref().unwrap();
     assert_eq!(deletion.r#type(), EventType::Delete);
     assert_eq!((kv.mod_revision, kv.version, kv.value.len()), (4, 0, 0));
@@ -74,30 +76,30 @@ fn watchers_are_told_each_revision_whole_with_what_was_before() {
 }
 
 #[test]
-fn history_tells_the_same_as_watchers_were_told() {
-    let (mut m, told) = machine();
-    assert_eq!(history(&m, 2, 1 << 20).unwrap(), *told.0.lock().unwrap());
+fn history_matches_the_live_events() {
+    let (mut m, sink) = machine();
+    assert_eq!(history(&m, 2, 1 << 20).unwrap(), *sink.0.lock().unwrap());
     m.reopen();
-    assert_eq!(history(&m, 2, 1 << 20).unwrap(), *told.0.lock().unwrap());
+    assert_eq!(history(&m, 2, 1 << 20).unwrap(), *sink.0.lock().unwrap());
 }
 
 #[test]
-fn history_ends_early_after_a_whole_revision() {
+fn history_read_stops_at_a_revision_boundary() {
     let (m, _) = machine();
-    let all = |_: &Bytes| Want::Events;
+    let all = |_: &Bytes| Interest::Events;
     let chunk = m.state.view().read(3, 4, &all, 1).unwrap();
     assert_eq!((chunk.revisions.len(), chunk.covered), (1, 3));
     assert_eq!(chunk.revisions[0].events.len(), 2);
 }
 
 #[test]
-fn a_reading_that_finds_nothing_ends_too() {
+fn history_read_without_matches_stops_at_the_scan_limit() {
     let mut m = Machine::new();
     let value = "x".repeat(1 << 20);
     for _ in 0..20 {
         m.put(put("a", &value)).unwrap();
     }
-    let nothing = |_: &Bytes| Want::Skip;
+    let nothing = |_: &Bytes| Interest::Skip;
     let read = |from| m.state.view().read(from, 21, &nothing, 1).unwrap();
     let first = read(2);
     assert_eq!(first.revisions, []);
@@ -106,8 +108,8 @@ fn a_reading_that_finds_nothing_ends_too() {
 }
 
 #[test]
-fn history_below_the_compacted_revision_is_refused() {
-    let (mut m, told) = machine();
+fn history_below_the_compacted_revision_is_rejected() {
+    let (mut m, sink) = machine();
     m.compact(3).unwrap();
     m.run(command::sweep());
     assert!(matches!(
@@ -117,13 +119,13 @@ fn history_below_the_compacted_revision_is_refused() {
     let later = history(&m, 4, 1 << 20).unwrap();
     assert_eq!(
         later,
-        told.0.lock().unwrap()[2..],
-        "what comes after keeps its previous values"
+        sink.0.lock().unwrap()[2..],
+        "later events keep their previous values"
     );
 }
 
 #[test]
-fn a_watch_from_the_compacted_revision_sees_the_deletion_there() {
+fn watch_from_the_compacted_revision_sees_the_deletion_there() {
     let (mut m, _) = machine();
     m.compact(4).unwrap();
     m.run(command::sweep());
@@ -132,13 +134,17 @@ fn a_watch_from_the_compacted_revision_sees_the_deletion_there() {
     assert_eq!(events[0].events[0].r#type(), EventType::Delete);
 }
 
-/// Everything about some ranges, whose keys are known beforehand.
-struct About(HashSet<KeyRange>);
+/// A filter that matches the events in known key ranges.
+struct RangeFilter(HashSet<KeyRange>);
 
-impl Wants for About {
-    fn of(&self, key: &Bytes) -> Want {
+impl KeyFilter for RangeFilter {
+    fn interest(&self, key: &Bytes) -> Interest {
         let wanted = self.0.iter().any(|range| range.contains(key));
-        if wanted { Want::Events } else { Want::Skip }
+        if wanted {
+            Interest::Events
+        } else {
+            Interest::Skip
+        }
     }
 
     fn ranges(&self) -> Option<&HashSet<KeyRange>> {
@@ -147,7 +153,7 @@ impl Wants for About {
 }
 
 #[test]
-fn history_is_read_from_where_a_wanted_key_changed_first() {
+fn history_read_starts_at_the_first_matching_change() {
     const END: i64 = 5 + WATCH_SEARCH_REVISIONS_MIN;
     // 2: a, 3: a and b, 4: a is deleted.
     let (mut m, _) = machine();
@@ -156,21 +162,21 @@ fn history_is_read_from_where_a_wanted_key_changed_first() {
     }
     let read = |from, key: &str, end: &str| {
         let range = KeyRange::of_request(&bytes(key), &bytes(end)).unwrap();
-        let about = About([range].into());
-        let chunk = m.state.view().read(from, END, &about, 1).unwrap();
+        let filter = RangeFilter([range].into());
+        let chunk = m.state.view().read(from, END, &filter, 1).unwrap();
         let revisions = chunk.revisions.iter().map(|events| events.revision);
         (revisions.collect::<Vec<_>>(), chunk.covered)
     };
     assert_eq!(read(5, "a", ""), (vec![], END));
     assert_eq!(read(4, "a", ""), (vec![4], 4), "a deletion is a change");
-    assert_eq!(read(5, "a", "bb"), (vec![], END), "both are quiet");
+    assert_eq!(read(5, "a", "bb"), (vec![], END), "neither key has changed");
     assert_eq!(read(3, "a", "bb"), (vec![3], 3));
     assert_eq!(read(5, "b", "\0"), (vec![5], 5));
     m.compact(10).unwrap();
-    let about = About([KeyRange::Key(bytes("a"))].into());
-    let refused = m.state.view().read(5, END, &about, 1);
+    let filter = RangeFilter([KeyRange::Key(bytes("a"))].into());
+    let result = m.state.view().read(5, END, &filter, 1);
     assert!(matches!(
-        refused,
+        result,
         Err(HistoryError::Compacted { compacted: 10 })
     ));
 }

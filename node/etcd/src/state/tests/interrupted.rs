@@ -1,5 +1,5 @@
-//! What happens in the middle of a read: a snapshot begins to replace the state, and whoever watches must not
-//! take what is missing then for nothing. Or somebody writes, and must not wait for the reader.
+//! Tests of reads that race with other operations. A history read must detect a concurrent restore,
+//! and a write must not wait for a reader.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -11,40 +11,40 @@ use parking_lot::Mutex;
 use standby_store::engine::{Batch, EngineError, EngineSnapshot, PairIter, Reclaimed};
 
 use super::*;
-use crate::limits::{READ_ATTEMPTS, RECENT_BYTES};
+use crate::limits::{READ_ATTEMPTS, RECORD_CACHE_BYTES};
 use crate::pb::etcdserverpb::response_op::Response;
-use crate::watch::{History, HistoryChunk, HistoryError, Want};
+use crate::watch::{History, HistoryChunk, HistoryError, Interest};
 
-type Happens = Box<dyn FnOnce() + Send>;
+type Hook = Box<dyn FnOnce() + Send>;
 
-/// An engine in which something happens at a chosen moment, once.
+/// An engine that runs one-shot hooks at chosen points.
 #[derive(Default)]
-struct Interrupted {
+struct HookedEngine {
     engine: MemoryEngine,
-    /// One after the other, each before a record is fetched.
-    before_gets: Mutex<VecDeque<Happens>>,
-    before_range: Mutex<Option<Happens>>,
-    once_replaced: Mutex<Option<Happens>>,
+    /// One hook runs before each `get`, in order.
+    before_gets: Mutex<VecDeque<Hook>>,
+    before_range: Mutex<Option<Hook>>,
+    after_resync: Mutex<Option<Hook>>,
 }
 
-fn happen(what: &Mutex<Option<Happens>>) {
-    let what = what.lock().take();
-    if let Some(what) = what {
-        what();
+fn run_hook(hook: &Mutex<Option<Hook>>) {
+    let hook = hook.lock().take();
+    if let Some(hook) = hook {
+        hook();
     }
 }
 
-impl Engine for Interrupted {
+impl Engine for HookedEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let what = self.before_gets.lock().pop_front();
-        if let Some(what) = what {
-            what();
+        let hook = self.before_gets.lock().pop_front();
+        if let Some(hook) = hook {
+            hook();
         }
         self.engine.get(key)
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        happen(&self.before_range);
+        run_hook(&self.before_range);
         self.engine.range(from, to)
     }
 
@@ -70,7 +70,7 @@ impl Engine for Interrupted {
 
     fn finish_resync(&self) -> Result<(), EngineError> {
         self.engine.finish_resync()?;
-        happen(&self.once_replaced);
+        run_hook(&self.after_resync);
         Ok(())
     }
 
@@ -89,37 +89,37 @@ impl Engine for Interrupted {
 
 type Read = Result<HistoryChunk, HistoryError>;
 
-/// A state with revisions 2 and 3, on an engine that can be interrupted.
-fn written() -> (Machine, Arc<Interrupted>) {
-    let engine = Arc::new(Interrupted::default());
-    let mut m = Machine::on(Arc::<Interrupted>::clone(&engine));
+/// A state with revisions 2 and 3, on an engine with hooks.
+fn written() -> (Machine, Arc<HookedEngine>) {
+    let engine = Arc::new(HookedEngine::default());
+    let mut m = Machine::on(Arc::<HookedEngine>::clone(&engine));
     m.put(put("a", "1")).unwrap();
     m.put(put("b", "2")).unwrap();
     (m, engine)
 }
 
 fn read(view: &crate::state::ReadView) -> Read {
-    let all = |_: &Bytes| Want::Events;
+    let all = |_: &Bytes| Interest::Events;
     view.read(2, 3, &all, usize::MAX)
 }
 
 #[test]
-fn nothing_is_read_from_an_engine_that_has_just_been_replaced() {
+fn history_is_unreadable_until_the_restore_finishes() {
     let (mut m, engine) = written();
     let view = m.state.view();
-    let noted: Arc<Mutex<Option<Read>>> = Arc::default();
-    let for_reader = Arc::clone(&noted);
-    *engine.once_replaced.lock() = Some(Box::new(move || *for_reader.lock() = Some(read(&view))));
+    let result: Arc<Mutex<Option<Read>>> = Arc::default();
+    let for_reader = Arc::clone(&result);
+    *engine.after_resync.lock() = Some(Box::new(move || *for_reader.lock() = Some(read(&view))));
     m.state.begin_restore().unwrap();
     m.state
         .finish_restore(Position::new(Epoch(1), Index(9)))
         .unwrap();
-    let seen = noted.lock().take().expect("it was read at that moment");
+    let seen = result.lock().take().expect("the hook ran");
     assert!(matches!(seen, Err(HistoryError::Replaced)), "{seen:?}");
 }
 
 #[test]
-fn a_snapshot_that_begins_or_is_taken_in_whole_while_history_is_read_is_noticed() {
+fn history_read_detects_a_concurrent_restore() {
     for whole in [false, true] {
         let (m, engine) = written();
         let view = m.state.view();
@@ -138,40 +138,40 @@ fn a_snapshot_that_begins_or_is_taken_in_whole_while_history_is_read_is_noticed(
 }
 
 #[test]
-fn while_a_snapshot_is_taken_in_a_node_says_how_far_it_had_come() {
+fn node_reports_its_old_position_during_a_restore() {
     let (mut m, _) = written();
     let view = m.state.view();
     let before = (view.current_revision(), view.applied());
     m.state.begin_restore().unwrap();
     assert_eq!((view.current_revision(), view.applied()), before);
-    let refused = view.range(&range("a", ""));
-    assert_eq!(refused, Err(EtcdError::NotApplied));
+    let result = view.range(&range("a", ""));
+    assert_eq!(result, Err(EtcdError::NotApplied));
 }
 
-/// Far longer than it takes.
+/// A generous timeout.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Has the machine do something before each of the next records is fetched, on a thread that waits for nobody
-/// but the reader.
-fn before_records(m: Machine, engine: &Interrupted, times: usize, act: fn(&mut Machine)) {
+/// Runs `action` on another thread before each of the next `times` record fetches. Only the reader
+/// could block it.
+fn before_records(m: Machine, engine: &HookedEngine, times: usize, action: fn(&mut Machine)) {
     let m = Arc::new(Mutex::new(m));
     for _ in 0..times {
         let m = Arc::clone(&m);
-        let happens = move || {
+        let hook = move || {
             let (done, waits) = mpsc::channel();
             thread::spawn(move || {
-                act(&mut m.lock());
+                action(&mut m.lock());
                 done.send(())
             });
             let done = waits.recv_timeout(LIMIT);
-            done.expect("whoever writes does not wait for a reader");
+            done.expect("a write does not wait for a reader");
         };
-        engine.before_gets.lock().push_back(Box::new(happens));
+        engine.before_gets.lock().push_back(Box::new(hook));
     }
 }
 
-/// Reads both keys if the first has the value that it had before anything happened.
-fn reading() -> TxnRequest {
+/// Reads both keys if the first still has its original value, and otherwise only the first.
+fn read_txn() -> TxnRequest {
     let reads = |keys: &[&str]| -> Vec<RequestOp> {
         let reads = keys.iter().map(|key| Request::RequestRange(range(key, "")));
         reads.map(op).collect()
@@ -189,57 +189,60 @@ fn reading() -> TxnRequest {
     }
 }
 
-/// The revision of the answer and of each read in it, and the values.
-fn read_in(answer: &TxnResponse) -> (i64, Vec<(i64, Bytes)>) {
-    let reads = answer.responses.iter().map(|read| match &read.response {
+/// Returns the response's revision, and the revision and first value byte of each range.
+fn summarize(response: &TxnResponse) -> (i64, Vec<(i64, Bytes)>) {
+    let reads = response.responses.iter().map(|read| match &read.response {
         Some(Response::ResponseRange(read)) => {
             let value = read.kvs[0].value.slice(..1);
             (read.header.unwrap().revision, value)
         }
         other => panic!("{other:?}"),
     });
-    (answer.header.unwrap().revision, reads.collect())
+    (response.header.unwrap().revision, reads.collect())
 }
 
 #[test]
-fn a_transaction_that_waits_for_the_disk_keeps_nobody_from_writing_and_sees_nothing_of_it() {
+fn slow_read_transaction_neither_blocks_nor_sees_a_write() {
     let (mut m, engine) = written();
-    // So that nothing of it is in memory.
+    // Empty the record cache.
     m.reopen();
     let view = m.state.view();
     before_records(m, &engine, 1, |m| drop(m.put(put("a", "3")).unwrap()));
-    let answer = view.txn(&reading()).unwrap();
+    let response = view.txn(&read_txn()).unwrap();
     assert_eq!(view.current_revision(), 4);
     let reads = vec![(3, bytes("1")), (3, bytes("2"))];
-    assert_eq!(read_in(&answer), (3, reads));
+    assert_eq!(summarize(&response), (3, reads));
 }
 
-/// Writes the first key anew, too large to stay in memory, and takes away all before.
-fn overtake(m: &mut Machine) {
-    let value = "3".repeat(RECENT_BYTES);
+/// Overwrites the first key with a value too large to cache, and compacts all earlier versions.
+fn overwrite_and_compact(m: &mut Machine) {
+    let value = "3".repeat(RECORD_CACHE_BYTES);
     m.put(put("a", &value)).unwrap();
     m.compact(m.revision()).unwrap();
     m.run(command::sweep());
 }
 
 #[test]
-fn a_transaction_that_a_compaction_overtakes_is_answered_at_a_later_revision() {
+fn read_transaction_retries_after_a_concurrent_compaction() {
     let (mut m, engine) = written();
     m.reopen();
     let view = m.state.view();
-    before_records(m, &engine, 1, overtake);
-    let answer = view.txn(&reading()).unwrap();
-    assert!(!answer.succeeded, "the compare is of that revision too");
-    assert_eq!(read_in(&answer), (4, vec![(4, bytes("3"))]));
+    before_records(m, &engine, 1, overwrite_and_compact);
+    let response = view.txn(&read_txn()).unwrap();
+    assert!(
+        !response.succeeded,
+        "the compare uses the later revision too"
+    );
+    assert_eq!(summarize(&response), (4, vec![(4, bytes("3"))]));
 }
 
 #[test]
-fn reads_that_compactions_keep_overtaking_come_to_an_end() {
+fn reads_terminate_under_repeated_compactions() {
     let (mut m, engine) = written();
     m.reopen();
     let view = m.state.view();
-    before_records(m, &engine, 2 * READ_ATTEMPTS + 1, overtake);
-    assert_eq!(view.txn(&reading()), Err(EtcdError::Timeout));
-    let answer = view.range(&range("a", "")).unwrap();
-    assert_eq!(answer.kvs.len(), 1);
+    before_records(m, &engine, 2 * READ_ATTEMPTS + 1, overwrite_and_compact);
+    assert_eq!(view.txn(&read_txn()), Err(EtcdError::Timeout));
+    let response = view.range(&range("a", "")).unwrap();
+    assert_eq!(response.kvs.len(), 1);
 }

@@ -1,10 +1,11 @@
-//! Tests of the state: rules one by one, then against a model.
+//! Tests of the state machine, and their shared helpers.
 
 mod concurrent;
 mod crash;
 mod data_loss;
 mod history;
 mod interrupted;
+mod limits;
 mod model;
 mod property;
 mod restore;
@@ -77,7 +78,7 @@ pub fn compare(
     }
 }
 
-/// A state with the log before it.
+/// A state machine with helpers that apply commands as consecutive log entries.
 pub struct Machine {
     pub state: EtcdState,
     pub engine: Arc<dyn Engine>,
@@ -111,42 +112,42 @@ impl Machine {
 
     pub fn put(&mut self, request: PutRequest) -> Result<PutResponse, EtcdError> {
         match self.run(request) {
-            Outcome::Put(answer) => answer,
+            Outcome::Put(response) => response,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn delete(&mut self, request: DeleteRangeRequest) -> DeleteRangeResponse {
         match self.run(request) {
-            Outcome::DeleteRange(answer) => answer.unwrap(),
+            Outcome::DeleteRange(response) => response.unwrap(),
             other => panic!("{other:?}"),
         }
     }
 
     pub fn txn(&mut self, request: TxnRequest) -> Result<TxnResponse, EtcdError> {
         match self.run(request) {
-            Outcome::Txn(answer) => answer,
+            Outcome::Txn(response) => response,
             other => panic!("{other:?}"),
         }
     }
 
     pub fn compact(&mut self, revision: i64) -> Result<(), EtcdError> {
         match self.run(command::compact(revision)) {
-            Outcome::Compact(answer) => answer.map(|_| ()),
+            Outcome::Compact(response) => response.map(|_| ()),
             other => panic!("{other:?}"),
         }
     }
 
     pub fn grant(&mut self, id: i64) -> Result<(), EtcdError> {
         match self.run(command::grant_lease(id, 10)) {
-            Outcome::GrantLease(answer) => answer.map(|_| ()),
+            Outcome::GrantLease(response) => response.map(|_| ()),
             other => panic!("{other:?}"),
         }
     }
 
     pub fn revoke(&mut self, id: i64) -> Result<(), EtcdError> {
         match self.run(command::revoke_lease(id)) {
-            Outcome::RevokeLease(answer) => answer.map(|_| ()),
+            Outcome::RevokeLease(response) => response.map(|_| ()),
             other => panic!("{other:?}"),
         }
     }
@@ -156,8 +157,8 @@ impl Machine {
     }
 
     pub fn get(&self, key: &str) -> Option<String> {
-        let answer = self.range(&range(key, "")).unwrap();
-        let kv = answer.kvs.into_iter().next()?;
+        let response = self.range(&range(key, "")).unwrap();
+        let kv = response.kvs.into_iter().next()?;
         Some(String::from_utf8(kv.value.to_vec()).unwrap())
     }
 

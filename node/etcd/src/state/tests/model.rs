@@ -1,4 +1,4 @@
-//! The simplest thing that obeys the rules: a whole map of keys for every revision.
+//! A reference model of the state: a full map of keys for every revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub type Map = BTreeMap<Bytes, KeyValue>;
 
 #[derive(Clone)]
 pub struct Model {
-    /// The map at each revision, from revision 1 on.
+    /// The map at each revision, starting at revision 1.
     maps: Vec<Map>,
     pub compacted: i64,
     leases: BTreeSet<i64>,
@@ -56,9 +56,9 @@ impl Model {
             }
             Command::DeleteRange(request) => Outcome::DeleteRange(Ok(write.delete(request, base))),
             Command::Txn(request) => Outcome::Txn(self.check_txn(request).map(|()| {
-                let mut answer = self.run_txn(&mut write, request);
-                answer.header = header(write.revision(base));
-                answer
+                let mut response = self.run_txn(&mut write, request);
+                response.header = header(write.revision(base));
+                response
             })),
             Command::Compact(request) => Outcome::Compact(self.compact(request.revision)),
             Command::GrantLease(request) => {
@@ -176,7 +176,7 @@ impl Model {
                         asked if asked <= 0 || asked == revision => &write.now,
                         asked => self.map(asked),
                     };
-                    Response::ResponseRange(answer(map, range, revision))
+                    Response::ResponseRange(response(map, range, revision))
                 }
                 Request::RequestTxn(nested) => Response::ResponseTxn(self.run_txn(write, nested)),
             };
@@ -205,7 +205,7 @@ impl Model {
         if revision < self.compacted {
             return Err(EtcdError::Compacted);
         }
-        Ok(answer(self.map(revision), request, newest))
+        Ok(response(self.map(revision), request, newest))
     }
 }
 
@@ -289,7 +289,7 @@ fn one(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-fn answer(map: &Map, request: &RangeRequest, newest: i64) -> RangeResponse {
+fn response(map: &Map, request: &RangeRequest, newest: i64) -> RangeResponse {
     let limit = usize::try_from(request.limit).unwrap_or(0);
     let mut kvs: Vec<KeyValue> = map
         .values()
@@ -317,7 +317,7 @@ fn answer(map: &Map, request: &RangeRequest, newest: i64) -> RangeResponse {
         SortTarget::Value => kvs.sort_by_key(|kv| kv.value.clone()),
     }
     if request.sort_order() == SortOrder::Descend {
-        // Equal ones stay in the order of their keys.
+        // Ties stay in key order.
         kvs.reverse();
         let target = request.sort_target();
         kvs.sort_by(|a, b| {

@@ -1,11 +1,11 @@
-//! Random commands in random groups, with restarts and snapshots in between, against the model.
+//! Checks random command groups, restarts and snapshots against the model.
 
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::model::Model;
 use super::*;
-use crate::watch::{History, Want};
+use crate::watch::{History, Interest};
 
 const KEYS: [&str; 5] = ["a", "b", "ba", "c", "d"];
 const ENDS: [&str; 6] = ["", "", "\0", "b", "c", "z"];
@@ -47,8 +47,8 @@ fn ranges() -> impl Strategy<Value = RangeRequest> {
     let flags = (prop::bool::weighted(0.2), prop::bool::weighted(0.2));
     let filters = (select(&[0_i64, 0, 3, 6][..]), select(&[0_i64, 0, 4, 8][..]));
     let sort = (0..3_i32, 0..5_i32);
-    let cut = (0_i64..4, select(&[0_i64, 0, 0, 1, 2, 5, 9, 30][..]));
-    (key(), end(), cut, sort, flags, filters).prop_map(
+    let bounds = (0_i64..4, select(&[0_i64, 0, 0, 1, 2, 5, 9, 30][..]));
+    (key(), end(), bounds, sort, flags, filters).prop_map(
         |(
             key,
             end,
@@ -87,7 +87,8 @@ fn compares() -> impl Strategy<Value = Compare> {
     })
 }
 
-/// Transactions, without the rule on keys changed twice: what is run must be sound without it.
+/// Transactions that may change a key twice, because applying must be correct without that
+/// validation.
 fn txns() -> impl Strategy<Value = TxnRequest> {
     let leaf = prop_oneof![
         4 => puts().prop_map(Request::RequestPut),
@@ -141,11 +142,11 @@ pub fn commands() -> impl Strategy<Value = Command> {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// These commands become one group.
+    /// Applies these commands as one group.
     Group(Vec<Command>),
-    /// The process ends and comes back.
+    /// Reopens the state.
     Restart,
-    /// The state moves to another node by a snapshot.
+    /// Moves the state to another node through a snapshot.
     Move,
 }
 
@@ -158,29 +159,29 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..20)
 }
 
-fn move_elsewhere(from: &Machine) -> Machine {
+fn restore_from_snapshot(from: &Machine) -> Machine {
     let mut to = Machine::new();
     let mut source = from.state.snapshot().unwrap();
     to.state.begin_restore().unwrap();
-    while let Some(piece) = source.next_chunk().unwrap() {
-        to.state.restore_chunk(piece).unwrap();
+    while let Some(chunk) = source.next_chunk().unwrap() {
+        to.state.restore_chunk(chunk).unwrap();
     }
     to.state.finish_restore(source.position()).unwrap();
     to
 }
 
-/// What changed from the model's map at one revision to the next is what history tells.
+/// Checks that the history's events match the differences between the model's revisions.
 fn check_history(m: &Machine, model: &Model) {
     let from = model.compacted.max(1) + 1;
-    let all = |_: &Bytes| Want::WithPrevious;
-    let told = m
+    let all = |_: &Bytes| Interest::WithPrevious;
+    let revisions = m
         .state
         .view()
         .read(from, i64::MAX, &all, usize::MAX)
         .unwrap()
         .revisions;
-    let told: Vec<i64> = told.iter().map(|events| events.revision).collect();
-    assert_eq!(told, (from..=model.revision()).collect::<Vec<_>>());
+    let revisions: Vec<i64> = revisions.iter().map(|events| events.revision).collect();
+    assert_eq!(revisions, (from..=model.revision()).collect::<Vec<_>>());
     for revision in from..=model.revision() {
         let chunk = m
             .state
@@ -206,7 +207,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn the_state_answers_as_the_model(
+    fn state_matches_the_model(
         steps in steps(),
         reads in prop::collection::vec(ranges(), 8),
     ) {
@@ -215,8 +216,8 @@ proptest! {
         for step in steps {
             match step {
                 Step::Group(commands) => {
-                    // A key to keep something of may be gone by an earlier operation of the same
-                    // transaction, which the rule on keys changed twice keeps out.
+                    // Skip `ignore_value` and `ignore_lease`: an earlier operation could delete
+                    // their key, which the duplicate-key validation normally prevents.
                     let commands: Vec<Command> = commands
                         .into_iter()
                         .filter(|command| !matches!(command, Command::Txn(t) if keeps(t)))
@@ -229,7 +230,7 @@ proptest! {
                     }
                 }
                 Step::Restart => m.reopen(),
-                Step::Move => m = move_elsewhere(&m),
+                Step::Move => m = restore_from_snapshot(&m),
             }
             prop_assert_eq!(m.revision(), model.revision());
             for read in &reads {

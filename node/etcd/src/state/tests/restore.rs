@@ -1,8 +1,10 @@
+//! Tests of reopening the state and restoring it from a snapshot.
+
 use super::*;
 use standby_interface::MachineError;
 
-/// Twenty revisions, a lease, a compaction whose deletions are not done yet.
-fn filled() -> Machine {
+/// Twenty puts, a lease, and a compaction whose deletions are pending.
+fn populated() -> Machine {
     let mut m = Machine::new();
     m.grant(7).unwrap();
     for n in 0..20 {
@@ -18,7 +20,7 @@ fn filled() -> Machine {
     m
 }
 
-fn image(
+fn contents(
     m: &Machine,
 ) -> (
     RangeResponse,
@@ -46,97 +48,97 @@ fn image(
 }
 
 #[test]
-fn a_reopened_state_is_the_same() {
-    let mut m = filled();
-    let (before, applied) = (image(&m), m.state.applied());
+fn reopened_state_is_the_same() {
+    let mut m = populated();
+    let (before, applied) = (contents(&m), m.state.applied());
     m.reopen();
     assert_eq!(m.state.applied(), applied);
-    assert_eq!(image(&m), before);
+    assert_eq!(contents(&m), before);
     assert!(
         m.state.view().is_sweeping(),
-        "the deletions are still to be done"
+        "the deletions are still pending"
     );
     m.run(command::sweep());
-    assert_eq!(image(&m), before);
+    assert_eq!(contents(&m), before);
     m.reopen();
     assert!(!m.state.view().is_sweeping());
-    assert_eq!(image(&m), before);
+    assert_eq!(contents(&m), before);
 }
 
 #[test]
 fn compaction_frees_space() {
-    let mut m = filled();
+    let mut m = populated();
     let before = m.engine.disk_bytes();
     m.run(command::sweep());
     assert!(m.engine.disk_bytes() < before);
 }
 
-fn pieces(m: &Machine) -> (Position, Vec<Bytes>) {
+fn chunks(m: &Machine) -> (Position, Vec<Bytes>) {
     let mut source = m.state.snapshot().unwrap();
-    let mut pieces = Vec::new();
-    while let Some(piece) = source.next_chunk().unwrap() {
-        pieces.push(piece);
+    let mut chunks = Vec::new();
+    while let Some(chunk) = source.next_chunk().unwrap() {
+        chunks.push(chunk);
     }
-    (source.position(), pieces)
+    (source.position(), chunks)
 }
 
 #[test]
-fn a_snapshot_makes_the_same_state_elsewhere() {
-    let mut from = filled();
+fn restored_snapshot_matches_the_source() {
+    let mut from = populated();
     from.put(put("big", &"x".repeat(600 * 1024))).unwrap();
-    let (position, pieces) = pieces(&from);
-    assert!(pieces.len() > 1, "it comes in pieces");
+    let (position, chunks) = chunks(&from);
+    assert!(chunks.len() > 1, "the snapshot has several chunks");
     let mut to = Machine::new();
     to.put(put("old", "content")).unwrap();
     to.state.begin_restore().unwrap();
-    for piece in pieces {
-        to.state.restore_chunk(piece).unwrap();
+    for chunk in chunks {
+        to.state.restore_chunk(chunk).unwrap();
     }
     to.state.finish_restore(position).unwrap();
     assert_eq!(to.state.applied(), from.state.applied());
-    assert_eq!(image(&to), image(&from));
+    assert_eq!(contents(&to), contents(&from));
     to.reopen();
-    assert_eq!(image(&to), image(&from));
-    let answer = to.put(put("next", "1")).unwrap();
-    assert_eq!(answer, from.put(put("next", "1")).unwrap());
+    assert_eq!(contents(&to), contents(&from));
+    let response = to.put(put("next", "1")).unwrap();
+    assert_eq!(response, from.put(put("next", "1")).unwrap());
 }
 
 #[test]
-fn a_snapshot_does_not_change_while_writes_go_on() {
-    let mut from = filled();
-    let before = image(&from);
+fn snapshot_is_unaffected_by_later_writes() {
+    let mut from = populated();
+    let before = contents(&from);
     let mut source = from.state.snapshot().unwrap();
     from.put(put("later", "1")).unwrap();
     let mut to = Machine::new();
     to.state.begin_restore().unwrap();
-    while let Some(piece) = source.next_chunk().unwrap() {
-        to.state.restore_chunk(piece).unwrap();
+    while let Some(chunk) = source.next_chunk().unwrap() {
+        to.state.restore_chunk(chunk).unwrap();
     }
     to.state.finish_restore(source.position()).unwrap();
-    assert_eq!(image(&to), before);
+    assert_eq!(contents(&to), before);
 }
 
 #[test]
-fn a_restart_in_the_middle_of_a_restore_finds_the_state_that_was_there() {
-    let (_, pieces) = pieces(&filled());
+fn restart_during_a_restore_finds_the_old_state() {
+    let (_, chunks) = chunks(&populated());
     let mut m = Machine::new();
     m.put(put("old", "content")).unwrap();
-    let (before, applied) = (image(&m), m.state.applied());
+    let (before, applied) = (contents(&m), m.state.applied());
     m.state.begin_restore().unwrap();
-    for piece in pieces {
-        m.state.restore_chunk(piece).unwrap();
+    for chunk in chunks {
+        m.state.restore_chunk(chunk).unwrap();
         assert_eq!(m.state.applied(), Position::START);
         assert_eq!(m.range(&range("old", "")), Err(EtcdError::NotApplied));
     }
     m.reopen();
     assert_eq!(m.state.applied(), applied);
-    assert_eq!(image(&m), before);
+    assert_eq!(contents(&m), before);
     m.put(put("a", "1")).unwrap();
     assert_eq!(m.revision(), 3);
 }
 
 #[test]
-fn a_newer_format_is_refused_in_words() {
+fn newer_format_is_rejected_with_its_version() {
     let m = Machine::new();
     let mut batch = standby_store::engine::Batch::default();
     batch.put(
@@ -145,8 +147,8 @@ fn a_newer_format_is_refused_in_words() {
     );
     m.engine.write(batch).unwrap();
     let Err(error @ MachineError::Newer { .. }) = EtcdState::open(m.engine) else {
-        panic!("it must not open");
+        panic!("a newer format must not open");
     };
-    let said = error.to_string();
-    assert!(said.contains("format is 9"), "{said}");
+    let message = error.to_string();
+    assert!(message.contains("format is 9"), "{message}");
 }

@@ -1,10 +1,11 @@
+//! Tests of etcd's semantics for puts, ranges, leases, compaction and transactions.
+
 use super::*;
-use crate::limits::{ANSWERS_PER_APPLY_BYTES, CHANGES_PER_APPLY};
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::response_op::Response;
 
-fn keys(answer: &RangeResponse) -> String {
-    answer
+fn keys(response: &RangeResponse) -> String {
+    response
         .kvs
         .iter()
         .map(|kv| String::from_utf8(kv.key.to_vec()).unwrap())
@@ -12,26 +13,33 @@ fn keys(answer: &RangeResponse) -> String {
 }
 
 #[test]
-fn an_empty_store_is_at_revision_one_and_the_first_write_gets_two() {
+fn empty_store_is_at_revision_one_and_the_first_write_gets_two() {
     let mut m = Machine::new();
     assert_eq!(m.revision(), 1);
-    let answer = m.put(put("a", "1")).unwrap();
-    assert_eq!(answer.header.unwrap().revision, 2);
+    let response = m.put(put("a", "1")).unwrap();
+    assert_eq!(response.header.unwrap().revision, 2);
     assert_eq!(m.revision(), 2);
 }
 
 #[test]
-fn a_write_that_changes_nothing_does_not_advance_the_revision() {
+fn write_that_changes_nothing_does_not_advance_the_revision() {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
-    let answer = m.delete(delete("b", ""));
-    assert_eq!((answer.deleted, answer.header.unwrap().revision), (0, 2));
+    let response = m.delete(delete("b", ""));
+    assert_eq!(
+        (response.deleted, response.header.unwrap().revision),
+        (0, 2)
+    );
     m.put(put("a", "1")).unwrap();
-    assert_eq!(m.revision(), 3, "rewriting the same value does");
+    assert_eq!(
+        m.revision(),
+        3,
+        "rewriting the same value advances the revision"
+    );
 }
 
 #[test]
-fn a_version_starts_again_after_a_deletion() {
+fn version_starts_again_after_a_deletion() {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
     m.put(put("a", "2")).unwrap();
@@ -42,25 +50,25 @@ fn a_version_starts_again_after_a_deletion() {
 }
 
 #[test]
-fn the_previous_pair_is_returned_when_asked_for() {
+fn prev_kv_is_returned_on_request() {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
-    let answer = m
+    let response = m
         .put(PutRequest {
             prev_kv: true,
             ..put("a", "2")
         })
         .unwrap();
-    assert_eq!(answer.prev_kv.unwrap().value, bytes("1"));
-    let answer = m.delete(DeleteRangeRequest {
+    assert_eq!(response.prev_kv.unwrap().value, bytes("1"));
+    let response = m.delete(DeleteRangeRequest {
         prev_kv: true,
         ..delete("a", "z")
     });
-    assert_eq!(answer.prev_kvs[0].value, bytes("2"));
+    assert_eq!(response.prev_kvs[0].value, bytes("2"));
 }
 
 #[test]
-fn keeping_a_value_or_lease_needs_a_key() {
+fn ignore_value_and_ignore_lease_need_an_existing_key() {
     let mut m = Machine::new();
     m.grant(7).unwrap();
     let keep_value = PutRequest {
@@ -81,7 +89,7 @@ fn keeping_a_value_or_lease_needs_a_key() {
 }
 
 #[test]
-fn an_unknown_lease_is_refused() {
+fn unknown_lease_is_rejected() {
     let mut m = Machine::new();
     assert_eq!(
         m.put(PutRequest {
@@ -106,7 +114,7 @@ fn revoking_a_lease_deletes_its_keys_in_one_revision() {
         })
         .unwrap();
     }
-    m.put(put("c", "rebound to none")).unwrap();
+    m.put(put("c", "detached")).unwrap();
     assert_eq!(m.revision(), 5);
     m.revoke(7).unwrap();
     assert_eq!(m.revision(), 6);
@@ -115,19 +123,23 @@ fn revoking_a_lease_deletes_its_keys_in_one_revision() {
 }
 
 #[test]
-fn an_expiry_spares_a_lease_granted_anew() {
+fn expiry_does_not_revoke_a_newer_lease_with_the_same_id() {
     let mut m = Machine::new();
     m.grant(7).unwrap();
     let first = m.state.view().lease(7).unwrap().granted_index;
     m.revoke(7).unwrap();
     m.grant(7).unwrap();
     m.run(command::expire_lease(7, first, Epoch(1)));
-    let again = m.state.view().lease(7).expect("it is another lease");
+    let again = m
+        .state
+        .view()
+        .lease(7)
+        .expect("the new lease is not affected");
     m.run(command::expire_lease(7, again.granted_index, Epoch(1)));
     assert_eq!(m.state.view().lease(7), None);
 }
 
-/// What is asked of the range of all keys; its keys, `more` and the count.
+/// A change to the request for all keys, and the expected keys, `more` and count.
 type RangeCase = (fn(&mut RangeRequest), &'static str, bool, i64);
 
 const RANGE_CASES: [RangeCase; 13] = [
@@ -166,7 +178,7 @@ const RANGE_CASES: [RangeCase; 13] = [
         false,
         3,
     ),
-    // Without an order a target sorts what the limit left.
+    // With a target but no order, sorting happens after the limit.
     (
         |r| {
             by(r, SortTarget::Value, SortOrder::None);
@@ -184,18 +196,18 @@ fn by(request: &mut RangeRequest, target: SortTarget, order: SortOrder) {
 }
 
 #[test]
-fn a_range_limits_counts_filters_and_sorts_as_etcd_does() {
+fn range_limits_counts_filters_and_sorts_as_etcd_does() {
     let mut m = Machine::new();
     for (key, value) in [("a", "3"), ("b", "2"), ("c", "1"), ("b", "2")] {
         m.put(put(key, value)).unwrap();
     }
-    for (ask, found, more, count) in RANGE_CASES {
+    for (modify, found, more, count) in RANGE_CASES {
         let mut request = range("a", "z");
-        ask(&mut request);
-        let answer = m.range(&request).unwrap();
-        let answered = (keys(&answer), answer.more, answer.count);
-        assert_eq!(answered, (found.to_owned(), more, count), "{request:?}");
-        let revision = answer.header.unwrap().revision;
+        modify(&mut request);
+        let response = m.range(&request).unwrap();
+        let actual = (keys(&response), response.more, response.count);
+        assert_eq!(actual, (found.to_owned(), more, count), "{request:?}");
+        let revision = response.header.unwrap().revision;
         assert_eq!(revision, 5, "the header has the newest revision");
     }
 }
@@ -223,12 +235,12 @@ fn keys_only_strips_values() {
     );
     assert_eq!(
         kv.lease, 0,
-        "etcd answers from its index, which has no leases"
+        "etcd serves this from its index, which has no leases"
     );
 }
 
 #[test]
-fn revisions_out_of_reach_are_refused() {
+fn compacted_and_future_revisions_are_rejected() {
     let mut m = Machine::new();
     for value in ["1", "2", "3"] {
         m.put(put("a", value)).unwrap();
@@ -251,7 +263,7 @@ fn revisions_out_of_reach_are_refused() {
 }
 
 #[test]
-fn a_compaction_in_the_middle_of_a_group_never_refuses_the_newest_revision() {
+fn compaction_within_a_group_keeps_the_newest_revision_readable() {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
     let group = [
@@ -265,73 +277,6 @@ fn a_compaction_in_the_middle_of_a_group_never_refuses_the_newest_revision() {
     assert_eq!(m.get("a").as_deref(), Some("2"));
 }
 
-#[test]
-fn a_group_ends_once_its_answers_take_much_memory() {
-    let mut m = Machine::new();
-    let quarter = "v".repeat(ANSWERS_PER_APPLY_BYTES / 4);
-    m.put(put("a", &quarter)).unwrap();
-    let read = TxnRequest {
-        success: vec![op(Request::RequestRange(range("a", "")))],
-        ..TxnRequest::default()
-    };
-    let group: Vec<Entry> = (0..6).map(|n| m.entry(n, read.clone().into())).collect();
-    assert_eq!(m.state.apply(&group).unwrap().len(), 4);
-    assert_eq!(m.state.apply(&group[4..]).unwrap().len(), 2);
-    assert_eq!(m.state.applied(), group[5].position);
-}
-
-#[test]
-fn a_replay_makes_no_answers_and_is_refused_where_the_primary_was() {
-    let mut m = Machine::new();
-    m.put(put("a", &"v".repeat(ANSWERS_PER_APPLY_BYTES)))
-        .unwrap();
-    let write = |key, revision| TxnRequest {
-        success: vec![
-            op(Request::RequestRange(RangeRequest {
-                revision,
-                ..range("a", "z")
-            })),
-            op(Request::RequestPut(put(key, "1"))),
-        ],
-        ..TxnRequest::default()
-    };
-    let group = [
-        m.entry(0, write("b", 0).into()),
-        m.entry(1, write("c", 99).into()),
-    ];
-    assert_eq!(
-        m.state.replay(&group).unwrap(),
-        2,
-        "an answer ends the group"
-    );
-    assert_eq!((m.get("b").as_deref(), m.get("c")), (Some("1"), None));
-}
-
-#[test]
-fn a_group_ends_once_it_changes_much() {
-    let mut m = Machine::new();
-    let keys = CHANGES_PER_APPLY / 2;
-    let puts: Vec<Entry> = (0..2 * keys)
-        .map(|n| {
-            let range = if n < keys { "a" } else { "b" };
-            m.entry(
-                u64::try_from(n).unwrap(),
-                put(&format!("{range}{n}"), "").into(),
-            )
-        })
-        .collect();
-    let mut applied = 0;
-    while applied < puts.len() {
-        applied += m.state.apply(&puts[applied..]).unwrap().len();
-    }
-    let group: Vec<Entry> = (0..)
-        .zip([delete("a", "b"), delete("b", "c"), delete("c", "d")])
-        .map(|(n, request)| m.entry(n, request.into()))
-        .collect();
-    assert_eq!(m.state.apply(&group).unwrap().len(), 2);
-    assert_eq!(m.state.apply(&group[2..]).unwrap().len(), 1);
-}
-
 fn if_version(key: &str, version: i64) -> Compare {
     compare(
         key,
@@ -342,7 +287,7 @@ fn if_version(key: &str, version: i64) -> Compare {
 }
 
 #[test]
-fn compares_of_a_missing_key_are_with_zeros_but_never_with_its_value() {
+fn missing_key_compares_as_zeros_and_fails_value_compares() {
     let mut m = Machine::new();
     let empty = TargetUnion::Value(Bytes::new());
     let expected = [
@@ -390,7 +335,7 @@ fn compares_of_a_missing_key_are_with_zeros_but_never_with_its_value() {
 }
 
 #[test]
-fn a_compare_over_a_range_holds_for_every_key() {
+fn compare_over_a_range_holds_for_every_key() {
     let mut m = Machine::new();
     for key in ["a", "b", "b"] {
         m.put(put(key, "x")).unwrap();
@@ -409,7 +354,7 @@ fn a_compare_over_a_range_holds_for_every_key() {
 }
 
 #[test]
-fn nested_compares_see_the_state_before_and_ranges_the_writes_before_them() {
+fn nested_compares_see_the_initial_state_and_ranges_see_earlier_writes() {
     let mut m = Machine::new();
     let nested = TxnRequest {
         compare: vec![if_version("a", 0)],
@@ -423,9 +368,9 @@ fn nested_compares_see_the_state_before_and_ranges_the_writes_before_them() {
         ],
         ..TxnRequest::default()
     };
-    let answer = m.txn(request).unwrap();
-    assert_eq!(answer.header.unwrap().revision, 2);
-    let Some(Response::ResponseTxn(nested)) = &answer.responses[1].response else {
+    let response = m.txn(request).unwrap();
+    assert_eq!(response.header.unwrap().revision, 2);
+    let Some(Response::ResponseTxn(nested)) = &response.responses[1].response else {
         panic!()
     };
     assert!(nested.succeeded, "the compare saw the state before");
@@ -441,7 +386,7 @@ fn nested_compares_see_the_state_before_and_ranges_the_writes_before_them() {
 }
 
 #[test]
-fn a_transaction_that_fails_a_check_changes_nothing() {
+fn transaction_that_fails_a_check_changes_nothing() {
     let mut m = Machine::new();
     let request = TxnRequest {
         success: vec![
@@ -470,7 +415,7 @@ fn a_transaction_that_fails_a_check_changes_nothing() {
 }
 
 #[test]
-fn a_read_only_transaction_is_answered_without_the_log() {
+fn read_only_transaction_is_served_without_the_log() {
     let mut m = Machine::new();
     m.put(put("a", "1")).unwrap();
     let request = TxnRequest {
@@ -478,50 +423,20 @@ fn a_read_only_transaction_is_answered_without_the_log() {
         success: vec![op(Request::RequestRange(range("a", "")))],
         ..TxnRequest::default()
     };
-    let answer = m.state.view().txn(&request).unwrap();
-    assert!(answer.succeeded);
+    let response = m.state.view().txn(&request).unwrap();
+    assert!(response.succeeded);
     assert_eq!(
-        Ok(answer),
+        Ok(response),
         m.txn(request),
-        "and the log would answer the same"
+        "applying it from the log gives the same response"
     );
 }
 
 #[test]
-#[should_panic(expected = "none may be skipped or applied twice")]
-fn an_entry_applied_twice_is_a_breach() {
+#[should_panic(expected = "entries must be applied exactly once")]
+fn applying_an_entry_twice_panics() {
     let mut m = Machine::new();
     let entry = m.entry(0, put("a", "1").into());
     m.state.apply(std::slice::from_ref(&entry)).unwrap();
     let _ = m.state.apply(&[entry]);
-}
-
-#[test]
-fn a_group_ends_once_its_records_take_much_room() {
-    let mut m = Machine::new();
-    m.put(put(
-        "a",
-        &"v".repeat(crate::limits::RECORDS_PER_APPLY_BYTES / 4),
-    ))
-    .unwrap();
-    let keep = PutRequest {
-        ignore_value: true,
-        ..put("a", "")
-    };
-    let group: Vec<Entry> = (0..6).map(|n| m.entry(n, keep.clone().into())).collect();
-    assert_eq!(m.state.replay(&group).unwrap(), 4);
-}
-
-#[test]
-fn a_put_does_not_keep_a_value_that_has_outgrown_its_weight() {
-    let mut m = Machine::new();
-    let keep = PutRequest {
-        ignore_value: true,
-        ..put("a", "weight")
-    };
-    m.put(put("a", "a little more")).unwrap();
-    m.put(keep.clone()).unwrap();
-    assert_eq!(m.get("a").as_deref(), Some("a little more"));
-    m.put(put("a", &"v".repeat(1_000))).unwrap();
-    assert_eq!(m.put(keep), Err(EtcdError::TooManyRequests));
 }

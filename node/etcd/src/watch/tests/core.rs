@@ -1,13 +1,13 @@
-//! Given these events and these requests, these responses.
+//! Example-based tests of the responses to given events and requests.
 
-use super::harness::{World, put, revisions};
+use super::harness::{Harness, put, revisions};
 use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
 use crate::watch::history::HistoryError;
-use crate::watch::history::Wants as _;
-use crate::watch::queue::{Item, ItemKind, Shape, fragments};
+use crate::watch::history::KeyFilter as _;
+use crate::watch::queue::{EventOptions, Item, ItemKind, fragments};
 use std::sync::Arc;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
@@ -19,70 +19,70 @@ fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
 }
 
 #[test]
-fn a_watch_from_now_gets_what_comes() {
-    let mut world = World::new();
-    world.apply("a");
-    world.create("a", "", 0);
-    world.apply("a");
-    world.apply("b");
-    world.apply("-a");
-    assert_eq!(world.said(), ["0 created @2", "0 a:3 -a:5 @5"]);
+fn watch_from_now_gets_later_events() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.create("a", "", 0);
+    harness.apply("a");
+    harness.apply("b");
+    harness.apply("-a");
+    assert_eq!(harness.drain(), ["0 created @2", "0 a:3 -a:5 @5"]);
 }
 
 #[test]
-fn a_watch_from_the_past_gets_history_and_then_what_comes() {
-    let mut world = World::new();
+fn watch_from_the_past_gets_history_then_live_events() {
+    let mut harness = Harness::new();
     for keys in ["a", "b", "a b", "-a", "c"] {
-        world.apply(keys);
+        harness.apply(keys);
     }
-    world.create("a", "c", 3);
-    // What comes while history is not yet read is read too, once.
-    world.apply("a");
+    harness.create("a", "c", 3);
+    // An event applied before the history read is delivered by it, exactly once.
+    harness.apply("a");
     assert_eq!(
-        world.said(),
+        harness.drain(),
         ["0 created @6", "0 b:3 a:4 b:4 @4", "0 -a:5 a:7 @7"]
     );
-    world.apply("b");
-    assert_eq!(world.said(), ["0 b:8 @8"]);
+    harness.apply("b");
+    assert_eq!(harness.drain(), ["0 b:8 @8"]);
 }
 
 #[test]
-fn a_watch_from_the_future_gets_nothing_before_not_even_progress() {
-    let mut world = World::new();
-    world.create_as(&WatchCreateRequest {
+fn watch_from_the_future_gets_no_earlier_events_or_progress() {
+    let mut harness = Harness::new();
+    harness.create_as(&WatchCreateRequest {
         start_revision: 4,
         progress_notify: true,
         ..request("a", "")
     });
-    world.apply("a");
-    world.core.progress(world.stream);
-    world.core.tick(world.stream);
-    world.apply("a");
-    assert_eq!(world.said(), ["0 created @1"]);
-    world.apply("a");
-    world.core.progress(world.stream);
-    assert_eq!(world.said(), ["0 a:4 @4", "-1 progress @4"]);
+    harness.apply("a");
+    harness.core.progress(harness.stream);
+    harness.core.tick(harness.stream);
+    harness.apply("a");
+    assert_eq!(harness.drain(), ["0 created @1"]);
+    harness.apply("a");
+    harness.core.progress(harness.stream);
+    assert_eq!(harness.drain(), ["0 a:4 @4", "-1 progress @4"]);
 }
 
 #[test]
-fn ids_are_chosen_from_zero_up_around_those_that_are_taken() {
-    let mut world = World::new();
-    world.create_as(&WatchCreateRequest {
+fn watch_ids_count_up_from_zero_and_skip_used_ones() {
+    let mut harness = Harness::new();
+    harness.create_as(&WatchCreateRequest {
         watch_id: 1,
         ..request("a", "")
     });
     for _ in 0..2 {
-        world.create("a", "", 0);
+        harness.create("a", "", 0);
     }
-    world.create_as(&WatchCreateRequest {
+    harness.create_as(&WatchCreateRequest {
         watch_id: 2,
         ..request("a", "")
     });
-    world.core.cancel(world.stream, 0);
-    world.core.cancel(world.stream, 0);
-    world.create("a", "", 0);
+    harness.core.cancel(harness.stream, 0);
+    harness.core.cancel(harness.stream, 0);
+    harness.create("a", "", 0);
     assert_eq!(
-        world.said(),
+        harness.drain(),
         [
             "1 created @1",
             "0 created @1",
@@ -95,7 +95,7 @@ fn ids_are_chosen_from_zero_up_around_those_that_are_taken() {
 }
 
 #[test]
-fn a_create_that_cannot_be_is_refused_in_etcd_s_words() {
+fn invalid_create_is_rejected_with_the_etcd_reason() {
     let cases = [
         (request("b", "a"), "mvcc: watcher range is empty"),
         (request("b", "b"), "mvcc: watcher range is empty"),
@@ -108,23 +108,23 @@ fn a_create_that_cannot_be_is_refused_in_etcd_s_words() {
         ),
     ];
     for (request, reason) in cases {
-        let mut world = World::new();
-        world.create_as(&request);
-        assert_eq!(world.said(), [format!("-1 refused @1: {reason}")]);
+        let mut harness = Harness::new();
+        harness.create_as(&request);
+        assert_eq!(harness.drain(), [format!("-1 refused @1: {reason}")]);
     }
 }
 
 #[test]
-fn a_watch_below_the_compacted_revision_ends_and_its_id_stays_taken_until_the_cancel() {
-    let mut world = World::new();
+fn compacted_watch_ends_and_keeps_its_id_until_canceled() {
+    let mut harness = Harness::new();
     for _ in 0..4 {
-        world.apply("a");
+        harness.apply("a");
     }
-    world.history.compacted = 4;
-    world.create("a", "", 3);
-    world.create("a", "", 4);
+    harness.history.compacted = 4;
+    harness.create("a", "", 3);
+    harness.create("a", "", 4);
     assert_eq!(
-        world.said(),
+        harness.drain(),
         [
             "0 created @5",
             "1 created @5",
@@ -132,64 +132,64 @@ fn a_watch_below_the_compacted_revision_ends_and_its_id_stays_taken_until_the_ca
             "1 a:4 a:5 @5"
         ]
     );
-    world.create("a", "", 0);
-    world.core.cancel(world.stream, 0);
-    assert_eq!(world.said(), ["2 created @5", "0 canceled @5"]);
-    // The watch that ended does not hold up the progress of the others.
-    world.core.progress(world.stream);
-    assert_eq!(world.said(), ["-1 progress @5"]);
+    harness.create("a", "", 0);
+    harness.core.cancel(harness.stream, 0);
+    assert_eq!(harness.drain(), ["2 created @5", "0 canceled @5"]);
+    // The compacted watch does not block progress for the others.
+    harness.core.progress(harness.stream);
+    assert_eq!(harness.drain(), ["-1 progress @5"]);
 }
 
 #[test]
-fn filters_leave_out_and_a_watch_with_nothing_left_gets_no_response() {
-    let mut world = World::new();
+fn filtered_out_events_produce_no_response() {
+    let mut harness = Harness::new();
     for (id, filter) in [(7, FilterType::Noput), (8, FilterType::Nodelete)] {
         let filters = vec![filter.into()];
-        world.create_as(&WatchCreateRequest {
+        harness.create_as(&WatchCreateRequest {
             watch_id: id,
             filters,
             ..request("a", "z")
         });
     }
-    world.said();
-    world.apply("a");
-    world.apply("-a");
-    world.apply("b -c");
-    assert_eq!(world.said(), ["8 a:2 @2", "7 -a:3 -c:4 @4", "8 b:4 @4"]);
+    harness.drain();
+    harness.apply("a");
+    harness.apply("-a");
+    harness.apply("b -c");
+    assert_eq!(harness.drain(), ["8 a:2 @2", "7 -a:3 -c:4 @4", "8 b:4 @4"]);
 }
 
 #[test]
-fn progress_of_the_stream_is_told_only_when_every_watch_is_synced() {
-    let mut world = World::new();
-    world.core.progress(world.stream);
+fn stream_progress_is_sent_only_when_all_watchers_are_synced() {
+    let mut harness = Harness::new();
+    harness.core.progress(harness.stream);
     assert!(
-        world.said().is_empty(),
+        harness.drain().is_empty(),
         "a stream without watches has no progress"
     );
-    world.apply("a");
-    world.create("a", "", 0);
-    world.create("b", "", 2);
-    world.core.progress(world.stream);
-    assert_eq!(world.said(), ["0 created @2", "1 created @2"]);
-    world.apply("a");
-    world.core.progress(world.stream);
-    assert_eq!(world.said(), ["0 a:3 @3", "-1 progress @3"]);
+    harness.apply("a");
+    harness.create("a", "", 0);
+    harness.create("b", "", 2);
+    harness.core.progress(harness.stream);
+    assert_eq!(harness.drain(), ["0 created @2", "1 created @2"]);
+    harness.apply("a");
+    harness.core.progress(harness.stream);
+    assert_eq!(harness.drain(), ["0 a:3 @3", "-1 progress @3"]);
 }
 
 #[test]
-fn notifications_go_to_those_who_asked_and_had_no_event_since_the_last() {
-    let mut world = World::new();
-    world.create_as(&WatchCreateRequest {
+fn periodic_progress_goes_only_to_idle_watchers_that_requested_it() {
+    let mut harness = Harness::new();
+    harness.create_as(&WatchCreateRequest {
         progress_notify: true,
         ..request("a", "")
     });
-    world.create("a", "", 0);
-    world.core.tick(world.stream);
-    world.apply("a");
-    world.core.tick(world.stream);
-    world.core.tick(world.stream);
+    harness.create("a", "", 0);
+    harness.core.tick(harness.stream);
+    harness.apply("a");
+    harness.core.tick(harness.stream);
+    harness.core.tick(harness.stream);
     assert_eq!(
-        world.said(),
+        harness.drain(),
         [
             "0 created @1",
             "1 created @1",
@@ -203,100 +203,103 @@ fn notifications_go_to_those_who_asked_and_had_no_event_since_the_last() {
 
 #[test]
 fn nothing_follows_a_cancel() {
-    let mut world = World::new();
-    world.create("a", "", 0);
-    world.apply("a");
-    world.core.cancel(world.stream, 0);
-    world.apply("a");
-    assert_eq!(world.said(), ["0 created @1", "0 a:2 @2", "0 canceled @2"]);
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    harness.apply("a");
+    harness.core.cancel(harness.stream, 0);
+    harness.apply("a");
+    assert_eq!(
+        harness.drain(),
+        ["0 created @1", "0 a:2 @2", "0 canceled @2"]
+    );
 }
 
 #[test]
-fn a_cancel_while_history_is_read_brings_none_of_it_not_even_to_a_new_watch_of_the_id() {
-    let mut world = World::new();
-    world.apply("a");
-    world.create_as(&WatchCreateRequest {
+fn history_read_for_a_canceled_watch_is_dropped_even_if_its_id_is_reused() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.create_as(&WatchCreateRequest {
         watch_id: 5,
         start_revision: 2,
         ..request("a", "")
     });
-    let plan = world.core.plan(world.stream).unwrap();
-    world.core.cancel(world.stream, 5);
-    world.create_as(&WatchCreateRequest {
+    let plan = harness.core.plan(harness.stream).unwrap();
+    harness.core.cancel(harness.stream, 5);
+    harness.create_as(&WatchCreateRequest {
         watch_id: 5,
         start_revision: 0,
         ..request("a", "")
     });
-    let chunk = world
+    let chunk = harness
         .history
-        .read(plan.from, plan.to, &|key| plan.of(key), 10)
+        .read(plan.from, plan.to, &|key| plan.interest(key), 10)
         .unwrap();
-    world.core.complete_read(&plan, Ok(chunk));
+    harness.core.complete_read(&plan, Ok(chunk));
     assert_eq!(
-        world.said(),
+        harness.drain(),
         ["5 created @2", "5 canceled @2", "5 created @2"]
     );
 }
 
 #[test]
-fn a_slow_watcher_goes_back_to_history_and_misses_nothing() {
-    let mut world = World::new();
-    world.create("a", "", 0);
+fn slow_watcher_becomes_unsynced_and_misses_nothing() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
     let keys = "a";
     let mut revisions = 0;
-    while world.core.counts().lagging == 0 {
-        world.apply(keys);
+    while harness.core.counts().unsynced == 0 {
+        harness.apply(keys);
         revisions += 1;
-        assert!(revisions < 10 * WATCH_QUEUE_BYTES, "memory has no bound");
+        assert!(revisions < 10 * WATCH_QUEUE_BYTES, "the queue is unbounded");
     }
     for _ in 0..10 {
-        world.apply(keys);
+        harness.apply(keys);
     }
-    world.core.progress(world.stream);
-    let events: usize = world
-        .said()
+    harness.core.progress(harness.stream);
+    let events: usize = harness
+        .drain()
         .iter()
         .map(|line| line.matches("a:").count())
         .sum();
     assert_eq!(events, revisions + 10);
-    assert_eq!(world.core.counts().lagging, 0);
-    world.core.progress(world.stream);
-    assert_eq!(world.said().len(), 1);
+    assert_eq!(harness.core.counts().unsynced, 0);
+    harness.core.progress(harness.stream);
+    assert_eq!(harness.drain().len(), 1);
 }
 
 #[test]
-fn a_slow_watcher_whose_history_is_compacted_ends() {
-    let mut world = World::new();
-    world.create("a", "", 0);
-    while world.core.counts().lagging == 0 {
-        world.apply("a");
+fn slow_watcher_whose_history_is_compacted_ends() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    while harness.core.counts().unsynced == 0 {
+        harness.apply("a");
     }
-    world.apply("a");
-    let compacted = world.core.revision();
-    world.history.compacted = compacted;
-    let said = world.said();
-    assert_eq!(said.last(), Some(&format!("0 compacted {compacted} @0")));
+    harness.apply("a");
+    let compacted = harness.core.revision();
+    harness.history.compacted = compacted;
+    let lines = harness.drain();
+    assert_eq!(lines.last(), Some(&format!("0 compacted {compacted} @0")));
 }
 
 #[test]
-fn after_a_snapshot_watches_read_what_lies_between() {
-    let mut world = World::new();
-    world.apply("a");
-    world.create("a", "", 0);
-    world.create("a", "", 5);
-    world.create("a", "", 9);
-    world.said();
-    world.apply("a");
+fn watchers_read_missed_events_from_history_after_a_restore() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.create("a", "", 0);
+    harness.create("a", "", 5);
+    harness.create("a", "", 9);
+    harness.drain();
+    harness.apply("a");
     for revision in 4..=6 {
         let events = vec![put("a", revision)];
-        world
+        harness
             .history
             .revisions
             .push(crate::watch::RevisionEvents { revision, events });
     }
-    world.core.restored(6, &mut Vec::new());
+    harness.core.restored(6, &mut Vec::new());
     assert_eq!(
-        world.said(),
+        harness.drain(),
         [
             "0 a:3 @3",
             "0 a:4 a:5 @5",
@@ -305,116 +308,119 @@ fn after_a_snapshot_watches_read_what_lies_between() {
             "1 a:6 @6"
         ]
     );
-    assert_eq!(world.core.counts().lagging, 0);
+    assert_eq!(harness.core.counts().unsynced, 0);
 }
 
 #[test]
-fn a_stream_whose_history_is_being_replaced_reads_again_once_it_was() {
-    let mut world = World::new();
-    world.apply("a");
-    world.create("a", "", 2);
+fn history_read_is_retried_after_the_restore_finishes() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.create("a", "", 2);
     let replaced = || Err(HistoryError::Replaced);
-    let plan = world.core.plan(world.stream).unwrap();
-    world.core.complete_read(&plan, replaced());
-    assert!(world.core.plan(world.stream).is_none(), "it would not end");
+    let plan = harness.core.plan(harness.stream).unwrap();
+    harness.core.complete_read(&plan, replaced());
+    assert!(
+        harness.core.plan(harness.stream).is_none(),
+        "retrying before the restore finishes would spin"
+    );
     let mut woken = Vec::new();
-    world.core.restored(3, &mut woken);
-    assert_eq!(woken, [world.stream]);
-    // The next snapshot is taken in whole before the answer comes.
-    let plan = world.core.plan(world.stream).unwrap();
-    world.core.restored(4, &mut woken);
-    world.core.complete_read(&plan, replaced());
-    assert_eq!(world.said(), ["0 created @2", "0 a:2 @4"]);
+    harness.core.restored(3, &mut woken);
+    assert_eq!(woken, [harness.stream]);
+    // The next restore finishes before the read's result arrives.
+    let plan = harness.core.plan(harness.stream).unwrap();
+    harness.core.restored(4, &mut woken);
+    harness.core.complete_read(&plan, replaced());
+    assert_eq!(harness.drain(), ["0 created @2", "0 a:2 @4"]);
 }
 
 #[test]
-fn a_watch_that_a_compaction_ended_is_counted_no_more() {
-    let mut world = World::new();
+fn compacted_watch_is_not_counted() {
+    let mut harness = Harness::new();
     for _ in 0..3 {
-        world.apply("a");
+        harness.apply("a");
     }
-    world.history.compacted = 4;
+    harness.history.compacted = 4;
     for start in [2, 2, 0] {
-        world.create("a", "", start);
+        harness.create("a", "", start);
     }
-    world.said();
-    assert_eq!(world.core.counts().watchers, 1);
-    world.core.cancel(world.stream, 0);
-    assert_eq!(world.core.counts().watchers, 1);
-    world.core.close(world.stream);
-    assert_eq!(world.core.counts(), crate::watch::WatchCounts::default());
+    harness.drain();
+    assert_eq!(harness.core.counts().watchers, 1);
+    harness.core.cancel(harness.stream, 0);
+    assert_eq!(harness.core.counts().watchers, 1);
+    harness.core.close(harness.stream);
+    assert_eq!(harness.core.counts(), crate::watch::WatchCounts::default());
 }
 
 #[test]
-fn who_came_while_nobody_was_heard_reads_it_from_history() {
-    let mut world = World::new();
-    assert!(!world.core.listens());
-    world.create("a", "", 0);
-    assert!(world.core.listens());
-    world.apply_unheard("a");
-    world.apply("a");
-    assert_eq!(world.said(), ["0 created @1", "0 a:2 a:3 @3"]);
-    assert_eq!(world.core.counts().lagging, 0);
+fn watcher_reads_skipped_revisions_from_history() {
+    let mut harness = Harness::new();
+    assert!(!harness.core.has_synced_watchers());
+    harness.create("a", "", 0);
+    assert!(harness.core.has_synced_watchers());
+    harness.apply_without_events("a");
+    harness.apply("a");
+    assert_eq!(harness.drain(), ["0 created @1", "0 a:2 a:3 @3"]);
+    assert_eq!(harness.core.counts().unsynced, 0);
 }
 
 #[test]
-fn a_closed_stream_leaves_nothing_behind() {
-    let mut world = World::new();
+fn closed_stream_leaves_nothing_behind() {
+    let mut harness = Harness::new();
     for (key, end) in [("a", ""), ("a", "z"), ("a", "\0")] {
-        world.create(key, end, 0);
+        harness.create(key, end, 0);
     }
-    world.core.close(world.stream);
-    assert_eq!(world.core.counts(), crate::watch::WatchCounts::default());
-    world.apply("a");
+    harness.core.close(harness.stream);
+    assert_eq!(harness.core.counts(), crate::watch::WatchCounts::default());
+    harness.apply("a");
 }
 
 #[test]
-fn a_nearly_full_queue_reads_no_history() {
-    let mut world = World::new();
-    world.create("a", "", 0);
-    while world.core.counts().lagging == 0 {
-        world.apply("a");
+fn nearly_full_queue_reads_no_history() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    while harness.core.counts().unsynced == 0 {
+        harness.apply("a");
     }
     assert!(
-        !world.read(1),
+        !harness.read(1),
         "the queue holds more than {WATCH_QUEUE_LOW_BYTES} bytes"
     );
 }
 
 fn response(events: Vec<Event>) -> WatchResponse {
-    let shape = Shape {
+    let options = EventOptions {
         prev_kv: false,
         fragment: true,
     };
     let events = events.into_iter().map(Arc::new).collect();
-    Item::plain(3, 9, ItemKind::Events(shape, events)).into_response(ResponseHeader::default())
+    Item::plain(3, 9, ItemKind::Events(options, events)).into_response(ResponseHeader::default())
 }
 
 #[test]
-fn a_large_response_is_cut_between_events_and_only_its_last_piece_says_so() {
+fn large_response_is_fragmented_between_events() {
     let whole = response((2..=9).map(|revision| put("key", revision)).collect());
     for limit in [1, 50, 100, 10_000] {
-        let pieces = fragments(whole.clone(), limit);
-        let (last, others) = pieces.split_last().unwrap();
+        let chunks = fragments(whole.clone(), limit);
+        let (last, others) = chunks.split_last().unwrap();
         assert!(
-            !last.fragment && others.iter().all(|piece| piece.fragment),
+            !last.fragment && others.iter().all(|chunk| chunk.fragment),
             "limit {limit}"
         );
-        let joined: Vec<i64> = pieces.iter().flat_map(revisions).collect();
+        let joined: Vec<i64> = chunks.iter().flat_map(revisions).collect();
         assert_eq!(joined, revisions(&whole), "limit {limit}");
         assert!(
-            pieces
+            chunks
                 .iter()
-                .all(|piece| !piece.events.is_empty() && piece.watch_id == 3)
+                .all(|chunk| !chunk.events.is_empty() && chunk.watch_id == 3)
         );
         if limit == 1 {
-            assert_eq!(pieces.len(), 8, "an event is never cut");
+            assert_eq!(chunks.len(), 8, "an event is never split");
         }
     }
 }
 
 #[test]
-fn previous_versions_go_only_to_those_who_asked_and_never_with_a_creation() {
+fn prev_kv_is_sent_only_on_request_and_never_for_a_creation() {
     let mut created = put("a", 4);
     created.kv.as_mut().unwrap().create_revision = 4;
     let cases = [
@@ -422,40 +428,40 @@ fn previous_versions_go_only_to_those_who_asked_and_never_with_a_creation() {
         (put("a", 4), true, true),
         (created, true, false),
     ];
-    for (event, asked, expected) in cases {
-        let shape = Shape {
-            prev_kv: asked,
+    for (event, requested, expected) in cases {
+        let options = EventOptions {
+            prev_kv: requested,
             fragment: false,
         };
-        let item = Item::plain(0, 4, ItemKind::Events(shape, vec![Arc::new(event)]));
+        let item = Item::plain(0, 4, ItemKind::Events(options, vec![Arc::new(event)]));
         let response = item.into_response(ResponseHeader::default());
         assert_eq!(response.events[0].prev_kv.is_some(), expected);
     }
 }
 
 #[test]
-fn after_a_loss_a_watch_that_has_seen_nothing_lost_goes_on() {
-    let mut world = World::new();
-    world.apply("a");
-    world.create("a", "", 0);
-    world.create("a", "", 3);
-    world.jump(20);
-    world.apply("a");
-    let said = ["0 created @2", "1 created @2", "0 a:21 @21", "1 a:21 @21"];
-    assert_eq!(world.said(), said);
+fn watch_that_saw_no_lost_revision_continues_after_data_loss() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.create("a", "", 0);
+    harness.create("a", "", 3);
+    harness.jump(20);
+    harness.apply("a");
+    let lines = ["0 created @2", "1 created @2", "0 a:21 @21", "1 a:21 @21"];
+    assert_eq!(harness.drain(), lines);
 }
 
 #[test]
-fn after_a_loss_a_watch_from_a_revision_that_was_lost_ends_as_compacted() {
-    let mut world = World::new();
-    world.apply("a");
-    // Both come from clients that have seen revision 3, which is given up.
-    world.create("a", "", 4);
-    world.jump(20);
-    world.apply("a");
-    world.create("a", "", 4);
+fn watch_from_a_lost_revision_ends_as_compacted() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    // Both clients have seen revision 3, which is discarded.
+    harness.create("a", "", 4);
+    harness.jump(20);
+    harness.apply("a");
+    harness.create("a", "", 4);
     assert_eq!(
-        world.said(),
+        harness.drain(),
         [
             "0 created @2",
             "1 created @21",
@@ -466,11 +472,11 @@ fn after_a_loss_a_watch_from_a_revision_that_was_lost_ends_as_compacted() {
 }
 
 #[test]
-fn after_a_loss_a_watch_from_behind_the_jump_gets_what_comes() {
-    let mut world = World::new();
-    world.apply("a");
-    world.jump(20);
-    world.create("a", "", 21);
-    world.apply("a");
-    assert_eq!(world.said(), ["0 created @20", "0 a:21 @21"]);
+fn watch_from_after_the_jump_gets_later_events() {
+    let mut harness = Harness::new();
+    harness.apply("a");
+    harness.jump(20);
+    harness.create("a", "", 21);
+    harness.apply("a");
+    assert_eq!(harness.drain(), ["0 created @20", "0 a:21 @21"]);
 }

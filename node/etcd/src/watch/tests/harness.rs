@@ -1,7 +1,7 @@
-//! A history in memory and a stream over it, for tests of the core: what comes is written in short
-//! lines.
+//! A harness for the watch core: one stream over an in-memory history, with responses rendered as
+//! short lines.
 
-use crate::watch::history::Wants as _;
+use crate::watch::history::KeyFilter as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use crate::pb::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::core::WatchCore;
-use crate::watch::history::{HistoryChunk, HistoryError, RevisionEvents, Want};
+use crate::watch::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
 use crate::watch::queue::{Item, ItemKind};
 use crate::watch::stream::StreamId;
 
@@ -37,7 +37,7 @@ pub fn delete(key: &str, revision: i64) -> Event {
     event
 }
 
-/// The past, in memory.
+/// An in-memory history.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryHistory {
     pub revisions: Vec<RevisionEvents>,
@@ -45,12 +45,12 @@ pub struct MemoryHistory {
 }
 
 impl MemoryHistory {
-    /// As [`crate::watch::History::read`], with a limit in events.
+    /// Like [`crate::watch::History::read`], with the limit counted in events.
     pub fn read(
         &self,
         from: i64,
         to: i64,
-        want: &dyn Fn(&Bytes) -> Want,
+        want: &dyn Fn(&Bytes) -> Interest,
         limit_events: usize,
     ) -> Result<HistoryChunk, HistoryError> {
         if from < self.compacted {
@@ -72,7 +72,7 @@ impl MemoryHistory {
                 chunk.covered = past.revision - 1;
                 break;
             }
-            let wanted = |event: &&Event| want(&event.kv.as_ref().unwrap().key) != Want::Skip;
+            let wanted = |event: &&Event| want(&event.kv.as_ref().unwrap().key) != Interest::Skip;
             let events: Vec<Event> = past.events.iter().filter(wanted).cloned().collect();
             gathered += events.len();
             if !events.is_empty() {
@@ -87,14 +87,14 @@ impl MemoryHistory {
 }
 
 /// A core with one stream over a history.
-pub struct World {
+pub struct Harness {
     pub core: WatchCore,
     pub stream: StreamId,
     pub history: MemoryHistory,
 }
 
-impl World {
-    /// At revision 1, as an empty store.
+impl Harness {
+    /// Starts at revision 1, like an empty store.
     pub fn new() -> Self {
         let mut core = WatchCore::new(1);
         let stream = core.open();
@@ -105,19 +105,19 @@ impl World {
         }
     }
 
-    /// Applies the next revision with these keys put; `-key` deletes.
+    /// Applies the next revision, which puts each of `keys`, or deletes it if written as `-key`.
     pub fn apply(&mut self, keys: &str) {
-        let applied = self.revise(keys);
+        let applied = self.next_revision(keys);
         self.core.applied(&applied, &mut Vec::new());
     }
 
-    /// The same, by somebody who had asked before whether anybody listens, and was told no.
-    pub fn apply_unheard(&mut self, keys: &str) {
-        let applied = self.revise(keys);
+    /// Like `apply`, but without events, as when the state saw no synced watcher beforehand.
+    pub fn apply_without_events(&mut self, keys: &str) {
+        let applied = self.next_revision(keys);
         self.core.skipped(applied.revision, &mut Vec::new());
     }
 
-    fn revise(&mut self, keys: &str) -> RevisionEvents {
+    fn next_revision(&mut self, keys: &str) -> RevisionEvents {
         let revision = self.core.revision() + 1;
         let events = keys
             .split_whitespace()
@@ -131,13 +131,13 @@ impl World {
         applied
     }
 
-    /// The revision jumps to `revision`, and everything below is compacted.
+    /// Jumps to `revision` and compacts everything below it.
     pub fn jump(&mut self, revision: i64) {
         self.history.compacted = revision;
         self.core.jumped(revision, &mut Vec::new());
     }
 
-    /// Asks for a watch on `key` up to `end`.
+    /// Creates a watch on the range from `key` to `end`.
     pub fn create(&mut self, key: &'static str, end: &'static str, start: i64) {
         self.create_as(&WatchCreateRequest {
             key: key.into(),
@@ -147,31 +147,31 @@ impl World {
         });
     }
 
-    /// Asks for a watch.
+    /// Creates a watch from a full request.
     pub fn create_as(&mut self, request: &WatchCreateRequest) {
         self.core.create(self.stream, request);
     }
 
-    /// Reads history once, if the stream wants to.
+    /// Performs one history read, if the stream needs one.
     pub fn read(&mut self, limit_events: usize) -> bool {
         let Some(plan) = self.core.plan(self.stream) else {
             return false;
         };
-        let want = |key: &Bytes| plan.of(key);
+        let want = |key: &Bytes| plan.interest(key);
         let read = self.history.read(plan.from, plan.to, &want, limit_events);
         self.core.complete_read(&plan, read);
         true
     }
 
-    /// Everything that comes until nothing more does.
-    pub fn said(&mut self) -> Vec<String> {
-        let mut said = Vec::new();
+    /// Reads history and takes responses until there are no more.
+    pub fn drain(&mut self) -> Vec<String> {
+        let mut lines = Vec::new();
         loop {
             while let Some(item) = self.core.take(self.stream) {
-                said.push(line(&item));
+                lines.push(line(&item));
             }
             if !self.read(2) {
-                return said;
+                return lines;
             }
         }
     }
@@ -181,7 +181,7 @@ fn line(item: &Item) -> String {
     let (id, at) = (item.watch_id, item.revision);
     match &item.kind {
         ItemKind::Created => format!("{id} created @{at}"),
-        ItemKind::Refused(reason) => format!("{id} refused @{at}: {reason}"),
+        ItemKind::Rejected(reason) => format!("{id} refused @{at}: {reason}"),
         ItemKind::Canceled => format!("{id} canceled @{at}"),
         ItemKind::Compacted(compacted) => format!("{id} compacted {compacted} @{at}"),
         ItemKind::Progress => format!("{id} progress @{at}"),

@@ -1,12 +1,12 @@
-//! Whatever happens, every watcher sees exactly the filtered history from its start: in order, once,
-//! whole revisions.
+//! Checks that under any sequence of operations each watcher receives exactly its filtered history:
+//! in order, once, and in whole revisions.
 
 use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::harness::World;
+use super::harness::Harness;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::event::EventType;
@@ -16,7 +16,7 @@ use crate::watch::queue::ItemKind;
 enum Step {
     Apply {
         changes: Vec<(u8, bool)>,
-        heard: bool,
+        with_events: bool,
     },
     Create {
         key: u8,
@@ -35,7 +35,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (vec((0u8..6, any::<bool>()), 1..4), prop::bool::weighted(0.8))
-            .prop_map(|(changes, heard)| Step::Apply { changes, heard }),
+            .prop_map(|(changes, with_events)| Step::Apply { changes, with_events }),
         3 => (0u8..6, 0u8..6, -3i64..20, any::<Option<bool>>())
             .prop_map(|(key, span, back, filter)| Step::Create { key, span, back, filter }),
         1 => (0i64..8).prop_map(Step::Cancel),
@@ -47,16 +47,16 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a test knows of one watch.
+/// The test's record of one watch.
 struct Expected {
     request: WatchCreateRequest,
-    /// First revision that is for it.
+    /// The first revision it should receive.
     from: i64,
-    /// What came: revision, key, whether it was a put.
+    /// Events received: revision, key, and whether it was a put.
     seen: Vec<(i64, String, bool)>,
-    /// Up to here everything must have come.
-    told: i64,
-    over: bool,
+    /// The revision up to which the server has claimed to have sent everything.
+    reported: i64,
+    canceled: bool,
     compacted: bool,
 }
 
@@ -78,79 +78,85 @@ impl Expected {
     }
 }
 
-struct Trial {
-    world: World,
-    /// By creation; the last of an id is the one that the id now names.
+struct Run {
+    harness: Harness,
+    /// In creation order. A watch ID refers to the last watch created with it.
     watches: Vec<Expected>,
     names: BTreeMap<i64, usize>,
-    asked: Vec<WatchCreateRequest>,
+    requested: Vec<WatchCreateRequest>,
 }
 
-impl Trial {
+impl Run {
     fn new() -> Self {
         Self {
-            world: World::new(),
+            harness: Harness::new(),
             watches: Vec::new(),
             names: BTreeMap::new(),
-            asked: Vec::new(),
+            requested: Vec::new(),
         }
     }
 
     fn take(&mut self) -> Result<bool, TestCaseError> {
-        let Some(item) = self.world.core.take(self.world.stream) else {
+        let Some(item) = self.harness.core.take(self.harness.stream) else {
             return Ok(false);
         };
         match &item.kind {
             ItemKind::Created => {
-                let request = self.asked.remove(0);
+                let request = self.requested.remove(0);
                 let start = request.start_revision;
                 let from = if start == 0 { item.revision + 1 } else { start };
                 self.names.insert(item.watch_id, self.watches.len());
-                let (seen, told) = (Vec::new(), from - 1);
+                let (seen, reported) = (Vec::new(), from - 1);
                 self.watches.push(Expected {
                     request,
                     from,
                     seen,
-                    told,
-                    over: false,
+                    reported,
+                    canceled: false,
                     compacted: false,
                 });
             }
-            ItemKind::Refused(_) => drop(self.asked.remove(0)),
-            ItemKind::Canceled => self.watches[self.names[&item.watch_id]].over = true,
+            ItemKind::Rejected(_) => drop(self.requested.remove(0)),
+            ItemKind::Canceled => self.watches[self.names[&item.watch_id]].canceled = true,
             ItemKind::Compacted(_) => {
                 self.watches[self.names[&item.watch_id]].compacted = true;
             }
             ItemKind::Progress if item.watch_id == -1 => {
                 for at in self.names.values() {
                     let watch = &mut self.watches[*at];
-                    if watch.over || watch.compacted {
+                    if watch.canceled || watch.compacted {
                         continue;
                     }
-                    watch.told = watch.told.max(item.revision);
+                    watch.reported = watch.reported.max(item.revision);
                 }
             }
-            ItemKind::Progress => self.watches[self.names[&item.watch_id]].told = item.revision,
+            ItemKind::Progress => self.watches[self.names[&item.watch_id]].reported = item.revision,
             ItemKind::Events(_, events) => {
                 let watch = &mut self.watches[self.names[&item.watch_id]];
-                prop_assert!(!watch.over && !watch.compacted, "events after the end");
+                prop_assert!(
+                    !watch.canceled && !watch.compacted,
+                    "events arrived after the watch ended"
+                );
                 for event in events {
                     let kv = event.kv.as_ref().unwrap();
-                    prop_assert!(kv.mod_revision > watch.told, "told before that it had come");
+                    prop_assert!(
+                        kv.mod_revision > watch.reported,
+                        "an event arrived after progress past its revision"
+                    );
                     let key = String::from_utf8(kv.key.to_vec()).unwrap();
                     watch
                         .seen
                         .push((kv.mod_revision, key, event.r#type == EventType::Put as i32));
                 }
-                // A response holds whole revisions: nothing of these comes again.
-                watch.told = item.revision;
+                // A response holds whole revisions, so no more events of these may follow.
+                watch.reported = item.revision;
             }
         }
         Ok(true)
     }
 
     fn create(&mut self, key: u8, span: u8, back: i64, filter: Option<bool>) {
-        let revision = self.world.core.revision();
+        let revision = self.harness.core.revision();
         let range_end = match span {
             0 => String::new(),
             1 => "\0".to_owned(),
@@ -180,13 +186,16 @@ impl Trial {
             progress_notify: back % 2 == 0,
             ..WatchCreateRequest::default()
         };
-        self.asked.push(request.clone());
-        self.world.create_as(&request);
+        self.requested.push(request.clone());
+        self.harness.create_as(&request);
     }
 
     fn step(&mut self, step: Step) -> Result<(), TestCaseError> {
         match step {
-            Step::Apply { changes, heard } => {
+            Step::Apply {
+                changes,
+                with_events,
+            } => {
                 let mut keys: Vec<String> = changes
                     .iter()
                     .map(|(key, is_put)| {
@@ -199,10 +208,10 @@ impl Trial {
                     .collect();
                 keys.sort_by_key(|key| key.trim_start_matches('-').to_owned());
                 keys.dedup_by_key(|key| key.trim_start_matches('-').to_owned());
-                if heard {
-                    self.world.apply(&keys.join(" "));
+                if with_events {
+                    self.harness.apply(&keys.join(" "));
                 } else {
-                    self.world.apply_unheard(&keys.join(" "));
+                    self.harness.apply_without_events(&keys.join(" "));
                 }
             }
             Step::Create {
@@ -211,19 +220,19 @@ impl Trial {
                 back,
                 filter,
             } => self.create(key, span, back, filter),
-            Step::Cancel(watch_id) => self.world.core.cancel(self.world.stream, watch_id),
+            Step::Cancel(watch_id) => self.harness.core.cancel(self.harness.stream, watch_id),
             Step::Take(items) => {
                 for _ in 0..items {
                     self.take()?;
                 }
             }
-            Step::Read(limit) => drop(self.world.read(limit)),
+            Step::Read(limit) => drop(self.harness.read(limit)),
             Step::Compact(back) => {
-                let at = self.world.core.revision() - back;
-                self.world.history.compacted = self.world.history.compacted.max(at);
+                let at = self.harness.core.revision() - back;
+                self.harness.history.compacted = self.harness.history.compacted.max(at);
             }
-            Step::Progress => self.world.core.progress(self.world.stream),
-            Step::Tick => self.world.core.tick(self.world.stream),
+            Step::Progress => self.harness.core.progress(self.harness.stream),
+            Step::Tick => self.harness.core.tick(self.harness.stream),
         }
         Ok(())
     }
@@ -231,13 +240,13 @@ impl Trial {
     fn finish(&mut self) -> Result<(), TestCaseError> {
         loop {
             while self.take()? {}
-            if !self.world.read(3) {
+            if !self.harness.read(3) {
                 break;
             }
         }
         for watch in &self.watches {
             let all: Vec<(i64, String, bool)> = self
-                .world
+                .harness
                 .history
                 .revisions
                 .iter()
@@ -250,15 +259,19 @@ impl Trial {
                 })
                 .filter(|(_, key, is_put)| watch.wants(key, *is_put))
                 .collect();
-            if watch.over || watch.compacted {
-                prop_assert!(all.starts_with(&watch.seen), "{:?} of {all:?}", watch.seen);
+            if watch.canceled || watch.compacted {
+                prop_assert!(
+                    all.starts_with(&watch.seen),
+                    "{:?} is not a prefix of {all:?}",
+                    watch.seen
+                );
             } else {
                 prop_assert_eq!(&watch.seen, &all);
             }
-            let promised = all.iter().filter(|event| event.0 <= watch.told).count();
+            let due = all.iter().filter(|event| event.0 <= watch.reported).count();
             prop_assert!(
-                watch.seen.len() >= promised,
-                "progress promised more than came"
+                watch.seen.len() >= due,
+                "progress was reported past undelivered events"
             );
         }
         Ok(())
@@ -272,10 +285,10 @@ fn name(key: u8) -> String {
 proptest! {
     #[test]
     fn every_watcher_sees_the_filtered_history_from_its_start(steps in vec(step(), 0..80)) {
-        let mut trial = Trial::new();
+        let mut run = Run::new();
         for step in steps {
-            trial.step(step)?;
+            run.step(step)?;
         }
-        trial.finish()?;
+        run.finish()?;
     }
 }

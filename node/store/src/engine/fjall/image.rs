@@ -1,11 +1,13 @@
-//! An image of all there is, for a node that is far behind: it is read for minutes, while writes go on.
+//! A long-lived snapshot for resyncing another node. It may be read for minutes while writes
+//! continue.
 //!
-//! As long as a snapshot of the library is open, all that is written stays in memory, flushed or not. So one is held only
-//! until what it sees lies in sorted files. Then these are held, which takes disk and no memory.
+//! An open fjall snapshot pins all later writes in memory, even flushed ones. So an image holds a
+//! snapshot only until its data has been flushed, and then pins the SST files instead, which costs
+//! disk space but no memory.
 //!
-//! They must be taken before anything newer is in a file: the library merges an old value away once there is a newer one,
-//! also while a snapshot sees the old one, which it then reads from what was there before. So nothing may have been closed
-//! since. Otherwise the snapshot stays.
+//! The files must be pinned before any newer data reaches a file: fjall merges away an old value
+//! once a newer one exists, and serves open snapshots from the previous set of files. If the
+//! memtables were rotated again in the meantime, the image keeps its snapshot.
 
 use std::mem::take;
 use std::ops::Bound;
@@ -21,112 +23,119 @@ use lsm_tree::range::seqno_filter;
 use lsm_tree::{InternalValue, SeqNo, Slice, Table};
 use parking_lot::Mutex;
 
-use super::failed;
+use super::engine_error;
 use super::store::{Keyspaces, Store, bytes_of};
 use crate::engine::{EngineError, EngineSnapshot, Pair, PairIter, is_empty_range};
-use crate::limits::{ENGINE_FLUSH_LOOK_MS, ENGINE_IMAGE_LOOKS_MAX, ENGINE_IMAGES_APART_LOOKS_MAX};
+use crate::limits::{
+    ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FLUSH_POLLS_MAX, ENGINE_OTHER_IMAGE_POLLS_MAX,
+};
 
 type Bounds = (Bound<Slice>, Bound<Slice>);
 
-/// Sorted files one after the other: no key lies in two of them.
+/// A sorted run: SST files with disjoint key ranges, in key order.
 type Run = Arc<[Table]>;
 
-/// What is read.
-enum Seen {
-    /// Some of it may lie in memory only.
+/// Where an image reads from.
+enum Source {
+    /// A fjall snapshot, because some of the data may still be in memtables only.
     Snapshot {
         snapshot: Snapshot,
-        /// The closing behind what it sees, until it was tried to do without the snapshot.
-        settles: Option<(u64, Settling)>,
+        /// The rotation that sealed the snapshot's data. Taken by the one attempt to switch to
+        /// files.
+        pending_flush: Option<(u64, AwaitingFlush)>,
     },
-    /// All of it, and newer changes, which are passed over.
+    /// Pinned SST files. Changes with a sequence number of `before` or higher are skipped.
     Files {
         main: Vec<Run>,
-        apart: Vec<Run>,
+        hot: Vec<Run>,
         before: SeqNo,
     },
 }
 
-/// An image of a store. Its parts are dropped in this order.
+/// An image of a store. Field order matters: the source must be dropped before the store.
 pub(super) struct Image {
-    seen: Mutex<Seen>,
+    source: Mutex<Source>,
     store: Arc<Store>,
 }
 
-/// Has the memtables closed more rarely as long as it is there.
-struct Settling(Arc<Store>);
+/// Makes the store rotate memtables less often for as long as this guard exists.
+struct AwaitingFlush(Arc<Store>);
 
-impl Settling {
+impl AwaitingFlush {
     fn of(store: &Arc<Store>) -> Self {
-        store.settling.fetch_add(1, Ordering::Relaxed);
+        store.awaiting_flush.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(store))
     }
 }
 
-impl Drop for Settling {
+impl Drop for AwaitingFlush {
     fn drop(&mut self) {
-        self.0.settling.fetch_sub(1, Ordering::Relaxed);
+        self.0.awaiting_flush.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Image {
     pub fn of(store: Arc<Store>) -> Self {
-        // Another that settles would be kept from it by the next closing.
-        for _ in 0..ENGINE_IMAGES_APART_LOOKS_MAX {
-            if store.settling.load(Ordering::Relaxed) == 0 || !store.is_unflushed() {
+        // Wait for other images to pin their files, because our rotation would prevent that.
+        for _ in 0..ENGINE_OTHER_IMAGE_POLLS_MAX {
+            if store.awaiting_flush.load(Ordering::Relaxed) == 0 || !store.has_unflushed_writes() {
                 break;
             }
-            sleep(Duration::from_millis(ENGINE_FLUSH_LOOK_MS));
+            sleep(Duration::from_millis(ENGINE_FLUSH_POLL_MS));
         }
-        let settling = Settling::of(&store);
-        let (snapshot, closing) = store.closed_snapshot();
+        let awaiting_flush = AwaitingFlush::of(&store);
+        let (snapshot, rotation) = store.snapshot_and_rotate();
         Self {
-            seen: Mutex::new(Seen::Snapshot {
+            source: Mutex::new(Source::Snapshot {
                 snapshot,
-                settles: closing.map(|closing| (closing, settling)),
+                pending_flush: rotation.map(|rotation| (rotation, awaiting_flush)),
             }),
             store,
         }
     }
 
-    /// Lets go of the snapshot when all that it sees is flushed, which is waited for, and nothing newer is.
-    fn settle(&self, seen: &mut Seen) {
-        let Seen::Snapshot { snapshot, settles } = seen else {
+    /// Waits for the snapshot's data to be flushed, then replaces the snapshot with pinned files,
+    /// unless newer data was sealed in the meantime.
+    fn pin_files(&self, source: &mut Source) {
+        let Source::Snapshot {
+            snapshot,
+            pending_flush,
+        } = source
+        else {
             return;
         };
-        let Some((closing, _settling)) = settles.take() else {
+        let Some((rotation, _awaiting_flush)) = pending_flush.take() else {
             return;
         };
-        let Keyspaces { main, apart, .. } = &self.store.keyspaces;
-        let flushed = || main.sealed_memtable_count() + apart.sealed_memtable_count() == 0;
-        let files = || flushed().then(|| (files_of(main), files_of(apart)));
-        for _ in 0..ENGINE_IMAGE_LOOKS_MAX {
-            match self.store.before_next_closing(closing, files) {
-                Some(Some((main, apart))) => {
+        let Keyspaces { main, hot, .. } = &self.store.keyspaces;
+        let flushed = || main.sealed_memtable_count() + hot.sealed_memtable_count() == 0;
+        let files = || flushed().then(|| (files_of(main), files_of(hot)));
+        for _ in 0..ENGINE_IMAGE_FLUSH_POLLS_MAX {
+            match self.store.if_latest_rotation(rotation, files) {
+                Some(Some((main, hot))) => {
                     let before = snapshot.seqno();
-                    *seen = Seen::Files {
-                        main,
-                        apart,
-                        before,
-                    };
+                    *source = Source::Files { main, hot, before };
                     return;
                 }
-                Some(None) => sleep(Duration::from_millis(ENGINE_FLUSH_LOOK_MS)),
+                Some(None) => sleep(Duration::from_millis(ENGINE_FLUSH_POLL_MS)),
                 None => break,
             }
         }
-        tracing::info!("what is written while a node is filled stays in memory");
+        tracing::info!(
+            "cannot pin the snapshot's files; new writes stay in memory until the resync ends"
+        );
     }
 }
 
 impl Drop for Image {
-    /// Removing the files that were merged away meanwhile takes long, and whoever lets go may serve clients.
+    /// Releases the files in the background: deleting those that were merged away is slow, and the
+    /// calling thread may be serving clients.
     fn drop(&mut self) {
-        if let Seen::Files { main, apart, .. } = self.seen.get_mut() {
-            let files = (take(main), take(apart), Arc::clone(&self.store));
-            // Without a thread they go here and now.
+        if let Source::Files { main, hot, .. } = self.source.get_mut() {
+            let files = (take(main), take(hot), Arc::clone(&self.store));
+            // If the thread cannot be spawned, the files are dropped here.
             let _ = Builder::new()
-                .name("let-go".into())
+                .name("image-drop".into())
                 .spawn(move || drop(files));
         }
     }
@@ -137,18 +146,14 @@ impl EngineSnapshot for Image {
         if is_empty_range(from, to) {
             return Box::new(std::iter::empty());
         }
-        let mut seen = self.seen.lock();
-        self.settle(&mut seen);
-        match &*seen {
-            Seen::Snapshot { snapshot, .. } => self.store.keyspaces.range(snapshot, (from, to)),
-            Seen::Files {
-                main,
-                apart,
-                before,
-            } => {
+        let mut source = self.source.lock();
+        self.pin_files(&mut source);
+        match &*source {
+            Source::Snapshot { snapshot, .. } => self.store.keyspaces.range(snapshot, (from, to)),
+            Source::Files { main, hot, before } => {
                 let bounds = (from.map(Slice::from), to.map(Slice::from));
-                // Every key of the one is below every key of the other.
-                let pairs = merged(main, &bounds, *before).chain(merged(apart, &bounds, *before));
+                // Every key in the main keyspace sorts before every hot key.
+                let pairs = merged(main, &bounds, *before).chain(merged(hot, &bounds, *before));
                 Box::new(pairs)
             }
         }
@@ -161,7 +166,7 @@ fn files_of(keyspace: &Keyspace) -> Vec<Run> {
     runs.map(|run| Arc::from(run.to_vec())).collect()
 }
 
-/// The newest pair of every key that was written before `before`, ascending.
+/// Returns each key's newest pair with a sequence number below `before`, in key order.
 fn merged(
     runs: &[Run],
     bounds: &Bounds,
@@ -172,7 +177,7 @@ fn merged(
     newest.filter_map(|item| match item {
         Ok(item) if item.is_tombstone() => None,
         Ok(InternalValue { key, value }) => Some(Ok((bytes_of(&key.user_key), bytes_of(&value)))),
-        Err(error) => Some(Err(failed(error.into()))),
+        Err(error) => Some(Err(engine_error(error.into()))),
     })
 }
 
@@ -202,12 +207,12 @@ mod tests {
 
     const KEYS: u32 = 3_000;
 
-    fn opened(dir: &Path, memtable_bytes: u64) -> FjallEngine {
+    fn open(dir: &Path, memtable_bytes: u64) -> FjallEngine {
         let options = FjallOptions {
             memtable_bytes,
             ..FjallOptions::with_hot_keys_from(b"s")
         };
-        FjallEngine::open(dir, &options).expect("it opens")
+        FjallEngine::open(dir, &options).expect("open engine")
     }
 
     fn write(engine: &FjallEngine, round: u8) {
@@ -219,20 +224,20 @@ mod tests {
                 _ => batch.put(key, vec![round; 4_096]),
             }
             batch.put(&b"s"[..], vec![round]);
-            engine.write(batch).expect("the disk works");
+            engine.write(batch).expect("engine I/O");
         }
     }
 
     fn all(image: &dyn EngineSnapshot) -> Vec<Pair> {
-        // Piece by piece, as it is sent.
+        // Read in chunks, as a resync does.
         let (mut all, mut after) = (Vec::<Pair>::new(), None::<Bytes>);
         loop {
             let from = after
                 .as_ref()
                 .map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-            let piece = image.range(from, Bound::Unbounded).take(100);
+            let chunk = image.range(from, Bound::Unbounded).take(100);
             let before = all.len();
-            all.extend(piece.map(|pair| pair.expect("it can be read")));
+            all.extend(chunk.map(|pair| pair.expect("read pair")));
             if all.len() == before {
                 return all;
             }
@@ -241,47 +246,46 @@ mod tests {
     }
 
     #[test]
-    fn what_was_removed_before_an_image_is_read_is_in_it() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let engine = opened(dir.path(), 1 << 20);
+    fn image_includes_pairs_deleted_before_it_is_read() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let engine = open(dir.path(), 1 << 20);
         write(&engine, 1);
         let image = engine.image();
         write(&engine, 2);
         write(&engine, 9);
-        engine.reclaim().expect("the disk works");
-        let then = all(&*image);
-        assert_eq!(then.len(), KEYS as usize + 1);
-        assert!(then.iter().all(|(_, value)| value[0] == 1));
+        engine.reclaim().expect("engine I/O");
+        let before_writes = all(&*image);
+        assert_eq!(before_writes.len(), KEYS as usize + 1);
+        assert!(before_writes.iter().all(|(_, value)| value[0] == 1));
     }
 
-    /// An image under way: what it must hold, and what was read of it.
-    struct Sent {
+    /// An image being transferred, with its expected contents and the pairs read so far.
+    struct Transfer {
         image: Box<dyn EngineSnapshot>,
-        holds: BTreeMap<Bytes, Bytes>,
+        expected: BTreeMap<Bytes, Bytes>,
         read: Vec<Pair>,
     }
 
-    impl Sent {
-        /// Reads some more; whether that was the end.
-        fn goes_on(&mut self, pairs: usize) -> bool {
+    impl Transfer {
+        /// Reads up to `pairs` more pairs. Returns whether the image was exhausted.
+        fn read_more(&mut self, pairs: usize) -> bool {
             let after = self.read.last().map(|(key, _)| key.clone());
             let from = after
                 .as_ref()
                 .map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-            let piece = self.image.range(from, Bound::Unbounded).take(pairs);
+            let chunk = self.image.range(from, Bound::Unbounded).take(pairs);
             let before = self.read.len();
-            self.read
-                .extend(piece.map(|pair| pair.expect("it can be read")));
+            self.read.extend(chunk.map(|pair| pair.expect("read pair")));
             self.read.len() == before
         }
     }
 
     #[test]
-    fn whatever_is_written_while_an_image_is_read_it_holds_what_there_was() {
+    fn image_is_unaffected_by_concurrent_writes() {
         for seed in 0..12_u64 {
-            let dir = tempfile::tempdir().expect("a directory");
-            let engine = opened(dir.path(), 32 << 10);
-            let (mut state, mut sent, mut ended) = (BTreeMap::new(), None::<Sent>, 0);
+            let dir = tempfile::tempdir().expect("create temp dir");
+            let engine = open(dir.path(), 32 << 10);
+            let (mut state, mut transfer, mut finished) = (BTreeMap::new(), None::<Transfer>, 0);
             let mut random = seed;
             let mut below = |end: u64| {
                 random = (random ^ 0x9e37_79b9)
@@ -303,46 +307,53 @@ mod tests {
                         batch.put(key, value);
                     }
                 }
-                engine.write(batch).expect("the disk works");
-                if sent.is_none() && below(50) == 0 {
-                    let (image, holds) = (engine.image(), state.clone());
+                engine.write(batch).expect("engine I/O");
+                if transfer.is_none() && below(50) == 0 {
+                    let (image, expected) = (engine.image(), state.clone());
                     let read = Vec::new();
-                    sent = Some(Sent { image, holds, read });
+                    transfer = Some(Transfer {
+                        image,
+                        expected,
+                        read,
+                    });
                 } else if below(20) == 0
-                    && let Some(mut under_way) = sent.take()
+                    && let Some(mut running) = transfer.take()
                 {
-                    if under_way.goes_on(60) {
-                        let holds: Vec<Pair> = under_way.holds.into_iter().collect();
-                        assert!(holds == under_way.read, "seed {seed}");
-                        ended += 1;
+                    if running.read_more(60) {
+                        let expected: Vec<Pair> = running.expected.into_iter().collect();
+                        assert!(expected == running.read, "seed {seed}");
+                        finished += 1;
                     } else {
-                        sent = Some(under_way);
+                        transfer = Some(running);
                     }
                 }
             }
-            assert!(ended > 2, "seed {seed}: {ended}");
+            assert!(finished > 2, "seed {seed}: {finished}");
         }
     }
 
     #[test]
-    fn an_image_stays_as_it_was_and_what_is_written_meanwhile_leaves_memory() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let engine = opened(dir.path(), 1 << 20);
+    fn image_does_not_pin_later_writes_in_memory() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let engine = open(dir.path(), 1 << 20);
         write(&engine, 1);
         write(&engine, 2);
         let (image, another) = (engine.image(), engine.image());
-        let then = all(&*image);
-        assert_eq!(then.len(), KEYS as usize + 1);
-        assert!(then.iter().all(|(_, value)| value[0] == 2));
-        assert!(then == all(&*another), "of another node");
+        let before_writes = all(&*image);
+        assert_eq!(before_writes.len(), KEYS as usize + 1);
+        assert!(before_writes.iter().all(|(_, value)| value[0] == 2));
+        assert!(
+            before_writes == all(&*another),
+            "a second image has the same contents"
+        );
         for round in 3..=9 {
             write(&engine, round);
-            assert!(then == all(&*image), "after round {round}");
+            assert!(before_writes == all(&*image), "after round {round}");
         }
         let tree = &engine.store().keyspaces.main.tree;
         let in_memory = tree.version_memtable_size_sum();
         assert!(in_memory < 16 << 20, "{in_memory} bytes of some 70 MiB");
-        engine.reclaim().expect("the disk works");
-        assert!(then == all(&*image), "after a merge");
+        engine.reclaim().expect("engine I/O");
+        assert!(before_writes == all(&*image), "after a merge");
     }
 }

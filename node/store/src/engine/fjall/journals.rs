@@ -1,9 +1,11 @@
-//! Notices when opening a database has cut a sealed journal short. Never reads what a journal says.
+//! Detects that opening a database truncated a sealed journal.
 //!
-//! The library takes whatever it cannot decode for a torn tail, cuts the file there and goes on with the next journal
-//! (fjall 3.1, `journal/reader.rs`). But a sealed journal was synced as a whole, so that is damage, and leaves a state
-//! that knows its newest batch and lacks earlier ones. So each gets a second name first, a witness, which says how long it
-//! was. That outlasts a crash and the journal's removal: a database that was cut once never opens again.
+//! fjall treats any journal data it cannot decode as a torn tail, truncates the file and continues
+//! with the next journal (fjall 3.1, `journal/reader.rs`). A sealed journal was fully synced, so
+//! this is corruption, and it leaves a state that has the newest batch but misses earlier ones.
+//! Before opening, each sealed journal therefore gets a hard link whose name records its length.
+//! The link survives a crash and the journal's removal, so a database that was truncated once never
+//! opens again.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,18 +14,18 @@ use std::path::{Path, PathBuf};
 
 use crate::disk::sync_directory;
 
-/// `7.jnl`; the highest number is written to, the others are sealed.
+/// Suffix of journals, as in `7.jnl`. The highest number is active and the others are sealed.
 const JOURNAL: &str = ".jnl";
-/// `7-64012345.sealed`: journal 7 had so many bytes.
-const WITNESS: &str = ".sealed";
+/// Suffix of length links: `7-64012345.sealed` records that journal 7 had 64,012,345 bytes.
+const LENGTH_LINK: &str = ".sealed";
 const READ_BYTES: u16 = 1 << 15;
 
-/// Before the database in `dir` is opened.
-pub(super) fn witness(dir: &Path) -> io::Result<()> {
+/// Records the length of each sealed journal. Call before opening the database in `dir`.
+pub(super) fn record_lengths(dir: &Path) -> io::Result<()> {
     let mut sealed = numbered(dir, JOURNAL)?;
     sealed.pop();
     for (number, journal) in sealed {
-        let name = format!("{number}-{}{WITNESS}", used_bytes(&journal)?);
+        let name = format!("{number}-{}{LENGTH_LINK}", used_bytes(&journal)?);
         match fs::hard_link(&journal, dir.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => sync_directory(dir)?,
@@ -32,22 +34,24 @@ pub(super) fn witness(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// After it was opened; [`io::ErrorKind::InvalidData`] if a journal was cut, now or at an earlier opening.
+/// Call after opening the database. Fails with [`io::ErrorKind::InvalidData`] if this or an earlier
+/// open truncated a journal.
 pub(super) fn verify(dir: &Path) -> io::Result<()> {
-    for (had_bytes, witness) in numbered(dir, WITNESS)? {
-        let has_bytes = fs::metadata(&witness)?.len();
-        if has_bytes < had_bytes {
-            let file = witness.display();
-            let what =
-                format!("{file}: a journal is damaged after {has_bytes} of {had_bytes} bytes");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+    for (expected_bytes, link) in numbered(dir, LENGTH_LINK)? {
+        let actual_bytes = fs::metadata(&link)?.len();
+        if actual_bytes < expected_bytes {
+            let file = link.display();
+            let message = format!(
+                "{file}: journal is corrupt after {actual_bytes} of {expected_bytes} bytes"
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        fs::remove_file(&witness)?;
+        fs::remove_file(&link)?;
     }
     Ok(())
 }
 
-/// The files whose names end in a number and `suffix`, by that number.
+/// Lists the files whose names end in a number followed by `suffix`, sorted by that number.
 fn numbered(dir: &Path, suffix: &str) -> io::Result<Vec<(u64, PathBuf)>> {
     let number = |path: &Path| {
         let stem = path.file_name()?.to_str()?.strip_suffix(suffix)?;
@@ -62,16 +66,16 @@ fn numbered(dir: &Path, suffix: &str) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// The length of a journal without the zeros that it was made with.
+/// Returns a journal's length without its preallocated trailing zeros.
 fn used_bytes(journal: &Path) -> io::Result<u64> {
     let file = File::open(journal)?;
     let mut from = file.metadata()?.len();
     while from > 0 {
         let length = u16::try_from(from).map_or(READ_BYTES, |left| left.min(READ_BYTES));
-        let mut piece = vec![0; usize::from(length)];
+        let mut chunk = vec![0; usize::from(length)];
         from -= u64::from(length);
-        file.read_exact_at(&mut piece, from)?;
-        if let Some(last) = piece.iter().rposition(|byte| *byte != 0) {
+        file.read_exact_at(&mut chunk, from)?;
+        if let Some(last) = chunk.iter().rposition(|byte| *byte != 0) {
             return Ok(from + last as u64 + 1);
         }
     }

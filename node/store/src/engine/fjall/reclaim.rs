@@ -1,7 +1,7 @@
-//! Giving back the disk space of what was removed.
+//! Reclaims the disk space of deleted pairs by a full merge (a major compaction of the LSM tree).
 //!
-//! A removal is a mark until it is merged with what it removes. The library merges to keep reads fast, and
-//! old sorted files may wait for their marks for ever. Here all are merged at once.
+//! A deletion is a tombstone until it is merged with the pair it deletes. fjall merges only to keep
+//! reads fast, so old SST files might otherwise never meet their tombstones.
 
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
@@ -12,27 +12,28 @@ use bytes::Bytes;
 use fjall::{AbstractTree, Keyspace};
 
 use super::store::{Keyspaces, Store};
-use super::{failed, failed_io};
+use super::{engine_error, io_error};
 use crate::engine::{EngineError, Reclaimed};
 use crate::limits::{
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_MERGE_LEAVES_BYTES, ENGINE_MERGE_LEAVES_DIVISOR,
-    ENGINE_MERGE_LEAVES_MORE_BYTES, ENGINE_SETTLE_LOOKS_MAX, ENGINE_SETTLE_MS, ENGINE_SUM_PAIRS,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_IDLE_POLL_MS, ENGINE_IDLE_POLLS_MAX,
+    ENGINE_MERGE_RESERVE_DIVISOR, ENGINE_MERGE_RESERVE_MARGIN_BYTES,
+    ENGINE_MERGE_RESERVE_MAX_BYTES, ENGINE_SIZE_SCAN_PAIRS,
 };
 
-/// No key of a state: removing it changes nothing.
-const NOBODYS_KEY: &[u8] = &[0];
+/// A key that no state machine uses, so deleting it is a no-op.
+const UNUSED_KEY: &[u8] = &[0];
 
 impl Store {
     pub(super) fn merge_all(&self) -> Result<Reclaimed, EngineError> {
-        // They may be what takes the room.
-        self.forget_old_files()?;
-        if let Some(refused) = self.lacks_room()? {
-            return Ok(refused);
+        // Obsolete files may be what is using the space.
+        self.release_obsolete_files()?;
+        if let Some(shortfall) = self.check_free_space()? {
+            return Ok(shortfall);
         }
         self.await_workers();
-        let both = [&self.keyspaces.main, &self.keyspaces.apart];
-        // Held to the end: whoever lets go of the old files last removes them, which takes long. It must not
-        // be somebody who holds a lock that reads and writes wait for.
+        let both = [&self.keyspaces.main, &self.keyspaces.hot];
+        // Hold the old versions until the end. Their last owner deletes the old files, which is
+        // slow and must not happen under a lock that reads and writes need.
         let _old = both.map(|keyspace| keyspace.tree.current_version());
         self.merging.store(true, Ordering::Relaxed);
         let merged = both
@@ -40,31 +41,33 @@ impl Store {
             .try_for_each(|keyspace| self.merge(keyspace));
         self.merging.store(false, Ordering::Relaxed);
         merged?;
-        self.forget_old_files()?;
+        self.release_obsolete_files()?;
         Ok(Reclaimed::Done)
     }
 
-    /// As `Keyspace::major_compact`, with smaller files: reads and writes wait while the last one is synced.
+    /// Like `Keyspace::major_compact`, but with smaller output files, because reads and writes
+    /// block while the last one is synced.
     fn merge(&self, keyspace: &Keyspace) -> Result<(), EngineError> {
         let snapshots = &self.database.supervisor.snapshot_tracker;
         keyspace
             .tree
             .major_compact(self.memtable_bytes, snapshots.get_seqno_safe_to_gc())
-            .map_err(|error| failed(error.into()))
+            .map_err(|error| engine_error(error.into()))
     }
 
-    /// What is left is written anew before the old files go.
-    fn lacks_room(&self) -> Result<Option<Reclaimed>, EngineError> {
-        let disk = self.disk().map_err(failed_io)?;
-        let leaves =
-            disk.total_bytes / ENGINE_MERGE_LEAVES_DIVISOR + ENGINE_MERGE_LEAVES_MORE_BYTES;
+    /// Returns the shortfall if the live data does not fit: it is rewritten before the old files
+    /// are deleted.
+    fn check_free_space(&self) -> Result<Option<Reclaimed>, EngineError> {
+        let disk = self.disk().map_err(io_error)?;
+        let reserve =
+            disk.total_bytes / ENGINE_MERGE_RESERVE_DIVISOR + ENGINE_MERGE_RESERVE_MARGIN_BYTES;
         let free_bytes = disk
             .free_bytes
-            .saturating_sub(leaves.min(ENGINE_MERGE_LEAVES_BYTES));
+            .saturating_sub(reserve.min(ENGINE_MERGE_RESERVE_MAX_BYTES));
         if self.disk_bytes() <= free_bytes {
             return Ok(None);
         }
-        // Much of it may be dead: only reading tells.
+        // Much of the data may be dead, and only a scan can tell.
         let needed_bytes = self.live_bytes()?;
         Ok(
             (needed_bytes > free_bytes).then_some(Reclaimed::InsufficientSpace {
@@ -74,7 +77,7 @@ impl Store {
         )
     }
 
-    /// What all pairs take that are not removed, about.
+    /// Estimates the size of all live pairs.
     fn live_bytes(&self) -> Result<u64, EngineError> {
         let (mut bytes, mut after) = (0, None::<Bytes>);
         loop {
@@ -82,7 +85,7 @@ impl Store {
             let rest = (from, Bound::Unbounded);
             let pairs = self.keyspaces.range(&self.database.snapshot(), rest);
             let mut last = None;
-            for pair in pairs.take(ENGINE_SUM_PAIRS) {
+            for pair in pairs.take(ENGINE_SIZE_SCAN_PAIRS) {
                 let (key, value) = pair?;
                 bytes += (key.len() + value.len()) as u64 + ENGINE_CHANGE_OVERHEAD_BYTES;
                 last = Some(key);
@@ -94,26 +97,27 @@ impl Store {
         }
     }
 
-    /// Until the memtables are flushed, and what this asked of the library's threads is done: see
-    /// `memtables_max`. Marks that are not flushed in time are merged the next time.
+    /// Waits until the memtables are flushed and the resulting compactions are done (see
+    /// `memtables_max`). Tombstones that are not flushed in time are left for the next merge.
     fn await_workers(&self) {
-        let Keyspaces { main, apart, .. } = &self.keyspaces;
+        let Keyspaces { main, hot, .. } = &self.keyspaces;
         let flushed = |keyspace: &Keyspace| keyspace.sealed_memtable_count() == 0;
-        for _ in 0..ENGINE_SETTLE_LOOKS_MAX {
-            sleep(Duration::from_millis(ENGINE_SETTLE_MS));
-            if flushed(main) && flushed(apart) && self.database.active_compactions() == 0 {
+        for _ in 0..ENGINE_IDLE_POLLS_MAX {
+            sleep(Duration::from_millis(ENGINE_IDLE_POLL_MS));
+            if flushed(main) && flushed(hot) && self.database.active_compactions() == 0 {
                 return;
             }
         }
     }
 
-    /// Closes the memtables with something in them: only then the library lets go of old files, and of what reads that
-    /// have ended might have needed; and only if no read is under way that began before the last write.
-    fn forget_old_files(&self) -> Result<(), EngineError> {
+    /// Makes fjall release obsolete files and data retained for finished reads. It does so only
+    /// when a non-empty memtable is rotated, and only if no running read began before the last
+    /// write.
+    fn release_obsolete_files(&self) -> Result<(), EngineError> {
         let mut batch = self.database.batch();
-        batch.remove(&self.keyspaces.apart, NOBODYS_KEY);
-        batch.commit().map_err(failed)?;
-        sleep(Duration::from_millis(ENGINE_SETTLE_MS));
-        self.close_now()
+        batch.remove(&self.keyspaces.hot, UNUSED_KEY);
+        batch.commit().map_err(engine_error)?;
+        sleep(Duration::from_millis(ENGINE_IDLE_POLL_MS));
+        self.rotate_now()
     }
 }

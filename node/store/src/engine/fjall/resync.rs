@@ -1,8 +1,8 @@
-//! Filling the engine anew, beside what it holds.
+//! Replaces the engine's contents atomically during a resync.
 //!
-//! Each content is a database in a directory of its own, called by a number. One that is being filled is marked by a
-//! file beside it, `5.filling` for `5`. The highest number without a mark counts, and nothing of any other: so the
-//! removal of that one file puts the new content in the place of the old, whatever happens.
+//! Each database lives in a numbered directory. An incomplete one has a marker file next to it:
+//! `5.resync` for `5`. The current database is the highest number without a marker, so removing
+//! that one file switches to the new contents in a crash-safe way.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,18 +11,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::store::Store;
-use super::{DOOMED_SUFFIX, FjallEngine, FjallOptions, failed_io};
-use crate::disk::{make_directory, sync_directory};
+use super::{FjallEngine, FjallOptions, REMOVED_SUFFIX, io_error};
+use crate::disk::{create_directory, sync_directory};
 use crate::engine::{Batch, EngineError};
 use crate::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
-const MARK: &str = ".filling";
+const MARKER_SUFFIX: &str = ".filling";
 
-fn mark(dir: &Path, number: u64) -> PathBuf {
-    dir.join(format!("{number}{MARK}"))
+fn marker_path(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number}{MARKER_SUFFIX}"))
 }
 
-/// What lies in the engine's directory: the numbers of all databases, and of those that are marked.
+/// Returns the numbers of all databases in the engine's directory, and of those with a marker.
 fn numbers(dir: &Path) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
     let (mut all, mut marked) = (BTreeSet::new(), BTreeSet::new());
     for entry in fs::read_dir(dir)? {
@@ -30,18 +30,18 @@ fn numbers(dir: &Path) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
         let name = name.to_string_lossy();
         if let Ok(number) = name.parse() {
             all.insert(number);
-        } else if let Some(Ok(number)) = name.strip_suffix(MARK).map(str::parse) {
+        } else if let Some(Ok(number)) = name.strip_suffix(MARKER_SUFFIX).map(str::parse) {
             marked.insert(number);
         }
     }
     Ok((all, marked))
 }
 
-/// The number of what counts, or of what is to be made, and whether it is. Removes all else: what was never filled to
-/// its end, and what was replaced.
+/// Returns the current database's number and whether it still has to be created. Removes incomplete
+/// and replaced databases.
 fn current(dir: &Path) -> io::Result<(u64, bool)> {
-    make_directory(dir)?;
-    remove_doomed_in(dir)?;
+    create_directory(dir)?;
+    finish_removals_in(dir)?;
     let (all, marked) = numbers(dir)?;
     let next = all.union(&marked).max().map_or(1, |highest| highest + 1);
     let current = all.difference(&marked).max().copied().unwrap_or(next);
@@ -49,108 +49,108 @@ fn current(dir: &Path) -> io::Result<(u64, bool)> {
         fs::remove_dir_all(dir.join(number.to_string()))?;
     }
     if !marked.is_empty() {
-        // The marks last, and only when what they mark has gone for good.
+        // Remove the markers last, once the removal of their databases is durable.
         sync_directory(dir)?;
         for number in &marked {
-            fs::remove_file(mark(dir, *number))?;
+            fs::remove_file(marker_path(dir, *number))?;
         }
     }
     Ok((current, !all.contains(&current)))
 }
 
-/// Opens what counts. Until a new one is made it is marked: the library cannot open what it has made by half.
+/// Opens the current database. A new one carries a marker until it is created, because fjall cannot
+/// open a partly created database.
 pub(super) fn open_current(dir: &Path, options: &FjallOptions) -> Result<Store, EngineError> {
-    let (number, is_new) = current(dir).map_err(failed_io)?;
+    let (number, is_new) = current(dir).map_err(io_error)?;
     if is_new {
-        set_mark(dir, number).map_err(failed_io)?;
+        create_marker(dir, number).map_err(io_error)?;
     }
     let store = Store::open(&dir.join(number.to_string()), options)?;
     if is_new {
-        remove_mark(dir, number).map_err(failed_io)?;
+        remove_marker(dir, number).map_err(io_error)?;
     }
     Ok(store)
 }
 
-fn set_mark(dir: &Path, number: u64) -> io::Result<()> {
-    File::create(mark(dir, number)).and_then(|_| sync_directory(dir))
+fn create_marker(dir: &Path, number: u64) -> io::Result<()> {
+    File::create(marker_path(dir, number)).and_then(|_| sync_directory(dir))
 }
 
-fn remove_mark(dir: &Path, number: u64) -> io::Result<()> {
-    fs::remove_file(mark(dir, number)).and_then(|()| sync_directory(dir))
+fn remove_marker(dir: &Path, number: u64) -> io::Result<()> {
+    fs::remove_file(marker_path(dir, number)).and_then(|()| sync_directory(dir))
 }
 
-fn remove_doomed_in(dir: &Path) -> io::Result<()> {
+fn finish_removals_in(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.to_string_lossy().ends_with(DOOMED_SUFFIX) {
+        if path.to_string_lossy().ends_with(REMOVED_SUFFIX) {
             fs::remove_dir_all(path)?;
         }
     }
     Ok(())
 }
 
-/// A content that is being filled.
-pub(super) struct Filling {
+/// The database that a resync is writing.
+pub(super) struct Resync {
     number: u64,
     store: Arc<Store>,
 }
 
 impl FjallEngine {
-    pub(super) fn begin_filling(&self) -> Result<(), EngineError> {
-        let mut filling = self.filling.lock();
-        if let Some(broken_off) = filling.take() {
-            broken_off.store.remove_when_unused();
+    pub(super) fn start_resync_store(&self) -> Result<(), EngineError> {
+        let mut resync = self.resync.lock();
+        if let Some(abandoned) = resync.take() {
+            abandoned.store.remove_when_unused();
         }
-        let (all, marked) = numbers(&self.dir).map_err(failed_io)?;
+        let (all, marked) = numbers(&self.dir).map_err(io_error)?;
         let number = all.union(&marked).max().map_or(1, |highest| highest + 1);
-        // The mark first, and durably: nothing without one is ever there by half.
-        set_mark(&self.dir, number).map_err(failed_io)?;
+        // Sync the marker first, so that an incomplete database never exists without one.
+        create_marker(&self.dir, number).map_err(io_error)?;
         let store = Store::open(&self.dir.join(number.to_string()), &self.options)?;
-        let begun = Filling {
+        let started = Resync {
             number,
             store: Arc::new(store),
         };
-        self.make_room(&begun);
-        *filling = Some(begun);
+        self.discard_old_if_low_on_space(&started);
+        *resync = Some(started);
         Ok(())
     }
 
-    pub(super) fn fill(&self, batch: &Batch) -> Result<(), EngineError> {
-        let filling = self.filling.lock();
-        let filling = filling
-            .as_ref()
-            .expect("whoever fills the engine has begun to");
-        self.make_room(filling);
-        filling.store.write(batch)
+    pub(super) fn write_resync_store(&self, batch: &Batch) -> Result<(), EngineError> {
+        let resync = self.resync.lock();
+        let resync = resync.as_ref().expect("begin_resync was called");
+        self.discard_old_if_low_on_space(resync);
+        resync.store.write(batch)
     }
 
-    pub(super) fn finish_filling(&self) -> Result<(), EngineError> {
-        let filled = self.filling.lock().take();
-        let Filling { number, store } = filled.expect("whoever has filled the engine has begun to");
+    pub(super) fn commit_resync_store(&self) -> Result<(), EngineError> {
+        let resynced = self.resync.lock().take();
+        let Resync { number, store } = resynced.expect("begin_resync was called");
         store.persist()?;
-        remove_mark(&self.dir, number).map_err(failed_io)?;
+        remove_marker(&self.dir, number).map_err(io_error)?;
         self.replace(store);
         Ok(())
     }
 
-    /// Gives up what the engine held if the disk has no room for both. Until the end a restart finds it empty.
-    fn make_room(&self, filling: &Filling) {
+    /// Discards the old database if the disk cannot hold both. A restart before the resync finishes
+    /// then finds an empty engine.
+    fn discard_old_if_low_on_space(&self, resync: &Resync) {
         let current = self.store();
         let enough = |free: u64| free >= ENGINE_RESYNC_RESERVE_BYTES;
-        if Arc::ptr_eq(&current, &filling.store)
+        if Arc::ptr_eq(&current, &resync.store)
             || current.disk().is_ok_and(|disk| enough(disk.free_bytes))
         {
             return;
         }
         tracing::warn!(
-            "the disk has no room for the old state beside the new one: the old one is given up before the new \
-             one is whole"
+            "not enough disk space for both the old and the new state; discarding the old state \
+             before the resync is complete"
         );
         drop(current);
-        self.replace(Arc::clone(&filling.store));
+        self.replace(Arc::clone(&resync.store));
     }
 
-    /// The old content goes when nobody reads it any more.
+    /// Switches to `next`. The old database is removed when its last reader is done.
     fn replace(&self, next: Arc<Store>) {
         let old = std::mem::replace(&mut *self.current.write(), next);
         if !Arc::ptr_eq(&old, &self.store()) {

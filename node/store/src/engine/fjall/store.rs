@@ -1,4 +1,4 @@
-//! One database of the library, in a directory of its own.
+//! One fjall database in its own directory.
 
 use std::collections::HashSet;
 use std::io;
@@ -14,65 +14,65 @@ use fjall::{
 };
 use parking_lot::Mutex;
 
-use super::{FjallEngine, FjallOptions, failed, failed_io, journals};
-use crate::disk::{DiskSpace, disk_space, make_directory};
+use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
+use crate::disk::{DiskSpace, create_directory, disk_space};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES_MAX, ENGINE_FLUSH_LOOK_MS,
-    ENGINE_MEMTABLES_WHILE_MERGING, ENGINE_SEALED_MAX,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES_MAX, ENGINE_FLUSH_POLL_MS,
+    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
 };
 
 const KEYSPACE: &str = "state";
-const KEYSPACE_APART: &str = "apart";
-/// A limit that the library never meets.
-const NEVER_BYTES: u64 = u64::MAX;
+const KEYSPACE_HOT: &str = "apart";
+/// Disables a size limit in fjall.
+const UNLIMITED_BYTES: u64 = u64::MAX;
 
 pub(super) fn bytes_of(value: &UserValue) -> Bytes {
     Bytes::copy_from_slice(value)
 }
 
 fn pair_of(guard: Guard) -> Result<Pair, EngineError> {
-    let (key, value) = guard.into_inner().map_err(failed)?;
+    let (key, value) = guard.into_inner().map_err(engine_error)?;
     Ok((bytes_of(&key), bytes_of(&value)))
 }
 
-/// How every keyspace is used.
-fn shape() -> KeyspaceCreateOptions {
+/// Options shared by both keyspaces.
+fn keyspace_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
-        .max_memtable_size(NEVER_BYTES)
+        .max_memtable_size(UNLIMITED_BYTES)
         .manual_journal_persist(true)
 }
 
-/// Where keys lie.
+/// The two keyspaces and the key at which they split.
 #[derive(Clone)]
 pub(super) struct Keyspaces {
-    /// Keys below `apart_from`.
+    /// Keys below `hot_keys_from`.
     pub main: Keyspace,
-    /// The others.
-    pub apart: Keyspace,
-    apart_from: Option<&'static [u8]>,
+    /// Keys from `hot_keys_from` on.
+    pub hot: Keyspace,
+    hot_keys_from: Option<&'static [u8]>,
 }
 
 impl Keyspaces {
     fn open(database: &Database, options: &FjallOptions) -> fjall::Result<Self> {
         Ok(Self {
-            main: database.keyspace(KEYSPACE, shape)?,
-            apart: database.keyspace(KEYSPACE_APART, shape)?,
-            apart_from: options.apart_from,
+            main: database.keyspace(KEYSPACE, keyspace_options)?,
+            hot: database.keyspace(KEYSPACE_HOT, keyspace_options)?,
+            hot_keys_from: options.hot_keys_from,
         })
     }
 
     fn of(&self, key: &[u8]) -> &Keyspace {
-        match self.apart_from {
-            Some(from) if key >= from => &self.apart,
+        match self.hot_keys_from {
+            Some(from) if key >= from => &self.hot,
             _ => &self.main,
         }
     }
 
-    /// Moves what lies where it no longer belongs, all of it or nothing.
-    fn sort_out(&self, database: &Database) -> fjall::Result<()> {
+    /// Atomically moves keys that are in the wrong keyspace because `hot_keys_from` changed.
+    fn migrate_keys(&self, database: &Database) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
-        let (in_main, in_apart) = match self.apart_from {
+        let (in_main, in_apart) = match self.hot_keys_from {
             Some(from) => (
                 (Bound::Included(from), Bound::Unbounded),
                 (Bound::Unbounded, Bound::Excluded(from)),
@@ -82,8 +82,8 @@ impl Keyspaces {
         let snapshot = database.snapshot();
         let mut batch = database.batch();
         let moves = [
-            (&self.main, in_main, &self.apart),
-            (&self.apart, in_apart, &self.main),
+            (&self.main, in_main, &self.hot),
+            (&self.hot, in_apart, &self.main),
         ];
         for (from, keys, to) in moves {
             if is_empty_range(keys.0, keys.1) {
@@ -107,24 +107,24 @@ impl Keyspaces {
             return Box::new(std::iter::empty());
         }
         let of = |keyspace| snapshot.range::<&[u8], _>(keyspace, (from, to));
-        // Every key of the one is below every key of the other.
-        Box::new(of(&self.main).chain(of(&self.apart)).map(pair_of))
+        // Every key in the main keyspace sorts before every hot key.
+        Box::new(of(&self.main).chain(of(&self.hot)).map(pair_of))
     }
 }
 
-/// What to do with the directory once nobody uses the database any more.
-struct Remains {
+/// Removes the database's directory on drop, if requested.
+struct DirCleanup {
     dir: PathBuf,
-    go: AtomicBool,
+    remove: AtomicBool,
 }
 
-impl Drop for Remains {
+impl Drop for DirCleanup {
     fn drop(&mut self) {
-        if !*self.go.get_mut() {
+        if !*self.remove.get_mut() {
             return;
         }
         if let Err(error) = FjallEngine::destroy(&self.dir) {
-            tracing::warn!(%error, "what was replaced of the state is removed at the next start");
+            tracing::warn!(%error, "cannot remove the replaced state; it will be removed at the next start");
         }
     }
 }
@@ -134,120 +134,123 @@ pub(super) struct Store {
     pub keyspaces: Keyspaces,
     pub database: Database,
     pub memtable_bytes: u64,
-    /// Bytes in the memtables; held while something is written.
+    /// Bytes in the active memtables. Also serves as the write lock.
     unflushed: Mutex<u64>,
-    /// How often memtables were closed; changes only while `unflushed` is held.
-    closings: AtomicU64,
-    /// All is being merged.
+    /// Number of memtable rotations. Changes only while `unflushed` is locked.
+    rotations: AtomicU64,
+    /// Whether a full merge is running.
     pub merging: AtomicBool,
-    /// Images that wait until what they see is flushed.
-    pub settling: AtomicUsize,
-    /// Dropped behind the database: it is closed by then.
-    remains: Remains,
+    /// Number of images waiting for their data to be flushed.
+    pub awaiting_flush: AtomicUsize,
+    /// Declared last, so that the database is closed before its directory is removed.
+    cleanup: DirCleanup,
 }
 
 impl Store {
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
-        make_directory(dir).map_err(failed_io)?;
-        journals::witness(dir).map_err(failed_io)?;
+        create_directory(dir).map_err(io_error)?;
+        journals::record_lengths(dir).map_err(io_error)?;
         let database = Database::builder(dir)
             .cache_size(options.cache_bytes)
-            // Journals go when what they hold is flushed, which both keyspaces are together.
-            .max_journaling_size(NEVER_BYTES)
+            // Journals are deleted once their data is flushed, and both keyspaces flush together.
+            .max_journaling_size(UNLIMITED_BYTES)
             .max_cached_files(Some(ENGINE_FILES_MAX))
             .worker_threads(options.workers)
             .manual_journal_persist(true)
             .open()
-            .map_err(failed)?;
-        journals::verify(dir).map_err(|error| failed(error.into()))?;
-        let keyspaces = Keyspaces::open(&database, options).map_err(failed)?;
-        keyspaces.sort_out(&database).map_err(failed)?;
-        // What the journal gave back is in the memtables again.
+            .map_err(engine_error)?;
+        journals::verify(dir).map_err(|error| engine_error(error.into()))?;
+        let keyspaces = Keyspaces::open(&database, options).map_err(engine_error)?;
+        keyspaces.migrate_keys(&database).map_err(engine_error)?;
+        // Journal replay has put its data back into the memtables.
         let recovered = database.write_buffer_size();
-        let remains = Remains {
+        let cleanup = DirCleanup {
             dir: dir.to_owned(),
-            go: AtomicBool::new(false),
+            remove: AtomicBool::new(false),
         };
         Ok(Self {
             keyspaces,
             database,
             memtable_bytes: options.memtable_bytes,
             unflushed: Mutex::new(recovered),
-            closings: AtomicU64::new(0),
+            rotations: AtomicU64::new(0),
             merging: AtomicBool::new(false),
-            settling: AtomicUsize::new(0),
-            remains,
+            awaiting_flush: AtomicUsize::new(0),
+            cleanup,
         })
     }
 
-    /// Has the directory removed when the last who uses the database has gone.
+    /// Schedules the directory for removal when the last reference to the store is dropped.
     pub fn remove_when_unused(&self) {
-        self.remains.go.store(true, Ordering::Relaxed);
+        self.cleanup.remove.store(true, Ordering::Relaxed);
     }
 
-    /// What the memtables may hold. A flush while all is merged would have one of the library's threads
-    /// pass a request round in a loop until that ends, so there are fewer; and so while an image settles, which the next
-    /// closing ends.
+    /// The memtable size that triggers a rotation. It is raised during a full merge, when a flush
+    /// would make a fjall worker requeue its request in a busy loop, and while an image waits for a
+    /// flush, when a rotation would keep it from pinning its files.
     fn memtables_max(&self) -> u64 {
-        let settling = self.settling.load(Ordering::Relaxed) > 0;
-        if settling || self.merging.load(Ordering::Relaxed) {
-            self.memtable_bytes * ENGINE_MEMTABLES_WHILE_MERGING
+        let awaiting_flush = self.awaiting_flush.load(Ordering::Relaxed) > 0;
+        if awaiting_flush || self.merging.load(Ordering::Relaxed) {
+            self.memtable_bytes * ENGINE_MERGE_MEMTABLE_FACTOR
         } else {
             self.memtable_bytes
         }
     }
 
-    /// Has everything written so far flushed.
-    pub fn close_now(&self) -> Result<(), EngineError> {
+    /// Rotates the memtables, so that everything written so far gets flushed.
+    pub fn rotate_now(&self) -> Result<(), EngineError> {
         let mut unflushed = self.unflushed.lock();
-        self.close_memtables().map_err(failed)?;
+        self.rotate_memtables().map_err(engine_error)?;
         *unflushed = 0;
         Ok(())
     }
 
-    /// Closes the memtables, so that they are flushed. Nobody may write meanwhile.
-    fn close_memtables(&self) -> fjall::Result<()> {
+    /// Syncs the journal and seals both memtables for flushing. The caller must block writes.
+    fn rotate_memtables(&self) -> fjall::Result<()> {
         self.database.persist(PersistMode::SyncAll)?;
-        // Also when it fails half way.
-        self.closings.fetch_add(1, Ordering::Relaxed);
+        // Count first, in case only one of the two rotations succeeds.
+        self.rotations.fetch_add(1, Ordering::Relaxed);
         self.keyspaces.main.rotate_memtable()?;
-        self.keyspaces.apart.rotate_memtable()?;
+        self.keyspaces.hot.rotate_memtable()?;
         Ok(())
     }
 
-    /// Whether anything was written since the last closing.
-    pub fn is_unflushed(&self) -> bool {
+    /// Whether anything was written since the last rotation.
+    pub fn has_unflushed_writes(&self) -> bool {
         *self.unflushed.lock() > 0
     }
 
-    /// A snapshot, and the number of the closing behind all that it sees; none when that failed.
-    pub fn closed_snapshot(&self) -> (Snapshot, Option<u64>) {
+    /// Takes a snapshot and seals its data. Also returns the number of that rotation, or `None` if
+    /// it failed.
+    pub fn snapshot_and_rotate(&self) -> (Snapshot, Option<u64>) {
         let mut unflushed = self.unflushed.lock();
         let snapshot = self.database.snapshot();
-        // Another image may settle by the last closing, which lies behind all that this one sees too.
+        // Skip the rotation if nothing was written: the last one already covers this snapshot, and
+        // another image may depend on it.
         if *unflushed > 0 {
-            if let Err(error) = self.close_memtables() {
-                tracing::warn!(%error, "what is written while a node is filled stays in memory");
+            if let Err(error) = self.rotate_memtables() {
+                tracing::warn!(%error, "cannot rotate the memtables; new writes stay in memory until the resync ends");
                 return (snapshot, None);
             }
             *unflushed = 0;
         }
-        (snapshot, Some(self.closings.load(Ordering::Relaxed)))
+        (snapshot, Some(self.rotations.load(Ordering::Relaxed)))
     }
 
-    /// What `look` sees while nothing newer than the closing of this number can be in a file; none: it can.
-    pub fn before_next_closing<T>(&self, closing: u64, look: impl FnOnce() -> T) -> Option<T> {
-        let _nobody_closes = self.unflushed.lock();
-        (self.closings.load(Ordering::Relaxed) == closing).then(look)
+    /// Calls `read` with rotations blocked, if `rotation` is still the latest, so that no newer
+    /// data can be in a file. Otherwise returns `None`.
+    pub fn if_latest_rotation<T>(&self, rotation: u64, read: impl FnOnce() -> T) -> Option<T> {
+        let _rotations_blocked = self.unflushed.lock();
+        (self.rotations.load(Ordering::Relaxed) == rotation).then(read)
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let value = self.database.snapshot().get(self.keyspaces.of(key), key);
-        Ok(value.map_err(failed)?.as_ref().map(bytes_of))
+        Ok(value.map_err(engine_error)?.as_ref().map(bytes_of))
     }
 
     pub fn write(&self, batch: &Batch) -> Result<(), EngineError> {
-        // A batch of the library has one sequence number, so it may name each key only once.
+        // A fjall batch has a single sequence number, so it may contain each key only once.
         let mut seen = HashSet::with_capacity(batch.changes.len());
         let mut inner = self.database.batch();
         let mut bytes = 0;
@@ -267,38 +270,41 @@ impl Store {
         *unflushed += bytes;
         let mut outcome = self.await_flushes().and_then(|()| inner.commit());
         if outcome.is_ok() && *unflushed >= self.memtables_max() {
-            outcome = self.close_memtables();
+            outcome = self.rotate_memtables();
             *unflushed = 0;
         }
         drop(unflushed);
-        outcome.map_err(failed)
+        outcome.map_err(engine_error)
     }
 
-    /// Waits while many memtables are to be flushed. The library would too, without end, also for those whose flush has
-    /// failed for want of space: that is seen here.
+    /// Waits while too many memtables await flushing. fjall would stall too, but forever if a flush
+    /// failed on a full disk; the `persist` call here reports that error.
     fn await_flushes(&self) -> fjall::Result<()> {
-        let Keyspaces { main, apart, .. } = &self.keyspaces;
-        let many = |it: &Keyspace| it.sealed_memtable_count() >= ENGINE_SEALED_MAX;
-        while many(main) || many(apart) {
+        let Keyspaces { main, hot, .. } = &self.keyspaces;
+        let stalled = |it: &Keyspace| it.sealed_memtable_count() >= ENGINE_SEALED_MAX;
+        while stalled(main) || stalled(hot) {
             self.database.persist(PersistMode::Buffer)?;
-            sleep(Duration::from_millis(ENGINE_FLUSH_LOOK_MS));
+            sleep(Duration::from_millis(ENGINE_FLUSH_POLL_MS));
         }
         Ok(())
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
-        self.database.persist(PersistMode::SyncAll).map_err(failed)
+        self.database
+            .persist(PersistMode::SyncAll)
+            .map_err(engine_error)
     }
 
     pub fn disk_bytes(&self) -> u64 {
-        // Without the journals: they take up to some 150 MB however small the state is, and go by themselves.
-        let Keyspaces { main, apart, .. } = &self.keyspaces;
-        let sorted = main.disk_space() + apart.disk_space();
+        // Excludes the journals: they take up to about 150 MB whatever the state's size, and are
+        // deleted automatically.
+        let Keyspaces { main, hot, .. } = &self.keyspaces;
+        let sorted = main.disk_space() + hot.disk_space();
         sorted + *self.unflushed.lock()
     }
 
-    /// The disk that it is on.
+    /// Size and free space of the database's file system.
     pub fn disk(&self) -> io::Result<DiskSpace> {
-        disk_space(&self.remains.dir)
+        disk_space(&self.cleanup.dir)
     }
 }

@@ -1,5 +1,5 @@
-//! From what recovery found to a log that can be written: makes durable what was read, sets aside what
-//! is dead, and goes on in a fresh segment where the old end cannot be trusted.
+//! Turns the result of recovery into a writable log: syncs the recovered entries, recycles dead
+//! segments, and rolls over if the newest segment has a torn tail.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use super::LogWriter;
 use crate::disk::Disk;
 use crate::log::cache::Cache;
 use crate::log::reader::{LogReader, State};
-use crate::log::recovery::{Found, LooseFile};
+use crate::log::recovery::{LooseFile, Scanned};
 use crate::log::segment::{FRAMES_START, Segment};
-use crate::log::segment_pool::Spares;
+use crate::log::segment_pool::SegmentPool;
 use crate::log::{LogError, LogOptions, Recovered};
 
 impl LogWriter {
     pub(in crate::log) fn start(
         disk: Arc<dyn Disk>,
         options: &LogOptions,
-        found: Found,
+        found: Scanned,
     ) -> Result<(Self, LogReader, Recovered), LogError> {
         let recovered = Recovered {
             base: found.base,
@@ -38,7 +38,7 @@ impl LogWriter {
             epochs: found.epochs,
             cache: Cache::new(options.cache_bytes),
         }));
-        let spares = Spares::new(
+        let spares = SegmentPool::new(
             Arc::clone(&disk),
             options.segment_bytes,
             found.next_id,
@@ -54,62 +54,62 @@ impl LogWriter {
             marked: FRAMES_START,
             poisoned: false,
             damaged: found.damaged,
-            beyond: Vec::new(),
+            after_damage: Vec::new(),
             buffer: Vec::new(),
         };
         for spare in found.spares {
             writer.spares.adopt(spare)?;
         }
         if writer.damaged.is_some() {
-            writer.beyond = found.dead;
+            writer.after_damage = found.dead;
         } else {
-            writer.repair(found.proven, found.leftovers, found.dead)?;
+            writer.repair(found.known_durable, found.has_torn_tail, found.dead)?;
         }
         writer.spares.preallocate();
         Ok((writer, LogReader { state }, recovered))
     }
 
-    /// Makes durable what was found, and makes the log writable.
+    /// Makes the recovered entries durable and the log writable.
     fn repair(
         &mut self,
-        proven: u32,
-        leftovers: bool,
+        known_durable: u32,
+        has_torn_tail: bool,
         dead: Vec<LooseFile>,
     ) -> Result<(), LogError> {
         let newest = self.state.read().segments.back().cloned();
         if let Some(newest) = newest {
-            self.make_durable(&newest, proven)?;
+            self.make_durable(&newest, known_durable)?;
         }
         for file in dead {
             self.spares.recycle(file)?;
         }
-        if leftovers || self.state.read().segments.is_empty() {
+        if has_torn_tail || self.state.read().segments.is_empty() {
             self.roll()?;
         }
         Ok(())
     }
 
-    /// What is read back may come from memory only: after a sync that failed, the system may take
-    /// unwritten pages for written. So the unproven end is written once more and then synced.
-    fn make_durable(&mut self, newest: &Segment, proven: u32) -> Result<(), LogError> {
+    /// Rewrites and syncs the data that is not known to be durable. After a failed fsync the kernel
+    /// may mark unwritten pages clean, so recovery may have read them from the page cache only.
+    fn make_durable(&mut self, newest: &Segment, known_durable: u32) -> Result<(), LogError> {
         let file = newest.file.as_ref();
         newest
             .header
             .write(file)
             .map_err(LogError::io("write a segment's header"))?;
-        let mut unproven = vec![0; newest.end.saturating_sub(proven) as usize];
+        let mut unsynced = vec![0; newest.end.saturating_sub(known_durable) as usize];
         let count = file
-            .read_at(&mut unproven, u64::from(proven))
+            .read_at(&mut unsynced, u64::from(known_durable))
             .map_err(LogError::io("read a segment"))?;
-        assert_eq!(count, unproven.len(), "recovery has read these frames");
-        file.write_at(&unproven, u64::from(proven))
+        assert_eq!(count, unsynced.len(), "recovery has read these frames");
+        file.write_at(&unsynced, u64::from(known_durable))
             .map_err(LogError::io("write a segment"))?;
         file.sync().map_err(LogError::io("sync a segment"))?;
         self.disk
             .sync_dir()
             .map_err(LogError::io("sync the log's directory"))?;
         self.durable = newest.end;
-        self.marked = proven;
+        self.marked = known_durable;
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! One of the two servers: performs steps and gives answers in a form that can be compared.
+//! A client of one server under test. It performs steps and normalizes the responses for
+//! comparison.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -12,50 +13,50 @@ use standby_etcd::pb::mvccpb::KeyValue;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::op::{OWN_LEASES, Op};
+use super::op::{Op, SERVER_CHOSEN_LEASES};
 use super::watch_stream::Stream;
 
-/// A watch whose answers may not be smaller than this is not fragmented by etcd either.
+/// The client's message size limit, far above any response in these tests.
 const MESSAGE_BYTES: usize = 64 << 20;
 
-/// What a step gave, normalised.
+/// A step's normalized response.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct NormalizedResponse {
     /// The header's revision, or 0.
     pub revision: i64,
     pub text: String,
 }
 
 /// A server under comparison.
-pub struct System {
+pub struct Client {
     kv: KvClient<Channel>,
     lease: LeaseClient<Channel>,
     watch: WatchClient<Channel>,
     pub streams: Vec<Stream>,
-    /// The leases that the server chose itself.
-    own_leases: Vec<i64>,
+    /// The lease IDs that the server chose.
+    chosen_leases: Vec<i64>,
 }
 
-impl System {
-    /// Connects, and opens so many watch streams.
+impl Client {
+    /// Connects and opens `streams` watch streams.
     pub async fn connect(url: &str, streams: usize) -> Self {
-        let endpoint = Channel::from_shared(url.to_owned()).expect("a URL");
-        let channel = endpoint.connect().await.expect("the server listens");
+        let endpoint = Channel::from_shared(url.to_owned()).expect("valid URL");
+        let channel = endpoint.connect().await.expect("connect to the server");
         let kv = KvClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES);
         let lease = LeaseClient::new(channel.clone());
         let watch = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
-        let mut system = Self {
+        let mut client = Self {
             kv,
             lease,
             watch,
             streams: Vec::new(),
-            own_leases: Vec::new(),
+            chosen_leases: Vec::new(),
         };
         for _ in 0..streams {
-            let stream = system.open_stream().await;
-            system.streams.push(stream);
+            let stream = client.open_stream().await;
+            client.streams.push(stream);
         }
-        system
+        client
     }
 
     /// Opens one more watch stream.
@@ -63,144 +64,145 @@ impl System {
         Stream::open(&mut self.watch).await
     }
 
-    /// Performs a step that is one call.
-    pub async fn perform(&mut self, op: &Op) -> Answer {
-        let own = self.own_leases.clone();
-        let lease = |name: i64| real_lease(&own, name);
+    /// Performs a step that has a single response.
+    pub async fn perform(&mut self, op: &Op) -> NormalizedResponse {
+        let chosen = self.chosen_leases.clone();
+        let lease = |name: i64| real_lease(&chosen, name);
         match op {
             Op::Put(put) => {
-                let mut answer = self.kv.put(put.request(&lease)).await.map(unwrap);
-                if let Ok(put) = &mut answer {
+                let mut response = self.kv.put(put.request(&lease)).await.map(unwrap);
+                if let Ok(put) = &mut response {
                     self.rename(put.prev_kv.as_mut());
                 }
-                said(answer, |put| &mut put.header)
+                normalize(response, |put| &mut put.header)
             }
             Op::Delete(delete) => {
-                let mut answer = self.kv.delete_range(delete.request()).await.map(unwrap);
-                if let Ok(deleted) = &mut answer {
+                let mut response = self.kv.delete_range(delete.request()).await.map(unwrap);
+                if let Ok(deleted) = &mut response {
                     self.rename(&mut deleted.prev_kvs);
                 }
-                said(answer, |deleted| &mut deleted.header)
+                normalize(response, |deleted| &mut deleted.header)
             }
             Op::Range(range) => {
-                let mut answer = self.kv.range(range.request()).await.map(unwrap);
-                if let Ok(range) = &mut answer {
+                let mut response = self.kv.range(range.request()).await.map(unwrap);
+                if let Ok(range) = &mut response {
                     self.rename(&mut range.kvs);
                 }
-                said(answer, |range| &mut range.header)
+                normalize(response, |range| &mut range.header)
             }
             Op::RangeStream(range) => {
-                let mut answer = self.range_stream(range.request()).await;
-                if let Ok(answer) = &mut answer {
-                    self.rename(&mut answer.kvs);
-                    // etcd forgets what lies behind the limit when the range has no upper end.
-                    if range.end == "\0" && answer.more {
-                        answer.count = 0;
+                let mut response = self.range_stream(range.request()).await;
+                if let Ok(response) = &mut response {
+                    self.rename(&mut response.kvs);
+                    // etcd does not count keys beyond the limit when the range is open-ended.
+                    if range.end == "\0" && response.more {
+                        response.count = 0;
                     }
                 }
-                said(answer, |range| &mut range.header)
+                normalize(response, |range| &mut range.header)
             }
             Op::Txn(txn) => {
-                let mut answer = self.kv.txn(txn.request(&lease)).await.map(unwrap);
-                if let Ok(txn) = &mut answer {
+                let mut response = self.kv.txn(txn.request(&lease)).await.map(unwrap);
+                if let Ok(txn) = &mut response {
                     self.rename_txn(txn);
                 }
-                said(answer, |txn| &mut txn.header)
+                normalize(response, |txn| &mut txn.header)
             }
             Op::Compact { revision, physical } => {
                 let request = pb::CompactionRequest {
                     revision: *revision,
                     physical: *physical,
                 };
-                said(self.kv.compact(request).await.map(unwrap), |answer| {
-                    &mut answer.header
+                normalize(self.kv.compact(request).await.map(unwrap), |response| {
+                    &mut response.header
                 })
             }
             Op::Grant { .. } | Op::Revoke { .. } | Op::KeepAlive { .. } => {
                 self.change_lease(op).await
             }
-            Op::TimeToLive { .. } | Op::Leases => self.look_at_leases(op).await,
+            Op::TimeToLive { .. } | Op::Leases => self.query_leases(op).await,
             Op::Watch { .. } | Op::CancelWatch { .. } | Op::Progress { .. } => {
-                unreachable!("watches have several answers")
+                unreachable!("watch steps have several responses")
             }
         }
     }
 
-    async fn look_at_leases(&mut self, op: &Op) -> Answer {
-        let own = self.own_leases.clone();
-        let lease = |name: i64| real_lease(&own, name);
+    async fn query_leases(&mut self, op: &Op) -> NormalizedResponse {
+        let chosen = self.chosen_leases.clone();
+        let lease = |name: i64| real_lease(&chosen, name);
         match op {
             Op::TimeToLive { lease: name, keys } => {
                 let request = pb::LeaseTimeToLiveRequest {
                     id: lease(*name),
                     keys: *keys,
                 };
-                let mut answer = self.lease.lease_time_to_live(request).await.map(unwrap);
-                if let Ok(answer) = &mut answer {
-                    answer.id = *name;
-                    // What is left depends on how fast the machine is; etcd lists keys in no order.
-                    if (1..=answer.granted_ttl).contains(&answer.ttl) {
-                        answer.ttl = answer.granted_ttl;
+                let mut response = self.lease.lease_time_to_live(request).await.map(unwrap);
+                if let Ok(response) = &mut response {
+                    response.id = *name;
+                    // The remaining TTL depends on timing, and etcd lists keys in no particular
+                    // order.
+                    if (1..=response.granted_ttl).contains(&response.ttl) {
+                        response.ttl = response.granted_ttl;
                     }
-                    answer.keys.sort();
+                    response.keys.sort();
                 }
-                said(answer, |answer| &mut answer.header)
+                normalize(response, |response| &mut response.header)
             }
             Op::Leases => {
                 let request = pb::LeaseLeasesRequest {};
-                let mut answer = self.lease.lease_leases(request).await.map(unwrap);
-                if let Ok(answer) = &mut answer {
-                    for lease in &mut answer.leases {
+                let mut response = self.lease.lease_leases(request).await.map(unwrap);
+                if let Ok(response) = &mut response {
+                    for lease in &mut response.leases {
                         lease.id = self.lease_name(lease.id);
                     }
-                    // etcd lists them by expiry, to the nanosecond.
-                    answer.leases.sort_by_key(|lease| lease.id);
+                    // etcd orders leases by expiry, to the nanosecond.
+                    response.leases.sort_by_key(|lease| lease.id);
                 }
-                said(answer, |answer| &mut answer.header)
+                normalize(response, |response| &mut response.header)
             }
-            _ => unreachable!("not a question about leases"),
+            _ => unreachable!("not a lease query"),
         }
     }
 
-    async fn change_lease(&mut self, op: &Op) -> Answer {
+    async fn change_lease(&mut self, op: &Op) -> NormalizedResponse {
         match op {
             Op::Grant { ttl_s, lease } => {
                 let request = pb::LeaseGrantRequest {
                     ttl: *ttl_s,
                     id: *lease,
                 };
-                let mut answer = self.lease.lease_grant(request).await.map(unwrap);
-                if let Ok(answer) = &mut answer
+                let mut response = self.lease.lease_grant(request).await.map(unwrap);
+                if let Ok(response) = &mut response
                     && *lease == 0
                 {
-                    self.own_leases.push(answer.id);
-                    answer.id = self.lease_name(answer.id);
+                    self.chosen_leases.push(response.id);
+                    response.id = self.lease_name(response.id);
                 }
-                said(answer, |answer| &mut answer.header)
+                normalize(response, |response| &mut response.header)
             }
             Op::Revoke { lease } => {
                 let request = pb::LeaseRevokeRequest {
-                    id: real_lease(&self.own_leases, *lease),
+                    id: real_lease(&self.chosen_leases, *lease),
                 };
-                said(
+                normalize(
                     self.lease.lease_revoke(request).await.map(unwrap),
-                    |answer| &mut answer.header,
+                    |response| &mut response.header,
                 )
             }
             Op::KeepAlive { lease } => {
                 let request = pb::LeaseKeepAliveRequest {
-                    id: real_lease(&self.own_leases, *lease),
+                    id: real_lease(&self.chosen_leases, *lease),
                 };
-                let answer =
+                let response =
                     self.keep_alive(request)
                         .await
-                        .map(|answer| pb::LeaseKeepAliveResponse {
+                        .map(|response| pb::LeaseKeepAliveResponse {
                             id: *lease,
-                            ..answer
+                            ..response
                         });
-                said(answer, |answer| &mut answer.header)
+                normalize(response, |response| &mut response.header)
             }
-            _ => unreachable!("not a change of a lease"),
+            _ => unreachable!("not a lease change"),
         }
     }
 
@@ -209,14 +211,14 @@ impl System {
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Status> {
         let requests = tokio_stream::once(request);
-        let mut answers = self.lease.lease_keep_alive(requests).await?.into_inner();
-        answers
+        let mut responses = self.lease.lease_keep_alive(requests).await?.into_inner();
+        responses
             .message()
             .await?
-            .ok_or_else(|| Status::unknown("ended without an answer"))
+            .ok_or_else(|| Status::unknown("the stream ended without a response"))
     }
 
-    /// The stream's messages as the one answer that they stand for.
+    /// Merges a range stream's messages into one response.
     async fn range_stream(
         &mut self,
         request: pb::RangeRequest,
@@ -234,8 +236,10 @@ impl System {
     }
 
     fn lease_name(&self, id: i64) -> i64 {
-        match self.own_leases.iter().position(|own| *own == id) {
-            Some(at) => OWN_LEASES + i64::try_from(at).expect("few leases"),
+        match self.chosen_leases.iter().position(|chosen| *chosen == id) {
+            Some(at) => {
+                SERVER_CHOSEN_LEASES + i64::try_from(at).expect("the lease count fits in i64")
+            }
             None => id,
         }
     }
@@ -260,7 +264,7 @@ impl System {
         }
     }
 
-    /// The events of one watch, and its end, as they can be compared.
+    /// Returns one watch's events and its compaction, normalized for comparison.
     pub fn normal_events(
         &self,
         stream: usize,
@@ -275,8 +279,8 @@ impl System {
             self.rename(event.kv.as_mut());
             self.rename(event.prev_kv.as_mut());
             let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
-            // etcd hands one event to all its watchers, so that those who did not ask may find
-            // `prev_kv` too; and it reads it late, when it may be compacted already.
+            // etcd shares one event among its watchers, so those that did not request `prev_kv` may
+            // get it too. It also reads `prev_kv` late, when it may already be compacted.
             if !prev_kv || unreadable.contains(&revision) {
                 event.prev_kv = None;
             }
@@ -288,21 +292,21 @@ impl System {
     }
 }
 
-fn real_lease(own: &[i64], name: i64) -> i64 {
-    let at = usize::try_from(name - OWN_LEASES).ok();
-    at.and_then(|at| own.get(at)).copied().unwrap_or(name)
+fn real_lease(chosen: &[i64], name: i64) -> i64 {
+    let at = usize::try_from(name - SERVER_CHOSEN_LEASES).ok();
+    at.and_then(|at| chosen.get(at)).copied().unwrap_or(name)
 }
 
 fn unwrap<T>(response: tonic::Response<T>) -> T {
     response.into_inner()
 }
 
-/// An answer as text, without what differs between any two clusters.
-fn said<T: Debug>(
-    answer: Result<T, Status>,
+/// Renders a response as text, without the header fields that differ between any two clusters.
+fn normalize<T: Debug>(
+    response: Result<T, Status>,
     header: impl Fn(&mut T) -> &mut Option<pb::ResponseHeader>,
-) -> Answer {
-    match answer {
+) -> NormalizedResponse {
+    match response {
         Ok(mut response) => {
             let mut revision = 0;
             if let Some(header) = header(&mut response) {
@@ -312,14 +316,14 @@ fn said<T: Debug>(
                     ..pb::ResponseHeader::default()
                 };
             }
-            Answer {
+            NormalizedResponse {
                 revision,
                 text: format!("{response:#?}"),
             }
         }
         Err(status) => {
             let text = format!("{:?}: {}", status.code(), status.message());
-            Answer { revision: 0, text }
+            NormalizedResponse { revision: 0, text }
         }
     }
 }
