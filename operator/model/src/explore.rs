@@ -170,7 +170,7 @@ pub fn explore(model: &Model, limits: &Limits) -> SearchResult {
         result.states = table.len();
         if let Some((at, violation)) = found {
             result.depth += 1;
-            result.counterexample = Some(explain(model, &table, at, violation));
+            result.counterexample = Some(reconstruct_trace(model, &table, at, violation));
             break;
         }
         if limits.verbose {
@@ -200,7 +200,12 @@ pub fn explore(model: &Model, limits: &Limits) -> SearchResult {
 ///
 /// The search visited reduced states. Where the same step is possible in the unreduced state, the
 /// trace describes that one, so that it shows the real logs and epochs.
-fn explain(model: &Model, table: &Table, at: u64, violation: Violation) -> Counterexample {
+fn reconstruct_trace(
+    model: &Model,
+    table: &Table,
+    at: u64,
+    violation: Violation,
+) -> Counterexample {
     let mut path = vec![at];
     let mut key = at;
     while let Some(parent) = table.parent(key).filter(|parent| *parent != 0) {

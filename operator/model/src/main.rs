@@ -70,9 +70,9 @@ fn run(arguments: &Arguments) -> Result<bool> {
         };
         let mut model = Model::new(*bounds);
         model.reduced = reduced;
-        let explored = explore(&model, &limits);
-        totals.add(&model, &explored);
-        if let Some(counterexample) = explored.counterexample {
+        let result = explore(&model, &limits);
+        totals.add(&model, &result);
+        if let Some(counterexample) = result.counterexample {
             eprintln!("violated:\n{counterexample}");
         }
     }
@@ -103,28 +103,28 @@ fn run(arguments: &Arguments) -> Result<bool> {
 }
 
 impl Totals {
-    fn add(&mut self, model: &Model, explored: &SearchResult) {
+    fn add(&mut self, model: &Model, result: &SearchResult) {
         let bounds = &model.bounds;
-        let seconds = explored.time.as_secs_f64();
+        let seconds = result.time.as_secs_f64();
         eprintln!(
             "  {} states, {} transitions, depth {}, {seconds:.0} s, complete: {}",
-            explored.states, explored.transitions, explored.depth, explored.complete
+            result.states, result.transitions, result.depth, result.complete
         );
-        self.states += explored.states;
-        self.transitions += explored.transitions;
-        self.depth = self.depth.max(explored.depth);
+        self.states += result.states;
+        self.transitions += result.transitions;
+        self.depth = self.depth.max(result.depth);
         self.seconds += seconds;
-        self.incomplete += usize::from(!explored.complete);
+        self.incomplete += usize::from(!result.complete);
         self.runs.push(json!({
             "name": bounds.name,
             "bounds": bounds.to_string(),
             "reduced": model.reduced,
-            "states": explored.states,
-            "transitions": explored.transitions,
-            "depth": explored.depth,
+            "states": result.states,
+            "transitions": result.transitions,
+            "depth": result.depth,
             "seconds": seconds.round(),
-            "complete": explored.complete,
-            "violation": explored.counterexample.as_ref().map(ToString::to_string),
+            "complete": result.complete,
+            "violation": result.counterexample.as_ref().map(ToString::to_string),
         }));
     }
 }
@@ -134,15 +134,15 @@ fn count_caught() -> (usize, usize) {
     let total = mutants.len();
     let mut caught = 0;
     for (mutant, bounds) in mutants {
-        let explored = explore(&Model::new(bounds).with_mutant(mutant), &Limits::default());
-        let is_caught = explored.counterexample.is_some();
+        let result = explore(&Model::new(bounds).with_mutant(mutant), &Limits::default());
+        let is_caught = result.counterexample.is_some();
         caught += usize::from(is_caught);
-        let verdict = explored
+        let verdict = result
             .counterexample
             .map_or_else(|| "NOT caught".to_owned(), |v| v.violation.to_string());
         eprintln!(
             "  {mutant:?}: {verdict} ({}, {} states)",
-            bounds.name, explored.states
+            bounds.name, result.states
         );
     }
     (total, caught)

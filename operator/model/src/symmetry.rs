@@ -76,7 +76,7 @@ pub fn canonical(state: &State) -> State {
     for (id, signature) in (0_u8..).zip(&mut signatures) {
         *signature = self::signature(state, id);
     }
-    let mut order: [Id; NODES] = [0, 1, 2, 3];
+    let mut permutation: [Id; NODES] = [0, 1, 2, 3];
     let mut keys = [(0, 0); NODES];
     for (id, key) in (0_u8..).zip(&mut keys) {
         *key = (
@@ -84,10 +84,10 @@ pub fn canonical(state: &State) -> State {
             seen_by_primaries(state, id, &signatures),
         );
     }
-    order.sort_by_key(|id| keys[usize::from(*id)]);
+    permutation.sort_by_key(|id| keys[usize::from(*id)]);
     let equal = |a: Id, b: Id| keys[usize::from(a)] == keys[usize::from(b)];
-    let mut smallest = reordered(state, order);
-    let mut others = [order; 24];
+    let mut smallest = reordered(state, permutation);
+    let mut others = [permutation; 24];
     let mut used = 1;
     // Enumerate the permutations of equal nodes by inserting each at every position among its equal
     // predecessors.
@@ -104,19 +104,19 @@ pub fn canonical(state: &State) -> State {
             }
         }
     }
-    for order in &others[1..used] {
-        smallest = smallest.min(reordered(state, *order));
+    for permutation in &others[1..used] {
+        smallest = smallest.min(reordered(state, *permutation));
     }
     smallest
 }
 
-/// Returns the state with its nodes arranged in `order`.
-fn reordered(state: &State, order: [Id; NODES]) -> State {
-    if order == [0, 1, 2, 3] {
+/// Returns the state with its nodes arranged in `permutation`.
+fn reordered(state: &State, permutation: [Id; NODES]) -> State {
+    if permutation == [0, 1, 2, 3] {
         return *state;
     }
     let mut to: [Id; NODES] = [0; NODES];
-    for (place, id) in (0_u8..).zip(order) {
+    for (place, id) in (0_u8..).zip(permutation) {
         to[usize::from(id)] = place;
     }
     renamed(state, to)

@@ -277,11 +277,12 @@ fn fenced_primary_steps_down_even_without_a_successor() {
 #[test]
 fn switchover_to_a_fenced_node_is_refused() {
     let mut observation = requested("db-3@2");
-    let orders = [
+    let annotations = [
         (names::ANNOTATION_SWITCHOVER.to_owned(), "db-3@2".to_owned()),
         (names::ANNOTATION_FENCE.to_owned(), "db-3".to_owned()),
     ];
-    observation.cluster.requests = standby_operator_core::orders::Requests::read(&orders.into());
+    observation.cluster.requests =
+        standby_operator_core::orders::Requests::read(&annotations.into());
     let plan = steady_plan(&observation);
     let refused = plan
         .requests

@@ -54,8 +54,10 @@ fn operator_that_saw_a_later_view_does_not_continue_a_restored_one() {
     assert_eq!(waits.view_to_record(), None, "{waits}");
     let later = LATE.plus(Micros::from_millis(limits::TAKEOVER_GRACE_MS));
     fresh.observe(&observation, later);
-    let misled = standby_operator_core::plan::plan(&observation, &mut fresh, later);
-    let (next, _) = misled.view_to_record().expect("no later epoch is known");
+    let uninformed = standby_operator_core::plan::plan(&observation, &mut fresh, later);
+    let (next, _) = uninformed
+        .view_to_record()
+        .expect("no later epoch is known");
     assert_eq!((next.epoch, &next.primary), (Epoch(3), &id(1)));
 }
 

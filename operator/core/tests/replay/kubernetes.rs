@@ -15,7 +15,7 @@ impl Sim {
         match action {
             Action::CreatePvc { node } => {
                 let pvc = Pvc {
-                    uid: format!("claim-{number}"),
+                    uid: format!("pvc-{number}"),
                     owned: !self.cluster.retain_volumes,
                     bytes: self.cluster.desired.storage_bytes,
                     incarnation: self.incarnation,

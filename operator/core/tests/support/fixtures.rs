@@ -69,7 +69,7 @@ pub fn pod(serial: u32) -> PodFacts {
 
 pub fn pvc(serial: u32) -> PvcFacts {
     PvcFacts {
-        uid: format!("claim-{serial}"),
+        uid: format!("pvc-{serial}"),
         topology_known: true,
         schedulable_elsewhere: true,
         owned: true,

@@ -24,7 +24,7 @@ use crate::world::World;
 /// One operator replica.
 #[derive(Debug, Default)]
 pub struct Operator {
-    memory: Tracker,
+    tracker: Tracker,
     reports: BTreeMap<usize, NodeReport>,
     /// A view that it has decided on but not written yet.
     pub decided: Option<(View, Precondition)>,
@@ -56,7 +56,7 @@ fn cluster(available: bool) -> ClusterFacts {
 fn report(world: &World, at: usize, status: Status) -> NodeReport {
     let instance = &world.instances[at];
     let run = instance.process.as_ref().map_or(0, |process| process.run);
-    let durable = |peer: &replica::PeerStatus| Peer {
+    let convert_peer = |peer: &replica::PeerStatus| Peer {
         node: peer.node.clone(),
         connected: peer.session.is_some(),
         durable: peer.durable,
@@ -79,7 +79,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
             RoleKind::Restarted => NodeRole::Restarted,
             RoleKind::SteppedDown => NodeRole::SteppedDown,
         },
-        peers: status.peers.iter().map(durable).collect(),
+        peers: status.peers.iter().map(convert_peer).collect(),
         last: status.last,
         durable: status.durable,
         commit: status.commit,
@@ -133,14 +133,14 @@ impl Operator {
         let mut nodes = BTreeMap::new();
         for (at, instance) in world.instances.iter().enumerate() {
             let status = world.status(at);
-            let ended = status.is_none();
+            let exited = status.is_none();
             let reached = all || rng.random_bool(0.6);
             if let Some(status) = status.filter(|_| reached) {
                 self.reports.insert(at, report(world, at, status));
             }
             // A stale report may still count as live, and an unreachable node may count as lost
             // immediately.
-            let lost = ended || (!reached && rng.random_bool(0.5));
+            let lost = exited || (!reached && rng.random_bool(0.5));
             let run = instance
                 .process
                 .as_ref()
@@ -152,13 +152,13 @@ impl Operator {
                     host: Some(format!("host-{at}")),
                     container: Container {
                         running: run,
-                        exited: ended && rng.random_bool(0.7),
+                        exited: exited && rng.random_bool(0.7),
                         ..Container::default()
                     },
                     ..PodFacts::default()
                 }),
                 pvc: Some(PvcFacts {
-                    uid: format!("claim-{}", instance.node.volume),
+                    uid: format!("pvc-{}", instance.node.volume),
                     owned: true,
                     ..PvcFacts::default()
                 }),
@@ -196,8 +196,8 @@ impl Operator {
             *self = Self::default();
         }
         let observation = self.observe(world, recorded, all, rng);
-        self.memory.observe(&observation, world.now);
-        let plan = plan(&observation, &mut self.memory, world.now);
+        self.tracker.observe(&observation, world.now);
+        let plan = plan(&observation, &mut self.tracker, world.now);
         let mut pending_standbys = None;
         for planned in &plan.actions {
             match &planned.action {

@@ -77,7 +77,7 @@ impl Projection {
     }
 
     /// Packs a real view.
-    pub fn code(&self, view: &View) -> PackedView {
+    pub fn pack_view(&self, view: &View) -> PackedView {
         pack(view, |node| self.id(node)).expect("the view names known nodes")
     }
 
@@ -143,7 +143,7 @@ impl Projection {
         let epoch = recorded.map_or(0, |view| to_u8(view.epoch.0));
         seen.recorded = epoch;
         if let Some(view) = recorded {
-            seen.views[usize::from(epoch)] = self.code(view);
+            seen.views[usize::from(epoch)] = self.pack_view(view);
         }
         seen
     }
@@ -274,7 +274,7 @@ impl Projection {
         state.present().filter_map(move |id| {
             let node = state.node(id);
             let (_, source) = *self.sources.get(&node.epoch)?;
-            let ended = !state
+            let role_ended = !state
                 .present()
                 .any(|p| state.node(p).leads && state.node(p).epoch == node.epoch);
             let common_prefix = node.log.common_prefix(source);
@@ -285,7 +285,7 @@ impl Projection {
             };
             let mut next = *state;
             next.node_mut(id).log = log;
-            ended.then_some(next)
+            role_ended.then_some(next)
         })
     }
 
