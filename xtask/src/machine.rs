@@ -1,29 +1,28 @@
-//! What this machine must have, and installing what it lacks. It never changes anything a package
-//! manager does not own.
+//! Checks the machine's prerequisites and installs missing Debian packages.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// Where a program or file comes from in Debian and its kin; needed to compile. What has no path lies in a
-/// folder of PATH, or beside one.
-const TO_BUILD: &[(&str, &str)] = &[
+/// Files needed to compile, each with its Debian package. A relative path is resolved against the
+/// directories of PATH.
+const BUILD_PACKAGES: &[(&str, &str)] = &[
     ("cc", "gcc"),
     ("/usr/include/stdio.h", "libc6-dev"),
-    // The nodes' memory allocator is C, with a makefile.
+    // Builds jemalloc, the node's allocator.
     ("make", "make"),
-    // The etcd client that the tests use compiles etcd's protocol files.
+    // The etcd client that the tests use compiles etcd's `.proto` files.
     ("protoc", "protobuf-compiler"),
-    // Which includes the files that come with protoc, in a package of its own that is only recommended.
+    // Those import protoc's standard files, whose package is only a recommended dependency.
     (
         "../include/google/protobuf/descriptor.proto",
         "libprotobuf-dev",
     ),
 ];
 
-/// The same, needed for hosts on this machine.
-const FOR_HOSTS: &[(&str, &str)] = &[
+/// Files needed by the local Kubernetes, each with its Debian package.
+const CLUSTER_PACKAGES: &[(&str, &str)] = &[
     ("bash", "bash"),
     ("conntrack", "conntrack"),
     ("fsfreeze", "util-linux"),
@@ -42,60 +41,71 @@ const FOR_HOSTS: &[(&str, &str)] = &[
 ];
 
 /// The oldest Go that builds Kubernetes.
-const GO: (u32, u32) = (1, 26);
+const GO_MIN: (u32, u32) = (1, 26);
 
-/// Checks the machine and installs packages where that is possible.
-pub fn prepare(hosts: bool) -> Result<()> {
-    let mut needed = TO_BUILD.to_vec();
-    if hosts {
-        needed.extend(FOR_HOSTS);
-        check_hosts()?;
+/// What a command requires of the machine. Each level includes the ones before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needs {
+    /// Compiling the Rust crates.
+    Build,
+    /// Building Go programs: the tests use a real etcd and Helm.
+    Go,
+    /// Running the local Kubernetes.
+    Cluster,
+}
+
+/// Checks the machine, and installs missing packages where `apt-get` is available.
+pub fn prepare(needs: Needs) -> Result<()> {
+    check_prerequisites(needs)?;
+    let mut required = BUILD_PACKAGES.to_vec();
+    if needs == Needs::Cluster {
+        required.extend(CLUSTER_PACKAGES);
     }
-    let packages = missing(&needed);
+    let packages = missing(&required);
     if !packages.is_empty() {
         install(&packages)?;
-        let still = missing(&needed);
-        if !still.is_empty() {
-            bail!("still missing after installing them: {}", still.join(", "));
+        let still_missing = missing(&required);
+        if !still_missing.is_empty() {
+            bail!(
+                "still missing after installation: {}",
+                still_missing.join(", ")
+            );
         }
     }
-    if hosts {
+    if needs == Needs::Cluster {
         for module in ["br_netfilter", "loop", "overlay"] {
-            // Built in on many kernels: then there is no module to load, and this may fail.
+            // Fails harmlessly where the module is built into the kernel.
             let _ = Command::new("modprobe").args(["--quiet", module]).output();
         }
     }
     Ok(())
 }
 
-/// What no package manager can give.
-fn check_hosts() -> Result<()> {
-    let mut lacking = Vec::new();
-    if !cfg!(target_os = "linux") {
-        lacking.push("Linux: hosts are Linux namespaces".to_owned());
+/// Checks what a package manager cannot provide.
+fn check_prerequisites(needs: Needs) -> Result<()> {
+    let mut unmet = Vec::new();
+    if needs == Needs::Cluster && !cfg!(target_os = "linux") {
+        unmet.push("Linux, because hosts are Linux namespaces".to_owned());
     }
-    if user_id() != Some(0) {
-        lacking.push("root: namespaces, mounts and cgroups need it (sudo env \"PATH=$PATH\" \"HOME=$HOME\" cargo xtask ...)".to_owned());
+    if needs == Needs::Cluster && user_id() != Some(0) {
+        unmet.push(
+            "root, for namespaces, mounts and cgroups (sudo env \"PATH=$PATH\" \"HOME=$HOME\" cargo \
+             xtask ...)"
+                .to_owned(),
+        );
     }
-    lacking.extend(go_lacks());
-    if lacking.is_empty() {
-        Ok(())
-    } else {
-        bail!("this machine lacks {}", lacking.join("; "))
+    if needs >= Needs::Go {
+        unmet.extend(unmet_go_requirement());
     }
+    if !unmet.is_empty() {
+        bail!("this command needs {}", unmet.join("; "));
+    }
+    Ok(())
 }
 
-/// Refuses a machine whose Go is missing or too old: a real etcd, to compare with, is built from Go modules.
-pub fn check_go() -> Result<()> {
-    match go_lacks() {
-        None => Ok(()),
-        Some(lack) => bail!("this machine lacks {lack}"),
-    }
-}
-
-fn go_lacks() -> Option<String> {
-    let (major, minor) = GO;
-    match said("go", &["env", "GOVERSION"]) {
+fn unmet_go_requirement() -> Option<String> {
+    let (major, minor) = GO_MIN;
+    match stdout_of("go", &["env", "GOVERSION"]) {
         Some(version) if is_recent(&version) => None,
         Some(version) => Some(format!("Go {major}.{minor} or later: found {version}")),
         None => Some(format!(
@@ -104,13 +114,13 @@ fn go_lacks() -> Option<String> {
     }
 }
 
-fn said(program: &str, arguments: &[&str]) -> Option<String> {
+fn stdout_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 fn user_id() -> Option<u32> {
-    said("id", &["-u"])?.parse().ok()
+    stdout_of("id", &["-u"])?.parse().ok()
 }
 
 fn is_recent(version: &str) -> bool {
@@ -119,32 +129,32 @@ fn is_recent(version: &str) -> bool {
         .split('.')
         .map(str::parse::<u32>);
     let mut next = || numbers.next().and_then(Result::ok).unwrap_or(0);
-    (next(), next()) >= GO
+    (next(), next()) >= GO_MIN
 }
 
 fn missing(needed: &[(&str, &'static str)]) -> Vec<&'static str> {
-    let absent = needed.iter().filter(|(what, _)| !is_there(what));
+    let absent = needed.iter().filter(|(file, _)| !exists(file));
     let mut packages: Vec<_> = absent.map(|(_, package)| *package).collect();
     packages.sort_unstable();
     packages.dedup();
     packages
 }
 
-fn is_there(what: &str) -> bool {
-    if what.starts_with('/') {
-        return Path::new(what).exists();
+fn exists(file: &str) -> bool {
+    if file.starts_with('/') {
+        return Path::new(file).exists();
     }
     let path = std::env::var("PATH").unwrap_or_default();
-    let folders = path.split(':').chain(["/usr/sbin", "/sbin"]);
-    folders
+    let directories = path.split(':').chain(["/usr/sbin", "/sbin"]);
+    directories
         .into_iter()
-        .any(|folder| Path::new(folder).join(what).exists())
+        .any(|directory| Path::new(directory).join(file).exists())
 }
 
-fn install(packages: &[&str]) -> Result<()> {
+pub fn install(packages: &[&str]) -> Result<()> {
     let list = packages.join(" ");
-    if !is_there("apt-get") || user_id() != Some(0) {
-        bail!("this machine lacks the packages {list} (as Debian names them): install them");
+    if !exists("apt-get") || user_id() != Some(0) {
+        bail!("install these packages (Debian's names): {list}");
     }
     eprintln!("installing {list} ...");
     let install = [
@@ -159,8 +169,8 @@ fn install(packages: &[&str]) -> Result<()> {
             .output()
             .context("cannot start apt-get")?;
         if !output.status.success() {
-            let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            bail!("`apt-get {}` failed: {why}", arguments.join(" "));
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            bail!("`apt-get {}` failed: {stderr}", arguments.join(" "));
         }
     }
     Ok(())
@@ -171,7 +181,7 @@ mod tests {
     use super::is_recent;
 
     #[test]
-    fn an_old_or_unreadable_go_is_not_taken() {
+    fn an_old_or_unparsable_go_version_is_rejected() {
         assert!(is_recent("go1.26.8"));
         assert!(is_recent("go1.27"));
         assert!(is_recent("go2.0"));

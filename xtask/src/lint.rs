@@ -1,0 +1,179 @@
+//! Lints the Go and Python files in the repository.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{cargo, machine};
+
+/// Go files that predate the lints and are exempt from them.
+const UNLINTED_GO: &[&str] = &[
+    "e2e/go/coredns/main.go",
+    "e2e/go/judge/explain.go",
+    "e2e/go/judge/history.go",
+    "e2e/go/judge/judge.go",
+    "e2e/go/judge/judge_test.go",
+    "e2e/go/judge/main.go",
+    "e2e/go/judge/order.go",
+    "e2e/go/kube/main.go",
+    "e2e/go/pause/main.go",
+    "e2e/go/provisioner/main.go",
+    "node/etcd/differential/go/main.go",
+];
+
+const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+
+/// Runs `gofmt`, `go vet`, `ruff` and `mypy` on the files below `root`.
+pub fn run(root: &Path) -> Result<()> {
+    let mut files = Vec::new();
+    collect_files(root, Path::new(""), &mut files)?;
+    let with_extension = |wanted: &str| {
+        let matches = |file: &&PathBuf| file.extension().is_some_and(|found| found == wanted);
+        files
+            .iter()
+            .filter(matches)
+            .map(PathBuf::as_path)
+            .collect::<Vec<_>>()
+    };
+    let mut go = with_extension("go");
+    go.retain(|file| !is_exempt(file));
+    let python = with_extension("py");
+    eprintln!("{} Go and {} Python files to lint", go.len(), python.len());
+    lint_go(root, &go)?;
+    lint_python(root, &python)
+}
+
+/// Collects paths relative to `root`, without hidden directories, build output and virtualenvs.
+fn collect_files(root: &Path, relative: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
+    let directory = root.join(relative);
+    if ["CACHEDIR.TAG", "pyvenv.cfg"]
+        .iter()
+        .any(|marker| directory.join(marker).exists())
+    {
+        return Ok(());
+    }
+    for entry in std::fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
+        let entry = entry?;
+        let path = relative.join(entry.file_name());
+        if !entry.file_type()?.is_dir() {
+            files.push(path);
+        } else if !entry.file_name().to_string_lossy().starts_with('.') {
+            collect_files(root, &path, files)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_exempt(file: &Path) -> bool {
+    UNLINTED_GO.iter().any(|exempt| file == Path::new(exempt))
+}
+
+fn lint_go(root: &Path, files: &[&Path]) -> Result<()> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    // `gofmt` is not always in PATH next to `go`.
+    let goroot = cargo::output(Command::new("go").args(["env", "GOROOT"]))?;
+    let gofmt = Path::new(&goroot).join("bin/gofmt");
+    let unformatted = cargo::output(Command::new(gofmt).arg("-l").args(files).current_dir(root))?;
+    ensure!(unformatted.is_empty(), "run `gofmt -w` on:\n{unformatted}");
+
+    let packages: BTreeSet<_> = files.iter().filter_map(|file| file.parent()).collect();
+    packages
+        .into_iter()
+        .try_for_each(|package| vet(root, package))
+}
+
+/// `go vet` checks whole packages, so its findings in exempt files are filtered out.
+fn vet(root: &Path, package: &Path) -> Result<()> {
+    let output = Command::new("go")
+        .args(["vet", "."])
+        .env("GOWORK", "off")
+        .current_dir(root.join(package))
+        .output()
+        .context("cannot start `go vet`")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let is_finding = |line: &&str| {
+        let file = line.split(':').next().unwrap_or_default();
+        !line.starts_with("# ")
+            && !line.starts_with("go: downloading")
+            && !is_exempt(&package.join(file))
+    };
+    let findings: Vec<_> = stderr.lines().filter(is_finding).collect();
+    ensure!(
+        output.status.success() || (findings.is_empty() && !stderr.is_empty()),
+        "`go vet` in {}:\n{}",
+        package.display(),
+        findings.join("\n")
+    );
+    Ok(())
+}
+
+fn lint_python(root: &Path, files: &[&Path]) -> Result<()> {
+    if files.is_empty() {
+        return Ok(());
+    }
+    let tools = python_tools()?;
+    let tool = |name: &str| {
+        let mut command = Command::new(tools.join(name));
+        command.current_dir(root);
+        command
+    };
+    cargo::output(tool("ruff").args(["check", "--no-cache"]).args(files))?;
+    let sources: Vec<_> = files.iter().filter(|file| !is_python_test(file)).collect();
+    if sources.is_empty() {
+        return Ok(());
+    }
+    cargo::output(
+        tool("mypy")
+            .args([
+                "--disallow-untyped-defs",
+                "--ignore-missing-imports",
+                "--cache-dir=/dev/null",
+            ])
+            .args(sources),
+    )
+    .map(drop)
+}
+
+fn is_python_test(file: &Path) -> bool {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    file.iter().any(|part| part == "tests")
+        || stem.starts_with("test_")
+        || stem.ends_with("_test")
+        || stem == "conftest"
+}
+
+/// Installs the pinned tools into a virtualenv next to the build output, and returns its `bin`.
+fn python_tools() -> Result<PathBuf> {
+    let venv = cargo::built_binary(&format!(
+        "venv-{}",
+        PYTHON_TOOLS.join("-").replace("==", "-")
+    ))?;
+    let installed = venv.join("installed");
+    if !installed.exists() {
+        let has_venv = Command::new("python3")
+            .args(["-c", "import ensurepip"])
+            .output();
+        if !has_venv.is_ok_and(|output| output.status.success()) {
+            machine::install(&["python3-venv"])?;
+        }
+        cargo::run(
+            Command::new("python3")
+                .args(["-m", "venv", "--clear"])
+                .arg(&venv),
+        )?;
+        cargo::run(
+            Command::new(venv.join("bin/pip"))
+                .args(["install", "--quiet"])
+                .args(PYTHON_TOOLS),
+        )?;
+        std::fs::write(&installed, "").with_context(|| installed.display().to_string())?;
+    }
+    Ok(venv.join("bin"))
+}
+
+#[cfg(test)]
+mod tests;
