@@ -14,6 +14,9 @@ use crate::go_binaries::{Programs, hex};
 use crate::paths::cache_directory;
 use crate::progress::Progress;
 
+/// The tag of the images that are built from this clone.
+pub const TAG: &str = "dev";
+
 const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
 const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -55,7 +58,7 @@ pub async fn build(profile: Profile, progress: &Progress) -> Result<Vec<PathBuf>
             let binary = profile.binary(name);
             let archive = directory.join(format!("{name}-{}.tar", digest_of_file(&binary)?));
             if !archive.exists() {
-                pack(&binary, name, "dev", &archive)?;
+                pack(&binary, name, TAG, &archive)?;
             }
             Ok(archive)
         })

@@ -1,5 +1,7 @@
 //! Installs and scales the operator, and finds its pods and its leader.
 
+use std::path::Path;
+
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -14,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::images;
 use crate::kubernetes::is_ready;
 use crate::limits::NODE_READY_TIMEOUT;
-use crate::paths::repository;
+use crate::paths;
 use crate::progress::Progress;
 
 /// The namespace of the operator.
@@ -36,30 +38,33 @@ pub async fn install(
     cluster.load(&archives).await?;
     step.done();
     let step = progress.step("helm install");
-    let chart = repository().join("charts/standby");
-    let chart = chart.to_string_lossy();
-    let replicas = format!("replicaCount={operators}");
-    let mut arguments = vec!["upgrade", "--install", RELEASE, chart.as_ref()];
-    arguments.extend(["--namespace", OPERATOR_NAMESPACE, "--create-namespace"]);
-    for value in [
-        "image.repository=standby-operator",
-        "image.tag=dev",
-        "image.pullPolicy=Never",
-        "nodeImage.repository=standby-node",
-        "nodeImage.tag=dev",
-        &replicas,
-    ] {
-        arguments.extend(["--set", value]);
-    }
-    cluster.api.helm(&arguments).await?;
+    deploy(cluster, &paths::chart(), images::TAG, operators).await?;
     // The tag may now refer to a new build, so restart existing pods.
-    let name = operator_deployment(cluster).await?;
-    let target = format!("deployment/{name}");
+    let target = format!("deployment/{}", operator_deployment(cluster).await?);
     let restart = ["-n", OPERATOR_NAMESPACE, "rollout", "restart", &target];
     cluster.api.kubectl(&restart).await?;
     wait_for_rollout(cluster, &target).await?;
     step.done();
     Ok(())
+}
+
+/// Installs or upgrades the Helm release to `chart` and the images with `tag`, which must be
+/// loaded, and waits until the operators run.
+pub async fn deploy(cluster: &Cluster, chart: &Path, tag: &str, operators: u8) -> Result<()> {
+    let chart = chart.to_string_lossy();
+    let values = format!(
+        "image.repository=standby-operator,image.tag={tag},image.pullPolicy=Never,\
+         nodeImage.repository=standby-node,nodeImage.tag={tag}"
+    );
+    let replicas = format!("replicaCount={operators}");
+    let mut arguments = vec!["upgrade", "--install", RELEASE, chart.as_ref()];
+    arguments.extend(["--namespace", OPERATOR_NAMESPACE, "--create-namespace"]);
+    arguments.extend(["--set-string", &values, "--set", &replicas]);
+    // Tests scale the operator outside Helm.
+    arguments.push("--force-conflicts");
+    cluster.api.helm(&arguments).await?;
+    let name = operator_deployment(cluster).await?;
+    wait_for_rollout(cluster, &format!("deployment/{name}")).await
 }
 
 /// Waits until a Deployment's rollout is complete.

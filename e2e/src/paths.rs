@@ -21,3 +21,8 @@ pub fn repository() -> PathBuf {
         .expect("e2e has a parent directory")
         .to_owned()
 }
+
+/// The Helm chart of this clone.
+pub fn chart() -> PathBuf {
+    repository().join("charts/standby")
+}

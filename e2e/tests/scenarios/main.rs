@@ -108,6 +108,8 @@ scenarios! {
     promote_with_loss: AllFailures,
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     api_store_restored: AllFailures.after_previous_cleanup(),
+
+    upgrade_from_release: Full.without_operator().timeout(upgrade_from_release::TIMEOUT),
 }
 
 fn main() -> ExitCode {

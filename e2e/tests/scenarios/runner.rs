@@ -26,7 +26,7 @@ use tokio::runtime::Runtime;
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
 const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
 /// The number of operator replicas at the start of every test.
-const OPERATORS: u8 = 2;
+pub const OPERATORS: u8 = 2;
 
 /// The environment of one test.
 pub struct TestEnv {
@@ -101,7 +101,6 @@ impl Scenario {
     }
 
     /// Overrides the default timeout.
-    #[allow(dead_code, reason = "for long tests")]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self

@@ -1,0 +1,115 @@
+//! Upgrades from the last release to this build under load, kills the primary in the middle of the
+//! rollout, and rolls back. No acknowledged write is lost.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use standby_api::reasons::Fault;
+use standby_e2e::command::poll_until;
+use standby_e2e::database::{Database, NODE_CONTAINER};
+use standby_e2e::error::{Result, ensure};
+use standby_e2e::fixture::Fixture;
+use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
+use standby_e2e::progress::Progress;
+use standby_e2e::{faults, images, paths, released};
+
+use crate::runner::{OPERATORS, TestEnv};
+
+/// Includes compiling the release if it is not cached.
+pub const TIMEOUT: Duration = Duration::from_mins(40);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(5);
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let cluster = &env.cluster;
+    let release = released::build(&Progress::new()).await?;
+    cluster.load(&release.images).await?;
+    operator::deploy(cluster, &release.chart, released::COMMIT, OPERATORS).await?;
+    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    wait_until_all_run(&fixture.db, released::COMMIT).await?;
+
+    operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await?;
+    kill_old_primary_once_standby_is_new(&mut fixture).await?;
+    wait_until_all_run(&fixture.db, images::TAG).await?;
+    fixture.reset_baseline().await?;
+
+    let rollback = [
+        "rollback",
+        RELEASE,
+        "-n",
+        OPERATOR_NAMESPACE,
+        "--force-conflicts",
+    ];
+    cluster.api.helm(&rollback).await?;
+    wait_until_all_run(&fixture.db, released::COMMIT).await?;
+    fixture.wait_for_writes("rollback").await?;
+    fixture.finish().await?;
+
+    operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await
+}
+
+/// Makes a node of this build take over from a node of the release.
+async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>) -> Result<()> {
+    let db = &fixture.db;
+    poll_until(
+        "a synchronous standby of this build",
+        ROLLOUT_TIMEOUT,
+        async || {
+            let standby = db.standby().await.map_err(|error| error.to_string())?;
+            runs(&standby, images::TAG)
+        },
+    )
+    .await?;
+    let epoch = db.status().await?.epoch.unwrap_or_default();
+    let primary = db.primary().await?;
+    ensure(runs(&primary, released::COMMIT).is_ok(), || {
+        "the rollout reached the primary before it could be killed".to_owned()
+    })?;
+
+    fixture.mark_fault();
+    faults::kill_container(fixture.db.cluster, &primary, NODE_CONTAINER)?;
+    let failover = fixture.db.wait_for_failover_after(epoch).await?;
+    ensure(failover.fault != Fault::Switchover.as_str(), || {
+        format!("expected a failover, but the primary switched over: {failover:?}")
+    })?;
+    fixture
+        .wait_for_writes("primary killed during the upgrade")
+        .await
+        .map(drop)
+}
+
+/// Waits until every node runs the image with this tag and the cluster is ready.
+async fn wait_until_all_run(db: &Database<'_>, tag: &str) -> Result<()> {
+    let nodes = db.status().await?.nodes;
+    ensure(nodes.len() == 3, || {
+        format!("expected three nodes: {nodes:?}")
+    })?;
+    for node in nodes {
+        poll_until(
+            &format!("{} to run {tag}", node.name),
+            ROLLOUT_TIMEOUT,
+            async || {
+                runs(
+                    &db.pod(&node.name)
+                        .await
+                        .map_err(|error| error.to_string())?,
+                    tag,
+                )
+            },
+        )
+        .await?;
+        db.wait_until_healthy(&node.name).await?;
+    }
+    db.wait_until_ready(ROLLOUT_TIMEOUT).await
+}
+
+fn runs(pod: &Pod, tag: &str) -> std::result::Result<(), String> {
+    let image = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.containers[0].image.as_deref());
+    match image {
+        Some(image) if image.ends_with(&format!(":{tag}")) => Ok(()),
+        other => Err(format!("{} runs {other:?}", pod.name_any())),
+    }
+}
