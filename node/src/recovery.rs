@@ -12,7 +12,7 @@ pub struct Fitted {
     /// The log's outline.
     pub outline: LogOutline,
     /// Why the node must not lead.
-    pub doubt: Option<RefusalReason>,
+    pub refusal: Option<RefusalReason>,
 }
 
 /// Whether a lost state could be rebuilt, from the log or from another complete node.
@@ -34,23 +34,23 @@ pub fn fit(
         last: recovered.last,
     };
     if let Some(damage) = &recovered.damaged {
-        let doubt = Some(RefusalReason::DamagedLog {
+        let refusal = Some(RefusalReason::DamagedLog {
             what: damage.to_string(),
         });
-        return Ok(Fitted { outline, doubt });
+        return Ok(Fitted { outline, refusal });
     }
     if applied.index < recovered.base.index {
         // The state was lost, and the log alone cannot rebuild it.
         let base = recovered.base;
         return Ok(Fitted {
             outline,
-            doubt: Some(RefusalReason::LostState { applied, base }),
+            refusal: Some(RefusalReason::LostState { applied, base }),
         });
     }
     if outline.epoch_at(applied.index) == Some(applied.epoch) {
         return Ok(Fitted {
             outline,
-            doubt: None,
+            refusal: None,
         });
     }
     // A snapshot was installed, but the process exited before it reset the log.
@@ -62,7 +62,7 @@ pub fn fit(
     };
     Ok(Fitted {
         outline,
-        doubt: None,
+        refusal: None,
     })
 }
 
@@ -101,7 +101,7 @@ mod tests {
     fn a_state_within_the_log_is_continued() {
         for applied in [at(1, 4), at(2, 6), at(2, 8)] {
             let fitted = fitted(applied);
-            assert_eq!(fitted.doubt, None);
+            assert_eq!(fitted.refusal, None);
             assert_eq!(fitted.outline.last, at(2, 8));
         }
     }
@@ -109,14 +109,14 @@ mod tests {
     #[test]
     fn a_state_that_is_not_of_this_log_comes_from_a_snapshot() {
         let fitted = fitted(at(3, 20));
-        assert_eq!(fitted.doubt, None);
+        assert_eq!(fitted.refusal, None);
         assert_eq!(fitted.outline.base, at(3, 20));
     }
 
     #[test]
     fn a_state_that_the_log_cannot_continue_is_doubted() {
         assert!(matches!(
-            fitted(Position::START).doubt,
+            fitted(Position::START).refusal,
             Some(RefusalReason::LostState { .. })
         ));
     }
@@ -174,7 +174,7 @@ mod tests {
             let (mut log, _, found) = Log::open(&volume.log_dir(), small()).expect("open");
             let applied = state_in(&volume).applied();
             let fitted = fit(&mut log, &found, applied).expect("disk I/O");
-            let has = (applied, fitted.outline.last, fitted.doubt.is_some());
+            let has = (applied, fitted.outline.last, fitted.refusal.is_some());
             let expected = match done {
                 // The data is intact; after step 1 it has a new volume ID.
                 0 | 1 => (at(8, 8), at(8, 8), false),

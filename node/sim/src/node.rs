@@ -85,7 +85,7 @@ impl SimNode {
                 view: durable.view.clone(),
                 log: durable.outline(),
                 applied: durable.applied.index,
-                doubt: self
+                refusal: self
                     .disk
                     .damage
                     .clone()

@@ -66,7 +66,7 @@ impl Session {
                 nodes: stall.nodes.iter().map(Into::into).collect(),
             }),
             doubt: status
-                .doubt
+                .refusal
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
@@ -77,7 +77,7 @@ impl Session {
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
             doubts_view: status
-                .doubt
+                .refusal
                 .as_ref()
                 .is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),

@@ -23,7 +23,7 @@ pub struct Digest {
     connected: BTreeSet<NodeId>,
     link: Option<(LinkState, bool)>,
     stalled: bool,
-    doubt: bool,
+    refusal: bool,
     disk_full: bool,
 }
 
@@ -52,7 +52,7 @@ impl Digest {
                 .write_stall
                 .as_ref()
                 .is_some_and(|stall| stall.waiting >= Micros::from_millis(STALL_IS_NEWS_MS)),
-            doubt: status.doubt.is_some(),
+            refusal: status.refusal.is_some(),
             disk_full,
         }
     }

@@ -92,7 +92,7 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         view: stored.as_ref().map(|stored| stored.view.clone()),
         log: fitted.outline,
         applied: state.applied().index,
-        doubt: fitted.doubt,
+        refusal: fitted.refusal,
         timing: timing(config),
     };
     let replica = Replica::new(start, clock.now());
@@ -148,8 +148,8 @@ fn fit(
     (log, recovered): (&mut LogWriter, &Recovered),
 ) -> anyhow::Result<(EtcdState, Fitted)> {
     let fitted = recovery::fit(log, recovered, state.applied())?;
-    if let Some(doubt) = &fitted.doubt {
-        tracing::error!(%doubt, "this volume cannot become primary");
+    if let Some(refusal) = &fitted.refusal {
+        tracing::error!(doubt = %refusal, "this volume cannot become primary");
     } else if !put_aside {
         super::state::forget_damaged(volume)?;
     }

@@ -186,7 +186,7 @@ fn open(seat: &Seat) -> turmoil::Result<Found> {
         view: stored.as_ref().map(|stored| stored.view.clone()),
         log: fitted.outline,
         applied: machine.applied().index,
-        doubt: fitted.doubt,
+        refusal: fitted.refusal,
         timing: Timing::default(),
     };
     let replica = Replica::new(start, clock.now());

@@ -196,7 +196,7 @@ impl Replica {
         }
         let now = self.now;
         if !self.bars_primacy() {
-            self.doubt = None;
+            self.refusal = None;
         }
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = true;
@@ -236,7 +236,7 @@ impl Replica {
         if !self.follows(epoch) {
             return;
         }
-        if let Some(RefusalReason::PrimaryLacksCommitted { start, .. }) = self.doubt {
+        if let Some(RefusalReason::PrimaryLacksCommitted { start, .. }) = self.refusal {
             // The primary has only released the point of divergence. This node may hold the last
             // copy of the entries that the primary lacks (V6).
             self.primary_lacks_committed(session, start);

@@ -90,7 +90,7 @@ pub struct Start {
     /// The applied index, which is also known to be committed.
     pub applied: Index,
     /// Why the node cannot act as a complete node, if recovery found a reason.
-    pub doubt: Option<RefusalReason>,
+    pub refusal: Option<RefusalReason>,
     /// The timing parameters.
     pub timing: Timing,
 }
@@ -240,8 +240,8 @@ pub struct Replica {
     reads_nothing: bool,
     /// The last committed position that each node acknowledged (V11).
     acknowledged: BTreeMap<NodeId, Position>,
-    doubt: Option<RefusalReason>,
-    /// When `doubt` was last set.
+    refusal: Option<RefusalReason>,
+    /// When `refusal` was last set.
     doubted_at: Micros,
     /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
@@ -278,7 +278,7 @@ impl Replica {
             log_confirmed: false,
             reads_nothing: false,
             acknowledged: BTreeMap::new(),
-            doubt: start.doubt,
+            refusal: start.refusal,
             doubted_at: now,
             conflict: None,
             role: Role::Idle,

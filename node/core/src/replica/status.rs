@@ -253,7 +253,7 @@ pub struct Status {
     /// Waiting writes, on a primary.
     pub write_stall: Option<WriteStall>,
     /// Why the node refuses to participate fully.
-    pub doubt: Option<RefusalReason>,
+    pub refusal: Option<RefusalReason>,
     /// This process run has neither led nor had its log matched by a recent primary, so a loss of
     /// fsynced data would be undetected (V11).
     pub log_unconfirmed: bool,
@@ -318,7 +318,7 @@ impl Replica {
             peers: Vec::new(),
             primary_link: None,
             write_stall: None,
-            doubt: self.reported_doubt(),
+            refusal: self.reported_doubt(),
             log_unconfirmed: !self.log_confirmed,
         };
         match &self.role {

@@ -33,7 +33,7 @@ async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
             view: Some(view),
             log: LogOutline::EMPTY,
             applied: Index(0),
-            doubt: None,
+            refusal: None,
             timing: Timing::default(),
         },
         Micros(0),

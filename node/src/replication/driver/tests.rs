@@ -20,7 +20,7 @@ fn driver(dir: &std::path::Path) -> Driver<()> {
         view: None,
         log: LogOutline::EMPTY,
         applied: Index(0),
-        doubt: None,
+        refusal: None,
         timing: Timing::default(),
     };
     let role = RoleInfo {

@@ -218,12 +218,12 @@ impl World {
                 nodes: stall.nodes.clone(),
             }),
             refusal: status
-                .doubt
+                .refusal
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
             refuses_view: status
-                .doubt
+                .refusal
                 .as_ref()
                 .is_some_and(RefusalReason::is_about_view),
             log_unconfirmed: status.log_unconfirmed,
@@ -266,7 +266,7 @@ fn digest(status: &Status, terminating: bool) -> u64 {
         status.serving,
         status.drained,
         terminating,
-        status.doubt.is_some(),
+        status.refusal.is_some(),
     )
         .hash(&mut hash);
     for peer in &status.peers {

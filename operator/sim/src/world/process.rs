@@ -142,7 +142,7 @@ impl Process {
             view: durable.view.clone(),
             log: durable.log.outline(),
             applied: durable.applied.index,
-            doubt: volume
+            refusal: volume
                 .damage
                 .clone()
                 .map(|what| RefusalReason::DamagedLog { what }),

@@ -26,7 +26,7 @@ fn v6_what_is_committed_is_never_cut() {
     assert_eq!(node.welcomed(9, 2, at(1, 1)), [Output::Close(SessionId(9))]);
     assert_eq!(node.replica.log().last(), at(1, 3));
     assert!(matches!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
@@ -41,7 +41,7 @@ fn v11_a_doubt_about_a_primary_ends_when_another_leads() {
         node.adopts(&paired(2, "a", &["b"]));
         node.welcomed(9, 2, at(1, 1));
         node.adopts(&next);
-        assert_eq!(node.doubt(), None, "{next}");
+        assert_eq!(node.refusal(), None, "{next}");
     }
     let mut node = found("b")
         .log(&[(1, 1), (1, 2), (1, 3)])
@@ -50,7 +50,7 @@ fn v11_a_doubt_about_a_primary_ends_when_another_leads() {
     node.adopts(&paired(2, "a", &["b"]));
     node.welcomed(9, 2, at(1, 1));
     node.adopts(&paired(3, "a", &["b"]));
-    assert!(node.doubt().is_some(), "the primary is unchanged");
+    assert!(node.refusal().is_some(), "the primary is unchanged");
 }
 
 #[test]

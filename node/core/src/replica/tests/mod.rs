@@ -92,7 +92,7 @@ pub fn found(name: &str) -> Found {
             view: None,
             log: LogOutline::EMPTY,
             applied: Index(0),
-            doubt: None,
+            refusal: None,
             timing: Timing::default(),
         },
     }
@@ -114,8 +114,8 @@ impl Found {
         self
     }
 
-    pub fn doubt(mut self, doubt: RefusalReason) -> Self {
-        self.start.doubt = Some(doubt);
+    pub fn refusal(mut self, refusal: RefusalReason) -> Self {
+        self.start.refusal = Some(refusal);
         self
     }
 
@@ -201,8 +201,8 @@ impl Node {
             .expect("the node accepts proposals")
     }
 
-    pub fn doubt(&self) -> Option<RefusalReason> {
-        self.replica.status(self.now).doubt
+    pub fn refusal(&self) -> Option<RefusalReason> {
+        self.replica.status(self.now).refusal
     }
 
     /// Accepts a follower's connection and delivers its `Hello`.

@@ -53,7 +53,7 @@ fn v11_a_node_told_that_it_was_rolled_back_gives_up_its_volume_and_never_leads()
 
 #[test]
 fn v11_a_damaged_node_does_not_lead() {
-    let mut node = found("b").log(&[(1, 1)]).doubt(damaged()).settled();
+    let mut node = found("b").log(&[(1, 1)]).refusal(damaged()).settled();
     node.adopts(&bare(2, "b", &["b"]));
     assert!(!node.replica.accepts_proposals());
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
@@ -61,7 +61,7 @@ fn v11_a_damaged_node_does_not_lead() {
 
 #[test]
 fn v11_a_damaged_node_says_so_when_it_presents_itself() {
-    let mut node = found("b").log(&[(1, 1)]).doubt(damaged()).settled();
+    let mut node = found("b").log(&[(1, 1)]).refusal(damaged()).settled();
     node.adopts(&paired(2, "a", &["c"]));
     let said = node.step(Input::Connected(SessionId(9)));
     let [Output::Send(_, Message::Hello(hello))] = said.as_slice() else {
@@ -74,13 +74,13 @@ fn v11_a_damaged_node_says_so_when_it_presents_itself() {
 fn v11_a_lesser_doubt_does_not_cover_damage() {
     let mut foreign = paired(9, "b", &["a"]);
     foreign.cluster_id = ClusterId("other".into());
-    let mut node = found("b").log(&[(1, 1)]).doubt(damaged()).settled();
+    let mut node = found("b").log(&[(1, 1)]).refusal(damaged()).settled();
     node.told(&foreign, &[], false);
-    assert_eq!(node.doubt(), Some(damaged()));
+    assert_eq!(node.refusal(), Some(damaged()));
     node.adopts(&paired(2, "a", &["c"]));
     node.step(Input::Connected(SessionId(9)));
     node.hears(9, Message::Reject(RejectReason::ForeignCluster));
-    assert_eq!(node.doubt(), Some(damaged()));
+    assert_eq!(node.refusal(), Some(damaged()));
     node.adopts(&bare(3, "b", &["b"]));
     assert!(!node.replica.accepts_proposals());
 }
@@ -92,7 +92,7 @@ fn v11_a_rolled_back_volume_is_a_graver_doubt_than_a_foreign_view() {
     let mut node = matched_follower();
     node.told(&foreign, &[], false);
     node.hears(9, Message::Reject(RejectReason::RolledBack));
-    assert_eq!(node.doubt(), Some(RefusalReason::RolledBack));
+    assert_eq!(node.refusal(), Some(RefusalReason::RolledBack));
 }
 
 #[test]
@@ -113,9 +113,9 @@ fn a_follower_of_another_cluster_is_rejected() {
 fn a_doubt_about_the_primary_ends_when_the_primary_welcomes() {
     let mut node = matched_follower();
     node.hears(9, Message::Reject(RejectReason::ForeignCluster));
-    assert_eq!(node.doubt(), Some(RefusalReason::RejectedAsForeign));
+    assert_eq!(node.refusal(), Some(RefusalReason::RejectedAsForeign));
     node.welcomed(10, 2, at(2, 2));
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
 }
 
 #[test]
@@ -238,9 +238,12 @@ fn a_follower_with_nothing_in_common_that_knows_more_is_told_so() {
 fn a_follower_that_is_told_so_doubts_its_primary() {
     let mut node = matched_follower();
     node.hears(9, Message::Reject(RejectReason::LacksCommitted));
-    let doubt = node.doubt().expect("a refusal is reported");
-    assert!(doubt.is_about_view() && !doubt.bars_primacy());
-    assert!(doubt.to_string().contains("nothing in common"), "{doubt}");
+    let refusal = node.refusal().expect("a refusal is reported");
+    assert!(refusal.is_about_view() && !refusal.bars_primacy());
+    assert!(
+        refusal.to_string().contains("nothing in common"),
+        "{refusal}"
+    );
 }
 
 /// `c` is force-promoted in epoch 3, losing the later writes that `a` and `b` acknowledged.
@@ -258,7 +261,7 @@ fn committed_writes_that_were_given_up_by_consent_are_discarded() {
     node.adopts(&lossy());
     assert_eq!(node.welcomed(9, 4, at(1, 1)), [Output::Discard]);
     assert_eq!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::GivenUp { epoch: Epoch(3) })
     );
     node.adopts(&bare(5, "b", &["b"]));
@@ -271,7 +274,7 @@ fn committed_writes_of_the_new_history_are_never_discarded() {
     node.adopts(&lossy());
     node.welcomed(9, 4, at(1, 1));
     assert!(matches!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
@@ -282,7 +285,7 @@ fn a_complete_node_never_discards_what_the_primary_lacks() {
     node.adopts(&lossy());
     node.welcomed(9, 4, at(1, 1));
     assert!(matches!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::PrimaryLacksCommitted { .. })
     ));
 }
@@ -292,7 +295,7 @@ fn v10_another_view_of_the_same_epoch_ends_acknowledging_on_a_follower() {
     let mut node = matched_follower();
     assert_eq!(node.told(&paired(2, "a", &["c"]), &[], false), []);
     assert_eq!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::ConflictingView { epoch: Epoch(2) })
     );
     node.appended(9, 2, at(2, 2), 3, 3);
@@ -327,7 +330,7 @@ fn v10_a_later_view_ends_the_doubt_and_the_node_may_lead_it() {
     let mut node = matched_follower();
     node.told(&paired(2, "a", &["c"]), &[], false);
     node.adopts(&bare(3, "b", &["a", "b"]));
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
     assert!(node.replica.accepts_proposals());
 }
 
@@ -338,7 +341,7 @@ fn v10_a_conflict_with_a_view_that_is_being_stored_is_noticed() {
     node.told(&bare(3, "b", &["a", "b"]), &[], false);
     node.step(Input::ViewStored(Epoch(3)));
     assert_eq!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::ConflictingView { epoch: Epoch(3) })
     );
 }
@@ -349,14 +352,14 @@ fn a_primary_told_a_foreign_view_forgives_when_its_own_is_told_or_after_a_while(
     foreign.cluster_id = ClusterId("other".into());
     let mut node = serving_primary();
     node.told(&foreign, &[], false);
-    assert!(node.doubt().is_some());
+    assert!(node.refusal().is_some());
     node.told(&paired(2, "a", &["b"]), &[], false);
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
     node.told(&foreign, &[], false);
     node.after(29_999);
-    assert!(node.doubt().is_some());
+    assert!(node.refusal().is_some());
     node.after(1);
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
 }
 
 #[test]
@@ -434,6 +437,6 @@ fn v11_a_primary_that_was_put_back_with_its_memory_begins_anew_when_a_follower_k
             does.ends_with(&[Output::Truncate(Index(2)), Output::Discard]),
             "{does:?}"
         );
-        assert_eq!(node.doubt(), Some(RefusalReason::RolledBack));
+        assert_eq!(node.refusal(), Some(RefusalReason::RolledBack));
     }
 }

@@ -52,7 +52,7 @@ fn v3_a_node_does_not_begin_to_lead_in_a_view_that_can_acknowledge() {
         );
         assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
         assert_eq!(
-            node.doubt(),
+            node.refusal(),
             Some(RefusalReason::NotLedBefore { epoch: Epoch(3) })
         );
         assert!(
@@ -100,7 +100,7 @@ fn v3_the_doubt_ends_with_a_view_that_cannot_acknowledge() {
     node.adopts(&paired(3, "a", &["b"]));
     node.adopts(&bare(4, "a", &["a", "b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Primary);
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
     node.adopts(&paired(5, "a", &["b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Primary);
 }
@@ -111,7 +111,7 @@ fn v3_the_doubt_ends_when_another_leads() {
     node.adopts(&paired(3, "a", &["b"]));
     node.adopts(&bare(4, "b", &["a", "b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Follower);
-    assert_eq!(node.doubt(), None);
+    assert_eq!(node.refusal(), None);
 }
 
 #[test]

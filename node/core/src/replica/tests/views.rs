@@ -57,7 +57,7 @@ fn the_view_of_another_cluster_is_refused_and_doubted() {
     assert_eq!(node.told(&foreign, &[], false), []);
     assert_eq!(node.replica.epoch(), Epoch(2));
     assert!(matches!(
-        node.doubt(),
+        node.refusal(),
         Some(RefusalReason::ForeignView { .. })
     ));
 }
