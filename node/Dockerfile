@@ -1,11 +1,11 @@
-# The storage node as one static binary in an empty image. Build it from the top of the repository:
+# The storage node as a static binary in a scratch image. Build it from the repository root:
 #
 #   docker build -f node/Dockerfile -t standby-node .
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-# The target is named, so that only the binary is linked statically and not what runs during the build.
+# An explicit target keeps static linking away from build scripts and proc macros.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
  && RUSTFLAGS="-C target-feature=+crt-static" \
     cargo build --locked --release --package standby-node --bin standby-node --target "$target" \
@@ -13,6 +13,6 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
 
 FROM scratch
 COPY --from=build /out/standby-node /standby-node
-# No such account exists anywhere; Kubernetes needs the number to know that it is not root.
+# The account does not exist; Kubernetes needs a numeric ID to verify runAsNonRoot.
 USER 65532:65532
 ENTRYPOINT ["/standby-node"]

@@ -14,8 +14,8 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::limits::{
-    COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, QUOTA_LEAST_BYTES, QUOTA_LEAVES_BYTES,
-    SEGMENT_LEAST_BYTES,
+    COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
+    SEGMENT_MIN_BYTES,
 };
 use crate::tls::ClientTls;
 
@@ -162,8 +162,8 @@ impl Quota {
     pub fn bytes(self, disk_bytes: u64) -> u64 {
         match self {
             Self::Bytes(bytes) => bytes,
-            Self::HalfDisk => (disk_bytes.saturating_sub(QUOTA_LEAVES_BYTES) / 2)
-                .clamp(QUOTA_LEAST_BYTES, DEFAULT_QUOTA_BYTES),
+            Self::HalfDisk => (disk_bytes.saturating_sub(QUOTA_HEADROOM_BYTES) / 2)
+                .clamp(QUOTA_MIN_BYTES, DEFAULT_QUOTA_BYTES),
         }
     }
 }
@@ -202,7 +202,7 @@ pub enum Retention {
     All,
     /// Keep everything until the state nears its quota; then keep at most about a fifth of this
     /// many milliseconds.
-    WhileThereIsRoom(u64),
+    UntilNearQuota(u64),
     /// Keep this many milliseconds, or less when the state nears its quota.
     Milliseconds(u64),
 }
@@ -218,10 +218,10 @@ fn retention_ms(text: &str) -> Result<u64, String> {
 fn segment_bytes(text: &str) -> Result<u64, String> {
     let given = text.parse::<u64>().ok();
     let fits = |bytes: &u64| {
-        (SEGMENT_LEAST_BYTES..=SEGMENT_MAX_BYTES).contains(bytes) && bytes.is_multiple_of(4096)
+        (SEGMENT_MIN_BYTES..=SEGMENT_MAX_BYTES).contains(bytes) && bytes.is_multiple_of(4096)
     };
     given.filter(fits).ok_or_else(|| {
-        format!("must be a multiple of 4096 from {SEGMENT_LEAST_BYTES} to {SEGMENT_MAX_BYTES}")
+        format!("must be a multiple of 4096 from {SEGMENT_MIN_BYTES} to {SEGMENT_MAX_BYTES}")
     })
 }
 
@@ -276,7 +276,7 @@ impl Config {
         // Insert after the program name.
         let begin = args.len().min(1);
         let given = (!from_file.is_empty())
-            .then(|| format!("{} sets {}", file.display(), shown(&from_file)));
+            .then(|| format!("{} sets {}", file.display(), command_line(&from_file)));
         args.splice(begin..begin, from_file);
         Self::from_all(&mut command, args, given)
     }
@@ -327,7 +327,7 @@ impl Config {
             Some(0) => Retention::All,
             Some(retention_ms) => Retention::Milliseconds(retention_ms),
             None if self.standalone => Retention::All,
-            None => Retention::WhileThereIsRoom(COMPACTION_RETENTION_MS),
+            None => Retention::UntilNearQuota(COMPACTION_RETENTION_MS),
         }
     }
 
@@ -446,7 +446,7 @@ fn is_given(args: &[OsString], name: &str) -> bool {
 }
 
 /// Formats arguments as a command line.
-fn shown(arguments: &[OsString]) -> String {
+fn command_line(arguments: &[OsString]) -> String {
     let texts = arguments.iter().map(|argument| argument.to_string_lossy());
     texts.collect::<Vec<_>>().join(" ")
 }

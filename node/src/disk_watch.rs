@@ -14,10 +14,10 @@ use standby_store::volume::Volume;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::limits::{
-    APPLY_ROOM_BYTES, CHECKPOINT_ROOM_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES, DISK_RESERVE_BYTES,
-    DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES,
+    APPLY_MIN_FREE_BYTES, CHECKPOINT_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES,
+    DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES,
 };
-use crate::replication::{Command, Fatal, Shared, Told, end_process};
+use crate::replication::{Command, Fatal, Notification, Shared, exit_fatally};
 
 /// The disk is below the minimum size.
 #[derive(Debug, thiserror::Error)]
@@ -80,16 +80,16 @@ pub fn start(
             let mut known = true;
             loop {
                 std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
-                end_if_removed(&data_dir);
+                exit_if_volume_deleted(&data_dir);
                 let before = shared.disk_full.load(Ordering::Relaxed);
-                let seen = look(&data_dir, &shared);
+                let seen = poll(&data_dir, &shared);
                 if let (true, Err(error)) = (known, &seen) {
                     tracing::warn!(%error, "cannot determine the free disk space");
                 }
                 known = seen.is_ok();
-                if shared.disk_full.load(Ordering::Relaxed) != before || shared.wants_room() {
+                if shared.disk_full.load(Ordering::Relaxed) != before || shared.needs_space() {
                     // The driver stops only when the process exits.
-                    let _ = driver.send(Command::Told(Told::News));
+                    let _ = driver.send(Command::Notification(Notification::ReportNow));
                 }
             }
         })?;
@@ -98,9 +98,9 @@ pub fn start(
 
 /// Exits if the volume's files were deleted. Open files still accept writes and syncs after
 /// deletion, so the node would otherwise keep counting as a durable copy (V1).
-fn end_if_removed(data_dir: &Path) {
+fn exit_if_volume_deleted(data_dir: &Path) {
     if Volume::is_removed(data_dir) {
-        end_process(&Fatal {
+        exit_fatally(&Fatal {
             what: "checking the volume",
             error: format!("the files in {} were removed", data_dir.display()),
         });
@@ -108,14 +108,14 @@ fn end_if_removed(data_dir: &Path) {
 }
 
 /// Updates the free space and the disk-full flag.
-pub fn look(data_dir: &Path, shared: &Shared) -> io::Result<()> {
+pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<()> {
     let space = disk_space(data_dir)?;
     shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
     shared
         .disk_total
         .store(space.total_bytes, Ordering::Relaxed);
     let full = space.free_bytes < reserve_bytes(space.total_bytes)
-        || shared.log_waits_for_room.load(Ordering::Relaxed);
+        || shared.log_awaits_space.load(Ordering::Relaxed);
     if shared.disk_full.swap(full, Ordering::Relaxed) != full {
         let free_bytes = space.free_bytes;
         if full {
@@ -131,7 +131,7 @@ pub fn look(data_dir: &Path, shared: &Shared) -> io::Result<()> {
 }
 
 /// Updates the free space, but not the disk-full flag, which the polling thread maintains.
-pub fn look_for_room(shared: &Shared) {
+pub fn refresh_free_space(shared: &Shared) {
     if let Some(Ok(space)) = shared.disk.as_deref().map(disk_space) {
         shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
     }
@@ -140,13 +140,13 @@ pub fn look_for_room(shared: &Shared) {
 /// Whether there was enough space to apply entries at the last poll.
 #[must_use]
 pub fn may_apply(shared: &Shared) -> bool {
-    shared.disk_free.load(Ordering::Relaxed) >= APPLY_ROOM_BYTES
+    shared.disk_free.load(Ordering::Relaxed) >= APPLY_MIN_FREE_BYTES
 }
 
 /// Whether there was enough space for a checkpoint at the last poll.
 #[must_use]
 pub fn may_checkpoint(shared: &Shared) -> bool {
-    shared.disk_free.load(Ordering::Relaxed) >= CHECKPOINT_ROOM_BYTES
+    shared.disk_free.load(Ordering::Relaxed) >= CHECKPOINT_MIN_FREE_BYTES
 }
 
 #[cfg(test)]
@@ -154,17 +154,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_disk_keeps_a_smaller_reserve_but_more_than_a_file_of_the_log() {
+    fn reserve_scales_with_the_disk_and_exceeds_one_segment() {
         let segment = standby_store::limits::SEGMENT_BYTES;
         assert_eq!(reserve_bytes(1 << 30), 128 << 20);
         assert_eq!(reserve_bytes(1 << 40), DISK_RESERVE_BYTES);
         assert_eq!(reserve_bytes(DISK_MIN_BYTES), DISK_RESERVE_MIN_BYTES);
         assert!(reserve_bytes(0) > segment + segment / 4);
-        assert!(reserve_bytes(0) > APPLY_ROOM_BYTES);
+        assert!(reserve_bytes(0) > APPLY_MIN_FREE_BYTES);
     }
 
     #[test]
-    fn want_of_space_is_found_among_the_causes() {
+    fn disk_full_is_detected_in_the_error_chain() {
         let full = io::Error::from(io::ErrorKind::StorageFull);
         assert!(is_disk_full(&full));
         let wrapped = LogError::Io {

@@ -18,19 +18,19 @@ pub const READ_TIMEOUT_MS: u64 = 7_000;
 /// Maximum number of inputs that the driver handles before it executes the replica's outputs.
 pub const DRIVER_BATCH_MAX: usize = 512;
 /// Batches of at least this many responses are sent from one task on the server runtime.
-pub const ANSWERS_TOGETHER_MIN: usize = 4;
+pub const RESPONSE_BATCH_MIN: usize = 4;
 /// Maximum time that the driver spins for a disk or peer response instead of sleeping. It spins
 /// only if responses usually arrive within this time.
-pub const LOOK_FOR_ANSWER_US: u64 = 500;
+pub const SPIN_FOR_RESPONSE_US: u64 = 500;
 /// Maximum time that an idle driver spins for the next client command.
-pub const LOOK_FOR_COMMAND_US: u64 = 300;
+pub const SPIN_FOR_COMMAND_US: u64 = 300;
 /// The driver spins only while at most this many entries are in flight.
-pub const LOOK_WHILE_WAITING_MAX: u64 = 4;
+pub const SPIN_IN_FLIGHT_MAX: u64 = 4;
 /// The driver spins only while the average write batch has at most this many entries.
-pub const LOOK_WHILE_GROUPS_MAX: usize = 3;
+pub const SPIN_BATCH_ENTRIES_MAX: usize = 3;
 /// Maximum number of write batches in flight to the disk: one being synced and one queued, so that
 /// the disk never idles. Later commands accumulate into the next batch.
-pub const GROUPS_UNDER_WAY: usize = 2;
+pub const BATCHES_IN_FLIGHT_MAX: usize = 2;
 /// A follower stops reading from its primary while more than this is waiting for its disk.
 pub const LOG_BACKLOG_BYTES: u64 = 64 << 20;
 /// A follower stops reading a snapshot while more than this is waiting for the state machine.
@@ -46,7 +46,7 @@ pub const APPLY_BATCH_ENTRIES: usize = 1_024;
 /// Maximum size of the entries applied in one batch.
 pub const APPLY_BATCH_BYTES: usize = 4 << 20;
 /// How long to delay applying committed entries that no client is waiting for, to batch them.
-pub const APPLY_GATHER_MS: u64 = 2;
+pub const APPLY_DELAY_MS: u64 = 2;
 /// The state is checkpointed after this many bytes have been applied.
 pub const CHECKPOINT_EVERY_BYTES: u64 = 64 << 20;
 /// The state is checkpointed after this long, if anything was applied.
@@ -56,20 +56,20 @@ pub const LOG_RETAIN_BYTES: u64 = 256 << 20;
 /// The retained log is limited to the disk size divided by this.
 pub const LOG_RETAIN_DISK_DIVISOR: u64 = 4;
 /// On a large disk, the log is kept for a lagging follower while more than this is free.
-pub const LAG_ROOM_BYTES: u64 = 4 << 30;
+pub const LAG_FREE_BYTES: u64 = 4 << 30;
 /// Keeping the log for a lagging follower must leave the disk size divided by this free. Some
 /// volumes are directories on the host's disk, where Kubernetes evicts pods below 10% free.
-pub const LAG_ROOM_LEAST_DIVISOR: u64 = 6;
+pub const LAG_FREE_MIN_DIVISOR: u64 = 6;
 /// A log up to the disk size divided by this is kept for a lagging follower even if free space is
 /// low.
-pub const LAG_LITTLE_DIVISOR: u64 = 64;
+pub const LAG_SMALL_LOG_DIVISOR: u64 = 64;
 /// Maximum log size kept for lagging followers. A longer log takes minutes to read at the next
 /// start, and a snapshot is faster to send.
 pub const LAG_LOG_MAX_BYTES: u64 = 8 << 30;
 /// Maximum amount of log released in one step: four checkpoint intervals.
-pub const RELEASE_AT_ONCE_BYTES: u64 = 4 * CHECKPOINT_EVERY_BYTES;
+pub const RELEASE_STEP_BYTES: u64 = 4 * CHECKPOINT_EVERY_BYTES;
 /// Minimum configurable segment size: at least twice the largest client command.
-pub const SEGMENT_LEAST_BYTES: u64 = 4 << 20;
+pub const SEGMENT_MIN_BYTES: u64 = 4 << 20;
 /// Idle time after which the log records its durable index on disk.
 pub const LOG_MARK_AFTER_MS: u64 = 1_000;
 /// Writes are refused when free space falls below the reserve, which is the disk size divided by
@@ -84,41 +84,41 @@ pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
 pub const DISK_MIN_BYTES: u64 = 448 << 20;
 /// Space excluded from a disk-derived quota: three log segments, the engine's journal (about 80
 /// MiB), and the headroom that a merge leaves.
-pub const QUOTA_LEAVES_BYTES: u64 = 528 << 20;
+pub const QUOTA_HEADROOM_BYTES: u64 = 528 << 20;
 /// Lower bound of a disk-derived quota.
-pub const QUOTA_LEAST_BYTES: u64 = 16 << 20;
+pub const QUOTA_MIN_BYTES: u64 = 16 << 20;
 /// Applying pauses below this much free space, because running out inside the engine is fatal.
-pub const APPLY_ROOM_BYTES: u64 = 40 << 20;
+pub const APPLY_MIN_FREE_BYTES: u64 = 40 << 20;
 /// Free space needed for a checkpoint. It writes little, but fails on a completely full disk.
-pub const CHECKPOINT_ROOM_BYTES: u64 = 8 << 20;
+pub const CHECKPOINT_MIN_FREE_BYTES: u64 = 8 << 20;
 /// How long to wait for disk space for already accepted work before the process exits.
-pub const DISK_ROOM_WAIT_MS: u64 = 600_000;
+pub const DISK_SPACE_TIMEOUT_MS: u64 = 600_000;
 /// A log or state machine operation that runs this long is reported to the operator.
-pub const STALL_TOLD_MS: u64 = 1_000;
+pub const STALL_REPORT_MS: u64 = 1_000;
 /// Number of times per retention period that the current revision is sampled for compaction.
-pub const COMPACTION_LOOKS: usize = 10;
+pub const COMPACTION_SAMPLES: usize = 10;
 /// The retention period that sets the sampling interval when none is configured. All history is
 /// then kept while there is space.
 pub const COMPACTION_RETENTION_MS: u64 = 3_600_000;
 /// Interval between checks for whether space pressure requires a compaction.
-pub const COMPACTION_NEED_MS: u64 = 5_000;
+pub const COMPACTION_CHECK_MS: u64 = 5_000;
 /// Maximum number of those checks between compactions of a state that stays full: one hour.
-pub const COMPACTION_HURRY_LOOKS_MAX: u32 = 720;
+pub const COMPACTION_BACKOFF_CHECKS_MAX: u32 = 720;
 /// Minimum configurable history retention.
 pub const COMPACTION_RETENTION_MIN_MS: u64 = 60_000;
 /// Interval between polls of the free disk space.
 pub const DISK_CHECK_MS: u64 = 500;
 /// Maximum number of polls for which the state waits for the log to release space.
-pub const LOG_GIVES_WAY_LOOKS_MAX: u32 = 10;
+pub const LOG_RELEASE_POLLS_MAX: u32 = 10;
 /// A primary that has had no reply from an awaited node for this long may have been replaced, and
 /// reports to clients that there is no leader. Heartbeat replies normally arrive every 100 ms.
 pub const PRIMARY_UNANSWERED_MS: u64 = 1_000;
 /// If the operator sent a command within this time, it would have pushed any view with a new
 /// primary.
-pub const OPERATOR_HEARD_MS: u64 = 2_000;
+pub const OPERATOR_CONTACT_MS: u64 = 2_000;
 /// Interval at which commands and reads are dropped if their clients have disconnected or timed
 /// out.
-pub const FORGET_EVERY_MS: u64 = 100;
+pub const PRUNE_EVERY_MS: u64 = 100;
 /// Timeout for connecting to a peer.
 pub const PEER_CONNECT_MS: u64 = 500;
 /// Idle time before the first TCP keepalive probe to a peer, and the interval between probes.
@@ -132,17 +132,17 @@ pub const PEER_DEAD_AFTER_MS: u64 = 60_000;
 /// 100 ms.
 pub const PRIMARY_SILENT_MS: u64 = 10_000;
 /// How long the primary must be unreachable before other nodes are asked for a later view.
-pub const VIEW_ASK_AFTER_MS: u64 = 2_000;
+pub const VIEW_QUERY_AFTER_MS: u64 = 2_000;
 /// Interval between such queries, and the timeout of each.
-pub const VIEW_ASK_EVERY_MS: u64 = 1_000;
+pub const VIEW_QUERY_EVERY_MS: u64 = 1_000;
 /// Timeout for a TLS handshake.
 pub const HANDSHAKE_MS: u64 = 2_000;
 /// Initial backoff between attempts to connect to the primary.
-pub const REDIAL_FIRST_MS: u64 = 10;
+pub const REDIAL_MIN_MS: u64 = 10;
 /// Maximum backoff between attempts to connect to the primary.
-pub const REDIAL_LONGEST_MS: u64 = 200;
+pub const REDIAL_MAX_MS: u64 = 200;
 /// A connection must last this long to reset the redial backoff.
-pub const CONNECTION_STOOD_MS: u64 = 1_000;
+pub const CONNECTION_STABLE_MS: u64 = 1_000;
 /// Maximum number of inbound peer connections.
 pub const PEER_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of concurrent probe and metrics connections. Further ones wait in the kernel's
@@ -161,7 +161,7 @@ pub const CONTROL_SILENT_MS: u64 = 15_000;
 /// Minimum interval between unsolicited reports.
 pub const REPORT_PACE_MS: u64 = 5;
 /// Writes that wait this long trigger an unsolicited report.
-pub const STALL_IS_NEWS_MS: u64 = 150;
+pub const WRITE_STALL_REPORT_MS: u64 = 150;
 /// Interval between certificate reloads.
 pub const TLS_RELOAD_MS: u64 = 30_000;
 /// Delays after losing the primary role at which client connections are closed. The first lets
@@ -171,26 +171,26 @@ pub const TLS_RELOAD_MS: u64 = 30_000;
 pub const CLIENTS_CLOSED_AFTER_MS: [u64; 3] = [40, 300, 1_500];
 /// How long a node that stepped down forwards requests to the new primary. Hosts pick up a Service
 /// change within one second, or two if it closely follows another.
-pub const PASSED_ON_MS: u64 = 4_000;
+pub const FORWARD_MS: u64 = 4_000;
 /// Number of attempts to connect to the new primary for forwarding.
-pub const PASS_ON_TRIES: u32 = 5;
+pub const FORWARD_ATTEMPTS: u32 = 5;
 /// Delay between those attempts.
-pub const PASS_ON_RETRY_MS: u64 = 20;
+pub const FORWARD_RETRY_MS: u64 = 20;
 /// Delays at which client connections are closed during forwarding: once while it is active, and
 /// once after it ends, for clients that reconnected to this node.
-pub const PASSED_ON_CLOSED_AFTER_MS: [u64; 2] = [2_500, 4_100];
+pub const FORWARD_CLOSED_AFTER_MS: [u64; 2] = [2_500, 4_100];
 /// How long a terminating node keeps forwarding requests before it exits.
-pub const RELIEVED_MS: u64 = 1_500;
+pub const FORWARD_BEFORE_EXIT_MS: u64 = 1_500;
 /// How long a terminating primary waits for a switchover.
-pub const HANDOVER_MS: u64 = 10_000;
+pub const SHUTDOWN_SWITCHOVER_MS: u64 = 10_000;
 /// Timeout for a client's switchover request. Matches etcd's.
-pub const SWITCHOVER_ASKED_MS: u64 = 7_000;
+pub const SWITCHOVER_REQUEST_MS: u64 = 7_000;
 /// Interval between quota checks, which also recompute a disk-derived quota.
-pub const QUOTA_LOOK_MS: u64 = 1_000;
+pub const QUOTA_CHECK_MS: u64 = 1_000;
 /// Delay before the first repeated merge of a state that is near its quota. Doubles each time.
-pub const MERGE_AGAIN_MS: u64 = 30_000;
+pub const MERGE_RETRY_MIN_MS: u64 = 30_000;
 /// Maximum delay between such merges.
-pub const MERGE_AGAIN_MAX_MS: u64 = 3_600_000;
+pub const MERGE_RETRY_MAX_MS: u64 = 3_600_000;
 /// Grace period for requests in flight at shutdown.
 pub const DRAIN_MS: u64 = 2_000;
 /// Timeout for a status query to the driver.

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn every_json_line_names_the_epoch_and_keeps_the_events_fields() {
+    fn json_line_has_the_epoch_and_the_event_fields() {
         let buffer = Buffer::default();
         let writer = buffer.clone();
         let lines = tracing_subscriber::fmt()

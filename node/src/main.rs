@@ -20,7 +20,7 @@ fn main() -> ExitCode {
 
 fn start(config: &Config) -> anyhow::Result<()> {
     logging::start(config)?;
-    end_with_any_thread();
+    abort_on_panic();
     raise_file_limit();
     rustls::crypto::ring::default_provider()
         .install_default()
@@ -29,11 +29,11 @@ fn start(config: &Config) -> anyhow::Result<()> {
 }
 
 /// Aborts the process when any thread panics, so that a partly working node cannot appear healthy.
-fn end_with_any_thread() {
-    let tell = std::panic::take_hook();
+fn abort_on_panic() {
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         tracing::error!(%panic, "aborting after a panic");
-        tell(panic);
+        default_hook(panic);
         std::process::abort();
     }));
 }

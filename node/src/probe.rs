@@ -86,20 +86,20 @@ impl NodeMetrics {
     }
 
     fn read(&self) {
-        let whole = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+        let to_i64 = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         let (epoch, role) = {
             let info = self.role.borrow();
             (info.epoch.0, info.role)
         };
         let shared = &self.shared;
-        self.epoch.set(whole(epoch));
+        self.epoch.set(to_i64(epoch));
         self.primary.set(i64::from(role == Role::Primary));
-        self.commit.set(whole(shared.commit().0));
-        self.applied.set(whole(shared.applied().0));
+        self.commit.set(to_i64(shared.commit().0));
+        self.applied.set(to_i64(shared.applied().0));
         self.waiting
-            .set(whole(shared.waiting.load(Ordering::Relaxed) as u64));
+            .set(to_i64(shared.waiting.load(Ordering::Relaxed) as u64));
         self.disk_free
-            .set(whole(shared.disk_free.load(Ordering::Relaxed)));
+            .set(to_i64(shared.disk_free.load(Ordering::Relaxed)));
         let full = [&shared.disk_full, &shared.quota_reached];
         let full = full.iter().any(|flag| flag.load(Ordering::Relaxed));
         self.disk_full.set(i64::from(full));
@@ -236,13 +236,13 @@ mod tests {
 
     fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
         let shared = Arc::new(Shared::new(Index(7)));
-        let nothing_yet = RoleInfo {
+        let unassigned = RoleInfo {
             role: Role::Unassigned,
             epoch: Epoch(0),
             primary: None,
             primary_alive: false,
         };
-        let role = watch::Sender::new(nothing_yet).subscribe();
+        let role = watch::Sender::new(unassigned).subscribe();
         let metrics = NodeMetrics::new(shared, role.clone()).expect("valid metric definitions");
         let registry = Registry::new();
         let registered = registry.register(Box::new(metrics));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guide_names_every_metric_of_the_node_and_no_other() {
+    fn docs_list_exactly_the_node_metrics() {
         let families = registry().0.gather();
         let registered = families.iter().map(|family| family.name().to_owned());
         let registered: BTreeSet<String> = registered.collect();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_takes_no_place_for_long() {
+    async fn idle_connections_time_out_and_free_their_slots() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
         let address = listener.local_addr().expect("local address");
         let (registry, role) = registry();
@@ -282,8 +282,8 @@ mod tests {
         probe.read_to_string(&mut answer).await.expect("answered");
         assert!(answer.contains("standby_node_applied_index 7"), "{answer}");
         for mut stream in silent {
-            let mut said = Vec::new();
-            let closed = stream.read_to_end(&mut said);
+            let mut received = Vec::new();
+            let closed = stream.read_to_end(&mut received);
             let limit = Duration::from_millis(3 * PROBE_CONNECTION_MS);
             let closed = tokio::time::timeout(limit, closed).await;
             // Either EOF or a reset is fine.

@@ -8,7 +8,7 @@ use standby_store::volume::{StoredView, Volume};
 
 /// The result of recovery, for starting the replica.
 #[derive(Debug)]
-pub struct Fitted {
+pub struct Reconciled {
     /// The log's outline.
     pub outline: LogOutline,
     /// Why the node must not lead.
@@ -23,11 +23,11 @@ pub fn is_rebuildable(log: &LogWriter, stored: Option<&StoredView>, volume: &Vol
 }
 
 /// Reconciles the log with a state that is applied up to `applied`.
-pub fn fit(
+pub fn reconcile(
     log: &mut LogWriter,
     recovered: &Recovered,
     applied: Position,
-) -> Result<Fitted, LogError> {
+) -> Result<Reconciled, LogError> {
     let outline = LogOutline {
         base: recovered.base,
         epochs: recovered.epochs.clone(),
@@ -37,18 +37,18 @@ pub fn fit(
         let refusal = Some(RefusalReason::DamagedLog {
             what: damage.to_string(),
         });
-        return Ok(Fitted { outline, refusal });
+        return Ok(Reconciled { outline, refusal });
     }
     if applied.index < recovered.base.index {
         // The state was lost, and the log alone cannot rebuild it.
         let base = recovered.base;
-        return Ok(Fitted {
+        return Ok(Reconciled {
             outline,
             refusal: Some(RefusalReason::LostState { applied, base }),
         });
     }
     if outline.epoch_at(applied.index) == Some(applied.epoch) {
-        return Ok(Fitted {
+        return Ok(Reconciled {
             outline,
             refusal: None,
         });
@@ -60,7 +60,7 @@ pub fn fit(
         epochs: Vec::new(),
         last: applied,
     };
-    Ok(Fitted {
+    Ok(Reconciled {
         outline,
         refusal: None,
     })
@@ -83,7 +83,7 @@ mod tests {
         Position::new(Epoch(epoch), Index(index))
     }
 
-    fn fitted(applied: Position) -> Fitted {
+    fn reconciled(applied: Position) -> Reconciled {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (mut log, _, _) = Log::open(dir.path(), small()).expect("open a new log");
         log.reset(at(1, 4)).expect("reset the log");
@@ -94,29 +94,29 @@ mod tests {
         log.sync().expect("sync");
         drop(log);
         let (mut log, _, recovered) = Log::open(dir.path(), small()).expect("reopen");
-        fit(&mut log, &recovered, applied).expect("disk I/O")
+        reconcile(&mut log, &recovered, applied).expect("disk I/O")
     }
 
     #[test]
-    fn a_state_within_the_log_is_continued() {
+    fn state_within_the_log_is_continued() {
         for applied in [at(1, 4), at(2, 6), at(2, 8)] {
-            let fitted = fitted(applied);
-            assert_eq!(fitted.refusal, None);
-            assert_eq!(fitted.outline.last, at(2, 8));
+            let reconciled = reconciled(applied);
+            assert_eq!(reconciled.refusal, None);
+            assert_eq!(reconciled.outline.last, at(2, 8));
         }
     }
 
     #[test]
-    fn a_state_that_is_not_of_this_log_comes_from_a_snapshot() {
-        let fitted = fitted(at(3, 20));
-        assert_eq!(fitted.refusal, None);
-        assert_eq!(fitted.outline.base, at(3, 20));
+    fn log_is_reset_to_a_state_restored_from_a_snapshot() {
+        let reconciled = reconciled(at(3, 20));
+        assert_eq!(reconciled.refusal, None);
+        assert_eq!(reconciled.outline.base, at(3, 20));
     }
 
     #[test]
-    fn a_state_that_the_log_cannot_continue_is_doubted() {
+    fn state_older_than_the_log_is_reported_as_lost() {
         assert!(matches!(
-            fitted(Position::START).refusal,
+            reconciled(Position::START).refusal,
             Some(RefusalReason::LostState { .. })
         ));
     }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_is_given_up_can_be_started_wherever_that_broke_off() {
+    fn discard_interrupted_at_any_step_is_recoverable() {
         for done in 0..=3 {
             let dir = tempfile::tempdir().expect("a temporary directory");
             used_volume(dir.path());
@@ -173,8 +173,8 @@ mod tests {
             assert_eq!(volume.identity().volume == old, done == 0);
             let (mut log, _, found) = Log::open(&volume.log_dir(), small()).expect("open");
             let applied = state_in(&volume).applied();
-            let fitted = fit(&mut log, &found, applied).expect("disk I/O");
-            let has = (applied, fitted.outline.last, fitted.refusal.is_some());
+            let reconciled = reconcile(&mut log, &found, applied).expect("disk I/O");
+            let actual = (applied, reconciled.outline.last, reconciled.refusal.is_some());
             let expected = match done {
                 // The data is intact; after step 1 it has a new volume ID.
                 0 | 1 => (at(8, 8), at(8, 8), false),
@@ -182,7 +182,7 @@ mod tests {
                 2 => (Position::START, at(8, 8), true),
                 _ => (Position::START, Position::START, false),
             };
-            assert_eq!(has, expected, "after {done} steps");
+            assert_eq!(actual, expected, "after {done} steps");
         }
     }
 }

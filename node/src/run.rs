@@ -29,19 +29,19 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, Quota};
 use crate::control::Session;
-use crate::limits::{DRAIN_MS, HANDOVER_MS, RELIEVED_MS};
+use crate::limits::{DRAIN_MS, FORWARD_BEFORE_EXIT_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::probe::{self, NodeMetrics};
-use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Told};
+use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::Tls;
 
 use clients::Clients;
 use compaction::compact;
 use engine::Engine;
-use ports::{PortWatch, Ports, moved};
+use ports::{PortWatch, Ports, move_to_runtime};
 use quota::watch_quota;
-use signals::Ending;
+use signals::Signals;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
@@ -54,54 +54,57 @@ pub fn run(config: &Config) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let ending = Ending::watch(runtime.handle())?;
+    let signals = Signals::watch(runtime.handle())?;
     let engine = engine::start(config, runtime.handle())?;
-    let watched = tokio::runtime::Builder::new_multi_thread()
+    let control_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("control")
         .enable_all()
         .build()
         .context("cannot start the control port's runtime")?;
-    let ended = runtime.block_on(serve(config, engine, watched.handle(), ending));
-    watched.shutdown_background();
-    ended
+    let result = runtime.block_on(serve(config, engine, control_runtime.handle(), signals));
+    control_runtime.shutdown_background();
+    result
 }
 
 async fn serve(
     config: &Config,
     engine: Engine,
-    watched: &Handle,
-    ending: Ending,
+    control_runtime: &Handle,
+    signals: Signals,
 ) -> anyhow::Result<()> {
     let tls = match &config.tls_dir {
         Some(dir) => Some(Tls::load(dir, config.client_tls)?),
         None => None,
     };
     let ports = Ports::open(config, &engine.handles.driver_thread).await?;
-    let asked_to_end = ending.in_order();
+    let terminate_requested = signals.graceful();
     let shutdown = CancellationToken::new();
     let tasks = TaskTracker::new();
     if let Some(tls) = &tls {
-        tokio::spawn(tls.clone().keep_fresh());
+        tokio::spawn(tls.clone().reload_periodically());
     }
     let (watch, mut unserved) = PortWatch::until(shutdown.clone());
     let (role, registry) = (engine.handles.role.clone(), Registry::new());
     let metrics = NodeMetrics::new(Arc::clone(&engine.shared), role.clone())?;
     registry.register(Box::new(metrics))?;
     if let Some(probe) = ports.probe {
-        let probe = moved(probe, watched)?;
-        let serves = probe::serve(probe, role, registry.clone(), shutdown.clone());
-        tasks.spawn_on(serves, watched);
+        let probe = move_to_runtime(probe, control_runtime)?;
+        let server = probe::serve(probe, role, registry.clone(), shutdown.clone());
+        tasks.spawn_on(server, control_runtime);
     }
     if let (Some(peer), Some(control)) = (ports.peer, ports.control) {
         engine.serve_peers(peer, tls.clone(), &tasks, &shutdown);
-        let control = moved(control, watched)?;
-        let serves =
+        let control = move_to_runtime(control, control_runtime)?;
+        let server =
             crate::control::serve(engine.session(), control, tls.clone(), shutdown.clone());
-        tasks.spawn_on(watch.clone().port("--control-listen", serves), watched);
+        tasks.spawn_on(
+            watch.clone().port("--control-listen", server),
+            control_runtime,
+        );
     }
     let server = engine.etcd_server(config, registry);
-    tokio::spawn(engine.clients(&server, tls.clone()).look_after());
+    tokio::spawn(engine.clients(&server, tls.clone()).run());
     let (serving, until) = (server.clone(), shutdown.clone());
     let client_tls = tls.and_then(|tls| tls.client_source());
     let address = ports.client.local_addr()?;
@@ -116,14 +119,14 @@ async fn serve(
     tracing::info!(node = %engine.node, cluster = %engine.cluster_id, %address,
         epoch = engine.stored_epoch.0, "node started");
 
-    let told = tokio::select! {
-        () = asked_to_end.cancelled() => Ok(()),
+    let result = tokio::select! {
+        () = terminate_requested.cancelled() => Ok(()),
         // The channel closes without an error once all ports have shut down normally.
         Some(error) = unserved.recv() => Err(error),
     };
-    if told.is_ok() {
+    if result.is_ok() {
         engine
-            .hand_over(config.standalone, server.forwarder())
+            .prepare_for_exit(config.standalone, server.forwarder())
             .await;
     }
     shutdown.cancel();
@@ -132,7 +135,7 @@ async fn serve(
     let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS), tasks.wait()).await;
     engine.close().await;
     tracing::info!("node stopped");
-    told
+    result
 }
 
 impl Engine {
@@ -152,13 +155,13 @@ impl Engine {
             sessions: AtomicU64::new(0),
         });
         let (follow, addresses) = (self.handles.follow.clone(), self.handles.addresses.clone());
-        let asker = views::Asker {
+        let querier = views::Querier {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
         };
         let role = self.handles.role.clone();
-        let asks = views::run(Arc::clone(&context), Tcp, asker, role, addresses.clone());
-        tokio::spawn(asks);
+        let view_task = views::run(Arc::clone(&context), Tcp, querier, role, addresses.clone());
+        tokio::spawn(view_task);
         let driver_thread = &self.handles.driver_thread;
         driver_thread.spawn(dialer::run(Arc::clone(&context), Tcp, follow, addresses));
         tasks.spawn_on(
@@ -205,8 +208,8 @@ impl Engine {
             clock: Arc::new(MonotonicClock::start()),
         });
         let follows_disk = quota == Some(Quota::HalfDisk);
-        let watched = watch_quota(node.clone(), Arc::clone(&self.shared), follows_disk);
-        tokio::spawn(watched);
+        let quota_task = watch_quota(node.clone(), Arc::clone(&self.shared), follows_disk);
+        tokio::spawn(quota_task);
         tokio::spawn(compact(node.clone(), config.retention()));
         let watch_progress_interval_ms = config.watch_progress_interval_ms;
         let options = ServerOptions {
@@ -244,15 +247,15 @@ impl Engine {
             complete: BTreeSet::from([self.node.clone()]),
             loss: None,
         };
-        let told = |view: View| {
+        let push = |view: View| {
             Command::Input(Input::View {
                 view,
                 await_nodes: BTreeSet::new(),
                 previous_stopped: true,
             })
         };
-        let then = told(first.go_alone());
-        self.tell(told(first));
+        let then = push(first.go_alone());
+        self.send(push(first));
         let (driver, mut role) = (self.handles.driver.clone(), self.handles.role.clone());
         tokio::spawn(async move {
             let led = |info: &RoleInfo| info.role == Role::PrimaryWaiting;
@@ -263,34 +266,34 @@ impl Engine {
         });
     }
 
-    fn tell(&self, command: Command) {
+    fn send(&self, command: Command) {
         // The driver stops only when the process exits.
         let _ = self.handles.driver.send(command);
     }
 
     /// Before shutdown, a primary requests a switchover and waits for it. A node that is forwarding
     /// requests keeps doing so briefly.
-    async fn hand_over(&self, standalone: bool, forwarder: &Forwarder) {
+    async fn prepare_for_exit(&self, standalone: bool, forwarder: &Forwarder) {
         let mut role = self.handles.role.clone();
         let leads = role.borrow().role.is_primary();
         if !standalone && leads {
             tracing::info!("termination requested; waiting for a switchover");
-            self.shared.wants_handover.store(true, Ordering::Relaxed);
-            self.tell(Command::Told(Told::News));
-            let relieved = role.wait_for(|info| !info.role.is_primary());
-            let limit = Duration::from_millis(HANDOVER_MS);
+            self.shared.terminating.store(true, Ordering::Relaxed);
+            self.send(Command::Notification(Notification::ReportNow));
+            let replaced = role.wait_for(|info| !info.role.is_primary());
+            let limit = Duration::from_millis(SHUTDOWN_SWITCHOVER_MS);
             // Drop the result immediately, because it holds the role's lock.
-            let in_time = tokio::time::timeout(limit, relieved).await.is_ok();
+            let in_time = tokio::time::timeout(limit, replaced).await.is_ok();
             if !in_time {
                 tracing::warn!(
-                    waited_ms = HANDOVER_MS,
+                    waited_ms = SHUTDOWN_SWITCHOVER_MS,
                     "timed out waiting for a switchover"
                 );
                 return;
             }
         }
         if forwarder.is_active() {
-            tokio::time::sleep(Duration::from_millis(RELIEVED_MS)).await;
+            tokio::time::sleep(Duration::from_millis(FORWARD_BEFORE_EXIT_MS)).await;
         }
     }
 

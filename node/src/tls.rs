@@ -104,7 +104,7 @@ impl Tls {
     }
 
     /// Reloads the files periodically, keeping the current certificates if that fails.
-    pub async fn keep_fresh(self) {
+    pub async fn reload_periodically(self) {
         loop {
             tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
             match read(&self.dir, self.clients) {
@@ -227,10 +227,10 @@ fn read(dir: &Path, client_tls: ClientTls) -> Result<Configs, TlsError> {
 /// The DNS names in the peer's certificate.
 pub fn names_of(chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, TlsError> {
     use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
-    let shown = chain.and_then(<[_]>::first);
-    let shown = shown.ok_or_else(|| TlsError::Peer("none was presented".into()))?;
+    let leaf = chain.and_then(<[_]>::first);
+    let leaf = leaf.ok_or_else(|| TlsError::Peer("none was presented".into()))?;
     let (_, certificate) =
-        X509Certificate::from_der(shown).map_err(|error| TlsError::Peer(error.to_string()))?;
+        X509Certificate::from_der(leaf).map_err(|error| TlsError::Peer(error.to_string()))?;
     let names = certificate
         .subject_alternative_name()
         .map_err(|error| TlsError::Peer(error.to_string()))?;

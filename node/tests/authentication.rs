@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// A generous timeout for any reply.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn pair() -> LoopbackCluster {
     let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
@@ -24,7 +24,7 @@ async fn pair() -> LoopbackCluster {
     started.expect("start the cluster")
 }
 
-fn ours(cluster: &LoopbackCluster) -> &Certificates {
+fn cluster_ca(cluster: &LoopbackCluster) -> &Certificates {
     cluster.certificates().expect("the cluster uses TLS")
 }
 
@@ -35,12 +35,13 @@ fn node_of(certificates: &Certificates, name: &str) -> Tls {
 
 async fn dial(tls: &Tls, address: String, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {
     let stream = TcpStream::connect(address).await.expect("connect");
-    tls.connect(stream, name, PATIENCE).await
+    tls.connect(stream, name, TIMEOUT).await
 }
 
 async fn dial_as_operator(cluster: &LoopbackCluster, address: String) -> TlsStream<TcpStream> {
     let stream = TcpStream::connect(address).await.expect("connect");
-    let connector = TlsConnector::from(ours(cluster).operator().expect("issue a certificate"));
+    let connector =
+        TlsConnector::from(cluster_ca(cluster).operator().expect("issue a certificate"));
     let name = "node-0".try_into().expect("a valid DNS name");
     connector
         .connect(name, stream)
@@ -50,8 +51,8 @@ async fn dial_as_operator(cluster: &LoopbackCluster, address: String) -> TlsStre
 
 /// Whether the peer sends anything before closing the connection.
 async fn is_answered(mut stream: impl AsyncRead + Unpin) -> bool {
-    let heard = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
-    heard.expect("the peer replies or closes").is_ok()
+    let reply = tokio::time::timeout(TIMEOUT, stream.read_u8()).await;
+    reply.expect("the peer replies or closes").is_ok()
 }
 
 /// Sends a `Hello` as the follower `name`, and returns whether the primary replies.
@@ -76,10 +77,10 @@ async fn is_followed(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_does_not_take_whoever_has_the_address_for_its_primary() {
+async fn follower_verifies_the_name_and_ca_of_its_primary() {
     let cluster = pair().await;
     let address = || cluster.node(0).peer_address();
-    let follower = node_of(ours(&cluster), "node-7");
+    let follower = node_of(cluster_ca(&cluster), "node-7");
     assert!(dial(&follower, address(), "node-0").await.is_ok());
     assert!(dial(&follower, address(), "node-1").await.is_err());
     // The follower belongs to another cluster, whose primary had this address and name.
@@ -88,18 +89,18 @@ async fn a_follower_does_not_take_whoever_has_the_address_for_its_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_speaks_only_for_the_node_that_its_certificate_names() {
+async fn peer_hello_must_match_its_certificate() {
     let cluster = pair().await;
-    let follower = node_of(ours(&cluster), "node-7");
-    for (claimed, followed) in [("node-7", true), ("node-8", false)] {
+    let follower = node_of(cluster_ca(&cluster), "node-7");
+    for (name, followed) in [("node-7", true), ("node-8", false)] {
         let stream = dial(&follower, cluster.node(0).peer_address(), "node-0").await;
         let stream = stream.expect("a node certificate is accepted");
-        assert_eq!(is_followed(&cluster, stream, claimed).await, followed);
+        assert_eq!(is_followed(&cluster, stream, name).await, followed);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_is_not_given_to_a_certificate_that_is_no_nodes() {
+async fn peer_port_requires_a_node_certificate() {
     let cluster = pair().await;
     let stream = dial_as_operator(&cluster, cluster.node(0).peer_address()).await;
     let name = standby_control::OPERATOR_IDENTITY;
@@ -111,6 +112,11 @@ async fn only_the_operator_gets_a_control_session() {
     let cluster = pair().await;
     let address = || cluster.node(0).control_address();
     assert!(is_answered(dial_as_operator(&cluster, address()).await).await);
-    let node = dial(&node_of(ours(&cluster), "node-7"), address(), "node-0").await;
+    let node = dial(
+        &node_of(cluster_ca(&cluster), "node-7"),
+        address(),
+        "node-0",
+    )
+    .await;
     assert!(!is_answered(node.expect("the cluster's CA is trusted")).await);
 }

@@ -22,7 +22,7 @@ fn damage_log(data_dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_damaged_log_begins_anew_and_is_filled_again() {
+async fn node_with_a_damaged_log_discards_its_volume_and_resyncs() {
     let mut cluster =
         LoopbackCluster::start(Path::new(env!("CARGO_BIN_EXE_standby-node")), 3, None)
             .await
@@ -46,8 +46,8 @@ async fn a_node_with_a_damaged_log_begins_anew_and_is_filled_again() {
     damage_log(cluster.node(2).data_dir());
 
     cluster.start_node(2).await.expect("start");
-    let ended = cluster.wait_ended(2).expect("the node exits");
-    assert!(!ended.success());
+    let exit = cluster.wait_for_exit(2).expect("the node exits");
+    assert!(!exit.success());
     assert!(
         !cluster.node(2).data_dir().join("engine").exists(),
         "the state is discarded with the log"
@@ -60,7 +60,7 @@ async fn a_node_with_a_damaged_log_begins_anew_and_is_filled_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_damaged_state_rebuilds_it_from_its_log() {
+async fn node_with_a_damaged_state_rebuilds_it_from_its_log() {
     let mut cluster =
         LoopbackCluster::start(Path::new(env!("CARGO_BIN_EXE_standby-node")), 3, None)
             .await
@@ -74,7 +74,7 @@ async fn a_node_with_a_damaged_state_rebuilds_it_from_its_log() {
     let before = cluster.id(2).await.expect("the node reports its ID");
     // Shut down gracefully, so that the state is checkpointed.
     cluster.terminate(2).expect("the node is running");
-    cluster.wait_ended(2).expect("the node exits");
+    cluster.wait_for_exit(2).expect("the node exits");
     // The pointer to a keyspace's live files; each keyspace has one.
     let current = cluster
         .node(2)
@@ -104,7 +104,7 @@ async fn a_node_with_a_damaged_state_rebuilds_it_from_its_log() {
 
 /// The procedure that docs/troubleshooting.md gives for when the only copy is damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_copy_goes_on_from_its_state_once_its_damaged_log_is_put_aside() {
+async fn only_copy_resumes_from_its_state_once_the_damaged_log_is_moved() {
     let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
     let mut cluster = LoopbackCluster::start(binary, 1, None)
         .await
@@ -112,7 +112,7 @@ async fn the_only_copy_goes_on_from_its_state_once_its_damaged_log_is_put_aside(
     let put = cluster.client(0).await.put("key", "value", None).await;
     put.expect("acknowledged");
     cluster.terminate(0).expect("the node is running");
-    cluster.wait_ended(0).expect("the node exits");
+    cluster.wait_for_exit(0).expect("the node exits");
     let data = cluster.node(0).data_dir().to_owned();
     damage_log(&data);
     cluster.start_node(0).await.expect("start");

@@ -32,14 +32,17 @@ async fn watch_from(client: &mut Client, revision: i64) -> WatchStream {
 
 /// Waits for the watch to be canceled, and returns its compact revision.
 async fn compacted_by(stream: &mut WatchStream) -> i64 {
-    let ended = stream.message().await.expect("the request succeeds");
-    let ended = ended.expect("the stream is open");
-    assert!(ended.canceled() && ended.events().is_empty(), "{ended:?}");
-    ended.compact_revision()
+    let response = stream.message().await.expect("the request succeeds");
+    let response = response.expect("the stream is open");
+    assert!(
+        response.canceled() && response.events().is_empty(),
+        "{response:?}"
+    );
+    response.compact_revision()
 }
 
 /// Node 2 lacks the last 20 acknowledged writes, and both nodes that have them are down.
-async fn two_gone() -> (LoopbackCluster, i64, u64) {
+async fn cluster_with_lost_writes() -> (LoopbackCluster, i64, u64) {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");
@@ -64,15 +67,15 @@ async fn two_gone() -> (LoopbackCluster, i64, u64) {
     cluster.kill(0).expect("the node is running");
     // Shut down gracefully, so that the node remembers what was committed.
     cluster.terminate(1).expect("the node is running");
-    let ended = cluster.wait_ended(1).expect("the node exits");
-    assert!(ended.success(), "{ended}");
+    let exit = cluster.wait_for_exit(1).expect("the node exits");
+    assert!(exit.success(), "{exit}");
     cluster.start_node(2).await.expect("restart");
     (cluster, seen, may_lose)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_see_that_acknowledged_writes_were_given_up() {
-    let (mut cluster, seen, may_lose) = two_gone().await;
+async fn clients_can_detect_data_loss_after_a_forced_promotion() {
+    let (mut cluster, seen, may_lose) = cluster_with_lost_writes().await;
     let mut left = cluster.client(2).await;
     // A client that saw the lost writes starts a watch before the promotion.
     let mut early = watch_from(&mut left, seen + 1).await;
@@ -83,8 +86,8 @@ async fn clients_see_that_acknowledged_writes_were_given_up() {
     promoted.expect("force the promotion");
     // The old standby returns with the lost writes, and discards its volume.
     cluster.start_node(1).await.expect("restart");
-    let ended = cluster.wait_ended(1).expect("the node exits");
-    assert!(!ended.success());
+    let exit = cluster.wait_for_exit(1).expect("the node exits");
+    assert!(!exit.success());
     cluster
         .start_node(1)
         .await

@@ -59,7 +59,7 @@ fn samples() -> Vec<Bytes> {
         wire::encode(&append),
         wire::encode(&heartbeat),
         wire::encode(&Message::ViewIs(view())),
-        wire::encode_chunk(true, Bytes::from_static(b"a piece")),
+        wire::encode_chunk(true, Bytes::from_static(b"a chunk")),
         wire::encode_snapshot_end(at(3, 9)),
     ]
 }
@@ -67,14 +67,14 @@ fn samples() -> Vec<Bytes> {
 /// A sample message with some bytes changed, and possibly truncated or partly repeated.
 fn mutated() -> impl Strategy<Value = Bytes> {
     let changes = vec((any::<prop::sample::Index>(), any::<u8>()), 0..8);
-    let cut = any::<prop::sample::Index>();
-    (0..samples().len(), changes, cut, 0..4_u8).prop_map(|(which, changes, cut, how)| {
+    let split = any::<prop::sample::Index>();
+    (0..samples().len(), changes, split, 0..4_u8).prop_map(|(which, changes, split, how)| {
         let mut bytes = samples()[which].to_vec();
         for (place, value) in changes {
             let place = place.index(bytes.len());
             bytes[place] = value;
         }
-        let place = cut.index(bytes.len());
+        let place = split.index(bytes.len());
         match how {
             0 => bytes.truncate(place),
             1 => bytes.extend_from_within(place..),
@@ -102,17 +102,17 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn arbitrary_bytes_of_a_peer_never_end_the_process(bytes in vec(any::<u8>(), 0..512)) {
+    fn arbitrary_peer_bytes_never_panic(bytes in vec(any::<u8>(), 0..512)) {
         decode(bytes.into());
     }
 
     #[test]
-    fn changed_messages_of_a_peer_never_end_the_process(bytes in mutated()) {
+    fn mutated_peer_messages_never_panic(bytes in mutated()) {
         decode(bytes);
     }
 
     #[test]
-    fn positions_at_the_end_of_numbers_never_end_the_process(
+    fn extreme_indexes_never_panic(
         previous in prop::sample::select(vec![0, 1, u64::MAX - 1, u64::MAX]),
         index in prop::sample::select(vec![0, 1, 2, u64::MAX]),
     ) {
@@ -134,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_frame_is_refused_or_the_same(
+    fn bit_flip_in_a_frame_is_rejected_or_harmless(
         payload in vec(any::<u8>(), 0..200),
         place in any::<prop::sample::Index>(),
         bit in 0..8_u8,
@@ -160,9 +160,9 @@ proptest! {
     }
 
     #[test]
-    fn a_view_of_arbitrary_parts_is_converted_or_refused(
+    fn view_converts_losslessly_exactly_when_required_fields_are_set(
         cluster_id in ".{0,8}",
-        epoch in any::<u64>(),
+        epoch in prop_oneof![0..3_u64, any::<u64>()],
         names in vec((".{0,3}", ".{0,3}"), 0..5),
         alone in any::<bool>(),
     ) {
@@ -183,9 +183,23 @@ proptest! {
                 total: epoch,
             }),
         };
-        if let Ok(view) = View::try_from(wire) {
-            // The rules are asked separately; asking must not fail either.
-            let _ = view.check();
+        let is_named = |node: &v1::NodeId| !node.name.is_empty() && !node.volume.is_empty();
+        let has_required_fields = !wire.cluster_id.is_empty()
+            && wire.epoch != 0
+            && wire.primary.is_some()
+            && wire.complete.iter().all(is_named)
+            && wire.loss.is_none_or(|loss| loss.epoch != 0);
+        let converted = View::try_from(wire.clone());
+        prop_assert_eq!(converted.is_ok(), has_required_fields, "{:?}", converted);
+        if let Ok(view) = converted {
+            // Conversion does not validate: this view lists its primary as synchronous.
+            prop_assert!(view.check().is_err());
+            // The node lists are sets, so they come back sorted and deduplicated.
+            let mut expected = wire;
+            expected.complete.sort_by_key(|node| (node.name.clone(), node.volume.clone()));
+            expected.complete.dedup();
+            expected.synchronous.clone_from(&expected.complete);
+            prop_assert_eq!(v1::View::from(&view), expected);
         }
     }
 }

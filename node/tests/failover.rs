@@ -28,7 +28,7 @@ async fn assert_holds(client: &mut Client, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_standby_has_every_acknowledged_write_when_the_primary_is_killed() {
+async fn standby_has_every_acknowledged_write_after_a_primary_kill() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");
@@ -56,7 +56,7 @@ async fn the_standby_has_every_acknowledged_write_when_the_primary_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_write_without_the_standby_is_not_acknowledged_and_its_tail_is_cut() {
+async fn write_without_the_standby_is_unacknowledged_and_truncated() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");
@@ -106,7 +106,7 @@ async fn a_write_without_the_standby_is_not_acknowledged_and_its_tail_is_cut() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_refuses_writes_and_linearizable_reads_as_a_learner_does() {
+async fn follower_refuses_writes_and_linearizable_reads_like_a_learner() {
     let cluster = LoopbackCluster::start(binary(), 2, None)
         .await
         .expect("start the cluster");
@@ -124,7 +124,7 @@ async fn a_replica_refuses_writes_and_linearizable_reads_as_a_learner_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_node_is_filled_by_the_log_or_a_snapshot_and_can_lead() {
+async fn empty_node_resyncs_and_can_be_promoted() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");

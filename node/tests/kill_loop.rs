@@ -73,8 +73,28 @@ async fn progress(shared: &Shared, more: usize) {
         .expect("writers make progress");
 }
 
+/// Asserts that the node at `url` has every `expected` key, and that no key was written twice.
+async fn assert_written_once(url: &str, expected: &[String]) {
+    let mut reader = connect(url).await.expect("the primary serves");
+    let options = GetOptions::new().with_prefix();
+    let all = reader.get("key-", Some(options)).await.expect("readable");
+    let mut found = BTreeMap::new();
+    for kv in all.kvs() {
+        let key = kv.key_str().expect("text").to_owned();
+        assert_eq!(kv.version(), 1, "{key} was written more than once");
+        found.insert(key, kv.value_str().expect("text").to_owned());
+    }
+    for key in expected {
+        assert_eq!(
+            found.get(key),
+            Some(&format!("value of {key}")),
+            "{key} is lost"
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
+async fn twenty_primary_kills_lose_and_duplicate_nothing() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");
@@ -131,28 +151,11 @@ async fn twenty_kills_of_the_primary_lose_nothing_and_double_nothing() {
         "only {} writes",
         expected.len()
     );
-    let mut reader = connect(&shared.urls[primary])
-        .await
-        .expect("the primary serves");
-    let options = GetOptions::new().with_prefix();
-    let all = reader.get("key-", Some(options)).await.expect("readable");
-    let mut found = BTreeMap::new();
-    for kv in all.kvs() {
-        let key = kv.key_str().expect("text").to_owned();
-        assert_eq!(kv.version(), 1, "{key} was written more than once");
-        found.insert(key, kv.value_str().expect("text").to_owned());
-    }
-    for key in &expected {
-        assert_eq!(
-            found.get(key),
-            Some(&format!("value of {key}")),
-            "{key} is lost"
-        );
-    }
+    assert_written_once(&shared.urls[primary], &expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_paused_past_its_lease_acknowledges_nothing_and_reads_nothing_stale() {
+async fn primary_paused_past_its_lease_serves_no_write_or_stale_read() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start the cluster");

@@ -1,7 +1,6 @@
 //! Graceful shutdown, client-requested switchover and full disks, with real processes.
 
 use std::fs::File;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,10 +9,10 @@ use etcd_client::Client;
 use standby_core::ClusterId;
 use standby_node::disk_watch::reserve_bytes;
 use standby_store::disk::disk_space;
-use standby_testkit::{LoopbackCluster, NodeProcess};
+use standby_testkit::{LoopbackCluster, NodeProcess, Tmpfs};
 
-/// Room for one node's log and state, and for the reserve.
-const SMALL_DISK: &str = "size=640m";
+/// Enough for one node's log and state, plus the reserve.
+const SMALL_DISK_MIB: u64 = 640;
 /// Timeout for the node to notice a change in free space.
 const NOTICED_MS: u64 = 20_000;
 
@@ -22,7 +21,7 @@ fn binary() -> &'static Path {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
+async fn sigterm_on_the_primary_switches_over_without_loss() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start");
@@ -44,7 +43,7 @@ async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
     let mut new = cluster.client(1).await;
     new.put("after", "value", None).await.expect("acknowledged");
     eprintln!("gap for writers: {} ms", last.elapsed().as_millis());
-    let status = cluster.wait_ended(0).expect("the node exits");
+    let status = cluster.wait_for_exit(0).expect("the node exits");
     assert!(status.success(), "{status}");
     for n in 0..50 {
         let answer = new.get(format!("key-{n}"), None).await.expect("readable");
@@ -53,7 +52,7 @@ async fn a_primary_that_is_asked_to_end_hands_over_and_loses_nothing() {
 }
 
 #[test]
-fn a_node_that_is_asked_to_end_while_it_starts_ends_at_once() {
+fn sigterm_during_startup_exits_immediately() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certificate = dir.path().join("tls.crt");
     // Opening a FIFO blocks until its other end is opened, which stalls the startup.
@@ -66,12 +65,12 @@ fn a_node_that_is_asked_to_end_while_it_starts_ends_at_once() {
     let pipe = File::options().write(true).open(&certificate);
     let _held = pipe.expect("the node opens its certificate");
     node.signal("TERM").expect("the node is running");
-    let ended = node.wait().expect("the node exits");
-    assert!(ended.success(), "{ended}: {}", node.log_tail());
+    let exit = node.wait().expect("the node exits");
+    assert!(exit.success(), "{exit}: {}", node.log_tail());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_moves_the_leader_by_way_of_the_operator() {
+async fn move_leader_requests_a_switchover_from_the_operator() {
     let mut cluster = LoopbackCluster::start(binary(), 3, None)
         .await
         .expect("start");
@@ -116,58 +115,11 @@ async fn a_client_moves_the_leader_by_way_of_the_operator() {
     );
 }
 
-/// A file system of its own; unmounted when dropped.
-struct SmallDisk {
-    dir: tempfile::TempDir,
-}
-
-impl SmallDisk {
-    fn mount(size: &str) -> Option<Self> {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", size, "none"])
-            .arg(dir.path())
-            .status();
-        mounted
-            .is_ok_and(|status| status.success())
-            .then_some(Self { dir })
-    }
-
-    /// Leaves only half of what must stay free.
-    fn fill(&self) {
-        let space = disk_space(self.dir.path()).expect("it is mounted");
-        self.fill_but(reserve_bytes(space.total_bytes) / 2);
-    }
-
-    /// Leaves only so much.
-    fn fill_but(&self, leave: u64) {
-        let space = disk_space(self.dir.path()).expect("it is mounted");
-        let mut ballast = File::create(self.dir.path().join("ballast")).expect("it has room");
-        let piece = vec![0; 1 << 20];
-        let mut left = space.free_bytes.saturating_sub(leave);
-        while left > 0 {
-            let part = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-            ballast.write_all(&piece[..part]).expect("it has room");
-            left -= part as u64;
-        }
-    }
-
-    fn free(&self) {
-        std::fs::remove_file(self.dir.path().join("ballast")).expect("it is there");
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let unmounted = Command::new("umount")
-            .arg("-l")
-            .arg(self.dir.path())
-            .status();
-        assert!(
-            unmounted.is_ok_and(|status| status.success()),
-            "it was mounted"
-        );
-    }
+/// Fills `disk` until only `leave_bytes` are free.
+fn fill(disk: &Tmpfs, leave_bytes: u64) {
+    let space = disk_space(disk.path()).expect("read the free space");
+    let filled = disk.fill(space.free_bytes.saturating_sub(leave_bytes));
+    filled.expect("fill the disk");
 }
 
 /// Repeats a put until its result satisfies `wanted`.
@@ -187,12 +139,9 @@ async fn until(client: &mut Client, what: &str, wanted: impl Fn(Result<(), Strin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_nearly_full_disk_refuses_writes_and_heals_when_room_is_made() {
-    let Some(disk) = SmallDisk::mount(SMALL_DISK) else {
-        eprintln!("skipped: no file system can be mounted here (needs root)");
-        return;
-    };
-    let cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
+async fn nearly_full_disk_refuses_writes_until_space_is_freed() {
+    let disk = Tmpfs::mount(SMALL_DISK_MIB);
+    let cluster = LoopbackCluster::start(binary(), 1, Some(disk.path()))
         .await
         .expect("start");
     let mut client = cluster.client(0).await;
@@ -200,7 +149,7 @@ async fn a_nearly_full_disk_refuses_writes_and_heals_when_room_is_made() {
         .put("key", "value", None)
         .await
         .expect("acknowledged");
-    disk.fill();
+    fill(&disk, reserve_bytes(SMALL_DISK_MIB << 20) / 2);
     until(&mut client, "NOSPACE", |put| {
         put.is_err_and(|error| error.contains("mvcc: database space exceeded"))
     })
@@ -211,17 +160,14 @@ async fn a_nearly_full_disk_refuses_writes_and_heals_when_room_is_made() {
         .delete("key", None)
         .await
         .expect("deletes still work");
-    disk.free();
-    until(&mut client, "room", |put| put.is_ok()).await;
+    disk.free().expect("free the disk");
+    until(&mut client, "a successful write", |put| put.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_smallest_disk_takes_writes_and_a_smaller_one_is_refused() {
-    let Some(disk) = SmallDisk::mount("size=448m") else {
-        eprintln!("skipped: no file system can be mounted here (needs root)");
-        return;
-    };
-    let cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
+async fn minimum_disk_size_works_and_a_smaller_one_is_rejected() {
+    let disk = Tmpfs::mount(448);
+    let cluster = LoopbackCluster::start(binary(), 1, Some(disk.path()))
         .await
         .expect("start");
     let mut client = cluster.client(0).await;
@@ -232,51 +178,51 @@ async fn the_smallest_disk_takes_writes_and_a_smaller_one_is_refused() {
     }
     drop(cluster);
 
-    let small = SmallDisk::mount("size=440m").expect("the first one was mounted");
+    let small = Tmpfs::mount(440);
     let node = Command::new(binary())
         .args(["--standalone", "--client-listen", "127.0.0.1:0"])
         .arg("--data-dir")
-        .arg(small.dir.path())
+        .arg(small.path())
         .output()
         .expect("start");
     assert!(!node.status.success());
-    let said = String::from_utf8_lossy(&node.stderr);
-    assert!(said.contains("at least 469762048 are needed"), "{said}");
+    let message = String::from_utf8_lossy(&node.stderr);
+    assert!(
+        message.contains("at least 469762048 are needed"),
+        "{message}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_without_a_byte_left_ends_no_process_and_heals() {
-    let Some(disk) = SmallDisk::mount(SMALL_DISK) else {
-        eprintln!("skipped: no file system can be mounted here (needs root)");
-        return;
-    };
-    let mut cluster = LoopbackCluster::start(binary(), 1, Some(disk.dir.path()))
+async fn completely_full_disk_causes_no_exit_and_recovers() {
+    let disk = Tmpfs::mount(SMALL_DISK_MIB);
+    let mut cluster = LoopbackCluster::start(binary(), 1, Some(disk.path()))
         .await
         .expect("start");
     let mut first = cluster.client(0).await;
     let put = first.put("key", "value", None).await;
     put.expect("acknowledged");
-    disk.fill_but(0);
-    let told = cluster.wait(0, "a full disk", |report| report.disk_full);
-    told.await.expect("the node reports a full disk");
+    fill(&disk, 0);
+    let reported = cluster.wait(0, "a full disk", |report| report.disk_full);
+    reported.await.expect("the node reports a full disk");
     until(&mut first, "NOSPACE", |put| put.is_err()).await;
     let answer = first.get("key", None).await.expect("reads still work");
     assert_eq!(answer.kvs()[0].value(), b"value");
-    assert!(cluster.runs(0).expect("the process was started"));
+    assert!(cluster.is_running(0).expect("the process was started"));
 
     // On a full disk, startup waits for space if it needs any, and does not exit.
     cluster.kill(0).expect("the node is running");
     cluster.launch(0).expect("restart");
-    let waits = cluster.wait_said_or_open(0, "startup is waiting for disk space");
+    let waits = cluster.wait_for_log_or_control_port(0, "startup is waiting for disk space");
     waits.await.expect("the node waits or starts");
-    assert!(cluster.runs(0).expect("the process was started"));
-    disk.free();
-    cluster.meet(0).await.expect("the node opens its ports");
+    assert!(cluster.is_running(0).expect("the process was started"));
+    disk.free().expect("free the disk");
+    cluster.attach(0).await.expect("the node opens its ports");
     cluster.promote(0, true).await.expect("promote");
     cluster.go_alone(0).await.expect("go alone");
     cluster.wait_serving(0).await.expect("the primary serves");
     let mut second = cluster.client(0).await;
-    until(&mut second, "room", |put| put.is_ok()).await;
+    until(&mut second, "a successful write", |put| put.is_ok()).await;
     let answer = second.get("key", None).await.expect("readable");
     assert_eq!(answer.kvs()[0].value(), b"value");
 }

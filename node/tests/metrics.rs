@@ -20,7 +20,7 @@ async fn metrics_of(address: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_client_port_shows_what_the_node_is_now() {
+async fn client_port_serves_current_metrics() {
     let cluster = LoopbackCluster::start(binary(), 1, None).await;
     let cluster = cluster.expect("start the cluster");
     let mut client = cluster.client(0).await;

@@ -48,17 +48,17 @@ async fn far_behind() -> LoopbackCluster {
 
 /// Waits until the primary is sending node 2 a snapshot.
 async fn in_snapshot(cluster: &LoopbackCluster) {
-    let filled = |report: &standby_control::v1::Report| {
+    let is_resyncing = |report: &standby_control::v1::Report| {
         let mut peers = report.peers.iter();
         peers.any(|peer| {
             peer.in_snapshot && peer.node.as_ref().is_some_and(|node| node.name == "node-2")
         })
     };
-    let filling = cluster.wait(0, "a snapshot", filled).await;
-    filling.expect("a snapshot is sent");
+    let waited = cluster.wait(0, "a snapshot", is_resyncing).await;
+    waited.expect("a snapshot is sent");
 }
 
-async fn assert_whole(cluster: &LoopbackCluster, at: usize) {
+async fn assert_all_keys(cluster: &LoopbackCluster, at: usize) {
     let mut client = cluster.client(at).await;
     let early = client.get("early", None).await.expect("readable");
     assert_eq!(early.kvs().len(), 1);
@@ -72,7 +72,7 @@ async fn assert_whole(cluster: &LoopbackCluster, at: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_far_behind_is_filled_by_a_snapshot_also_when_killed_in_the_middle() {
+async fn lagging_node_resyncs_even_if_killed_mid_snapshot() {
     let mut cluster = far_behind().await;
     cluster.start_node(2).await.expect("restart");
     in_snapshot(&cluster).await;
@@ -91,19 +91,19 @@ async fn a_node_far_behind_is_filled_by_a_snapshot_also_when_killed_in_the_middl
         .await
         .expect("the other node catches up");
     cluster.wait_serving(2).await.expect("the primary serves");
-    assert_whole(&cluster, 2).await;
+    assert_all_keys(&cluster, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
+async fn new_primary_resends_a_snapshot_whose_sender_was_killed() {
     let mut cluster = far_behind().await;
     cluster.start_node(2).await.expect("restart");
     in_snapshot(&cluster).await;
     cluster.kill(0).expect("the node is running");
     cluster.promote(1, true).await.expect("promote");
     // An interrupted restore exits the process, because its state is unusable.
-    if !cluster.runs(2).expect("the process was started") {
-        cluster.wait_ended(2).expect("the node exits");
+    if !cluster.is_running(2).expect("the process was started") {
+        cluster.wait_for_exit(2).expect("the node exits");
         cluster
             .start_node(2)
             .await
@@ -112,9 +112,11 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
     for _ in 0..3 {
         match cluster.pair_with(2).await {
             Ok(()) => break,
-            Err(error) if cluster.runs(2).expect("the process was started") => panic!("{error}"),
+            Err(error) if cluster.is_running(2).expect("the process was started") => {
+                panic!("{error}")
+            }
             Err(_) => {
-                cluster.wait_ended(2).expect("the node exits");
+                cluster.wait_for_exit(2).expect("the node exits");
                 cluster
                     .start_node(2)
                     .await
@@ -123,7 +125,7 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
         }
     }
     cluster.wait_serving(1).await.expect("the primary serves");
-    assert_whole(&cluster, 1).await;
+    assert_all_keys(&cluster, 1).await;
     cluster.kill(1).expect("the node is running");
     cluster.start_node(0).await.expect("restart");
     cluster.promote(2, true).await.expect("promote");
@@ -132,5 +134,5 @@ async fn a_snapshot_whose_sender_is_killed_comes_from_the_next_primary() {
         .await
         .expect("the other node catches up");
     cluster.wait_serving(2).await.expect("the primary serves");
-    assert_whole(&cluster, 2).await;
+    assert_all_keys(&cluster, 2).await;
 }

@@ -19,7 +19,7 @@ async fn three() -> LoopbackCluster {
 }
 
 /// Switches over from node 0 to node 1, with node 2 as the new synchronous standby.
-async fn move_to_the_standby(cluster: &mut LoopbackCluster) {
+async fn switch_over(cluster: &mut LoopbackCluster) {
     cluster.step_down(0).await.expect("step down");
     cluster.promote(1, true).await.expect("promote");
     cluster.pair_with(2).await.expect("the replica catches up");
@@ -27,7 +27,7 @@ async fn move_to_the_standby(cluster: &mut LoopbackCluster) {
 }
 
 /// Writes sequentially until `end` is set. Returns the acknowledged keys and the errors.
-async fn write_on(
+async fn keep_writing(
     mut client: Client,
     name: usize,
     end: Arc<AtomicBool>,
@@ -44,18 +44,18 @@ async fn write_on(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_the_old_primary_write_on_over_the_connections_they_have() {
+async fn clients_keep_writing_over_existing_connections() {
     const WRITERS: usize = 4;
     let mut cluster = three().await;
     let end = Arc::new(AtomicBool::new(false));
     let mut tasks = Vec::new();
     for name in 0..WRITERS {
-        let writes = write_on(cluster.client(0).await, name, Arc::clone(&end));
+        let writes = keep_writing(cluster.client(0).await, name, Arc::clone(&end));
         tasks.push(tokio::spawn(writes));
     }
     let mut first = cluster.client(0).await;
     first.put("begun", "", None).await.expect("acknowledged");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     // The old primary is now a follower, and an existing connection can still write.
     let after = first.put("moved", "", None).await.expect("acknowledged");
     let primary = cluster
@@ -87,7 +87,7 @@ async fn clients_of_the_old_primary_write_on_over_the_connections_they_have() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_were_held_are_answered_here_when_the_move_comes_to_nothing() {
+async fn held_requests_are_served_locally_if_the_switchover_is_aborted() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
@@ -103,61 +103,61 @@ async fn requests_that_were_held_are_answered_here_when_the_move_comes_to_nothin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_ends_after_a_move_passes_on_what_comes_until_it_has_ended() {
+async fn terminating_primary_forwards_requests_until_it_exits() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
     cluster.terminate(0).expect("the node is running");
-    let asks = |report: &standby_control::v1::Report| report.wants_handover;
+    let wants_switchover = |report: &standby_control::v1::Report| report.wants_handover;
     cluster
-        .wait(0, "a switchover request", asks)
+        .wait(0, "a switchover request", wants_switchover)
         .await
         .expect("the node requests a switchover");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     client.put("after", "", None).await.expect("acknowledged");
-    let ended = cluster.wait_ended(0).expect("the node exits");
-    assert!(ended.success(), "{ended}");
+    let exit = cluster.wait_for_exit(0).expect("the node exits");
+    assert!(exit.success(), "{exit}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_told_to_end_just_after_a_move_passes_on_before_it_ends() {
+async fn sigterm_just_after_a_switchover_keeps_forwarding_briefly() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     cluster.terminate(0).expect("the node is running");
     client.put("after", "", None).await.expect("acknowledged");
-    let ended = cluster.wait_ended(0).expect("the node exits");
-    assert!(ended.success(), "{ended}");
+    let exit = cluster.wait_for_exit(0).expect("the node exits");
+    assert!(exit.success(), "{exit}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_the_next_primary_dies_requests_are_not_passed_on_to_it_any_more() {
+async fn forwarding_stops_when_the_new_primary_dies() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     client.put("moved", "", None).await.expect("acknowledged");
     cluster.kill(1).expect("the node is running");
     // With no primary to forward to, the node answers as a follower.
-    let mut said = String::new();
+    let mut message = String::new();
     for _ in 0..200 {
         let refused = client.put("none", "", None).await;
-        said = refused.expect_err("there is no primary").to_string();
-        if said.contains("not supported for learner") {
+        message = refused.expect_err("there is no primary").to_string();
+        if message.contains("not supported for learner") {
             break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
-    assert!(said.contains("not supported for learner"), "{said}");
+    assert!(message.contains("not supported for learner"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_role_that_comes_back_at_once_is_answered_for_here() {
+async fn immediate_switchback_serves_requests_locally() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     client.put("there", "", None).await.expect("acknowledged");
     cluster
         .pair_with(0)
@@ -194,19 +194,19 @@ async fn refused_here(client: &mut Client) {
         .await
         .expect("the request is answered")
         .expect_err("the request is not forwarded");
-    let said = refused.to_string();
-    assert!(said.contains("not supported for learner"), "{said}");
+    let message = refused.to_string();
+    assert!(message.contains("not supported for learner"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_are_answered_here_when_the_next_primary_cannot_be_reached() {
+async fn requests_are_refused_when_the_new_primary_is_unreachable() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
     let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("bind a port");
     let address = closed.local_addr().expect("local address");
     drop(closed);
-    cluster.say_client_url(1, &format!("http://{address}"));
+    cluster.advertise_client_url(1, &format!("http://{address}"));
     cluster.step_down(0).await.expect("step down");
     let held = tokio::spawn(async move { refused_here(&mut client).await });
     cluster.promote(1, true).await.expect("promote");
@@ -217,25 +217,25 @@ async fn requests_are_answered_here_when_the_next_primary_cannot_be_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_next_primary_speaks_is_said_by_its_address() {
+async fn forwarding_uses_the_scheme_of_the_advertised_url() {
     let mut cluster = three().await;
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
     // The URL requires TLS and the node has no certificates. It must not fall back to plaintext.
     let address = cluster.node(1).client_address();
-    cluster.say_client_url(1, &format!("https://{address}"));
-    move_to_the_standby(&mut cluster).await;
+    cluster.advertise_client_url(1, &format!("https://{address}"));
+    switch_over(&mut cluster).await;
     refused_here(&mut client).await;
 }
 
 /// Switches over between nodes with the given `--client-tls` values, and asserts that a client of
 /// the old primary can keep writing.
-async fn clients_write_on(modes: [&'static str; 3]) {
+async fn assert_writes_continue(modes: [&'static str; 3]) {
     let started = LoopbackCluster::start_with_tls(binary(), &modes).await;
     let mut cluster = started.expect("start the cluster");
     let mut client = cluster.client(0).await;
     client.put("before", "", None).await.expect("acknowledged");
-    move_to_the_standby(&mut cluster).await;
+    switch_over(&mut cluster).await;
     let after = client.put("after", "", None).await.expect("acknowledged");
     let primary = cluster
         .client(1)
@@ -249,21 +249,21 @@ async fn clients_write_on(modes: [&'static str; 3]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_must_be_known_write_on() {
-    clients_write_on(["mutual"; 3]).await;
+async fn writes_continue_with_mutual_tls() {
+    assert_writes_continue(["mutual"; 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_only_know_the_server_write_on() {
-    clients_write_on(["server-only"; 3]).await;
+async fn writes_continue_with_server_only_tls() {
+    assert_writes_continue(["server-only"; 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_write_on_when_the_next_primary_begins_to_speak_tls() {
-    clients_write_on(["disabled", "mutual", "mutual"]).await;
+async fn writes_continue_when_the_new_primary_enables_tls() {
+    assert_writes_continue(["disabled", "mutual", "mutual"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_write_on_when_the_next_primary_speaks_tls_no_more() {
-    clients_write_on(["mutual", "disabled", "disabled"]).await;
+async fn writes_continue_when_the_new_primary_disables_tls() {
+    assert_writes_continue(["mutual", "disabled", "disabled"]).await;
 }

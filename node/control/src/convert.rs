@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_view_survives_the_wire() {
+    fn view_round_trips() {
         let view = View::first(ClusterId("c".into()), NodeId::new("a", "1")).led_by("run");
         let view = view.with_synchronous(BTreeSet::from([NodeId::new("b", "2")]));
         assert_eq!(View::try_from(v1::View::from(&view)), Ok(view.clone()));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_without_a_primary_is_refused_by_name() {
+    fn missing_primary_is_named_in_the_error() {
         let mut view = v1::View::from(&View::first(ClusterId("c".into()), NodeId::new("a", "1")));
         view.primary = None;
         let error = View::try_from(view).expect_err("the view has no primary");

@@ -77,19 +77,29 @@ where
         }
     }
 
-    /// Queues a message. It is written while [`Self::hear`] is being awaited.
+    /// Queues a message. It is written while [`Self::recv`] is being awaited.
     ///
     /// # Errors
     /// [`SessionError::Full`] if the send buffer is full, and [`SessionError::Io`] if the message
     /// exceeds [`MESSAGE_BYTES_MAX`]. In both cases nothing is queued.
-    pub fn tell(&mut self, message: &Out) -> Result<(), SessionError> {
-        let waits = self.frames.write_buffer().len();
-        if waits > 0 && waits + HEAD_BYTES + message.encoded_len() > UNSENT_BYTES_MAX {
-            return Err(SessionError::Full(waits));
+    pub fn send(&mut self, message: &Out) -> Result<(), SessionError> {
+        let buffered = self.frames.write_buffer().len();
+        if buffered > 0 && buffered + HEAD_BYTES + message.encoded_len() > UNSENT_BYTES_MAX {
+            return Err(SessionError::Full(buffered));
         }
         let bytes = Bytes::from(message.encode_to_vec());
         codec().encode(bytes, self.frames.write_buffer_mut())?;
         Ok(())
+    }
+
+    #[doc(hidden)] // COMPAT
+    pub fn tell(&mut self, message: &Out) -> Result<(), SessionError> {
+        self.send(message)
+    }
+
+    #[doc(hidden)] // COMPAT
+    pub async fn hear(&mut self) -> Result<Option<In>, SessionError> {
+        self.recv().await
     }
 
     /// Receives the next message; `None` once the peer has closed the session. Also flushes queued
@@ -97,7 +107,7 @@ where
     ///
     /// # Errors
     /// See [`SessionError`]. Any error ends the session.
-    pub async fn hear(&mut self) -> Result<Option<In>, SessionError> {
+    pub async fn recv(&mut self) -> Result<Option<In>, SessionError> {
         let frame = poll_fn(|context| {
             let sent = SinkExt::<Bytes>::poll_flush_unpin(&mut self.frames, context);
             if let Poll::Ready(Err(error)) = sent {
@@ -137,86 +147,86 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_one_end_tells_the_other_hears_in_order() {
+    async fn messages_arrive_in_order() {
         let (mut operator, mut node) = pair(8);
         for sequence in 1..=3 {
             operator
-                .tell(&order(sequence))
+                .send(&order(sequence))
                 .expect("the send buffer has space");
         }
-        let told = async {
+        let flushing = async {
             // Only flushes; no message arrives.
-            operator.hear().await
+            operator.recv().await
         };
-        let heard = async {
+        let received = async {
             for sequence in 1..=3 {
-                let heard = node.hear().await.expect("the session is open");
-                assert_eq!(heard, Some(order(sequence)));
+                let received = node.recv().await.expect("the session is open");
+                assert_eq!(received, Some(order(sequence)));
             }
         };
         tokio::select! {
-            ended = told => panic!("{ended:?}"),
-            () = heard => {}
+            result = flushing => panic!("{result:?}"),
+            () = received => {}
         }
         drop(node);
-        assert!(matches!(operator.hear().await, Ok(None)));
+        assert!(matches!(operator.recv().await, Ok(None)));
     }
 
     #[tokio::test]
-    async fn an_end_that_takes_nothing_is_heard_all_the_same() {
+    async fn receiving_continues_while_sending_is_blocked() {
         let (mut operator, mut node) = pair(16);
         // More than the connection buffers, in both directions.
-        node.tell(&report(1, 4_000))
+        node.send(&report(1, 4_000))
             .expect("the send buffer has space");
-        operator.tell(&order(1)).expect("the send buffer has space");
+        operator.send(&order(1)).expect("the send buffer has space");
         let serving = async {
-            let ordered = node.hear().await.expect("the session is open");
-            assert_eq!(ordered, Some(order(1)));
+            let command = node.recv().await.expect("the session is open");
+            assert_eq!(command, Some(order(1)));
             // Keeps flushing.
-            node.hear().await
+            node.recv().await
         };
         tokio::select! {
-            heard = operator.hear() => {
-                assert_eq!(heard.expect("the session is open"), Some(report(1, 4_000)));
+            received = operator.recv() => {
+                assert_eq!(received.expect("the session is open"), Some(report(1, 4_000)));
             }
-            ended = serving => panic!("{ended:?}"),
+            result = serving => panic!("{result:?}"),
         }
     }
 
     #[test]
-    fn what_waits_to_be_sent_is_bounded_and_a_single_message_is_not_refused() {
+    fn send_buffer_is_bounded_but_accepts_any_single_message() {
         let (mut operator, mut node) = pair(16);
-        node.tell(&report(1, UNSENT_BYTES_MAX * 2))
+        node.send(&report(1, UNSENT_BYTES_MAX * 2))
             .expect("a single message is always accepted");
         let refused = node
-            .tell(&report(2, 1))
+            .send(&report(2, 1))
             .expect_err("the send buffer is full");
-        assert!(matches!(refused, SessionError::Full(waits) if waits > UNSENT_BYTES_MAX));
+        assert!(matches!(refused, SessionError::Full(buffered) if buffered > UNSENT_BYTES_MAX));
         let mut sequence = 0;
         let full = loop {
             sequence += 1;
-            if let Err(error) = operator.tell(&order(sequence)) {
+            if let Err(error) = operator.send(&order(sequence)) {
                 break error;
             }
         };
-        assert!(matches!(full, SessionError::Full(waits) if waits <= UNSENT_BYTES_MAX));
+        assert!(matches!(full, SessionError::Full(buffered) if buffered <= UNSENT_BYTES_MAX));
     }
 
     #[tokio::test]
-    async fn a_message_that_is_too_long_is_neither_sent_nor_taken() {
+    async fn oversized_message_is_neither_sent_nor_received() {
         let (_operator, mut node) = pair(16);
-        let long = node.tell(&report(1, MESSAGE_BYTES_MAX));
+        let long = node.send(&report(1, MESSAGE_BYTES_MAX));
         assert!(matches!(long, Err(SessionError::Io(_))), "{long:?}");
         let (io, mut other) = duplex(16);
         let mut operator: OperatorSession<_> = Session::new(io);
         let length = u32::try_from(MESSAGE_BYTES_MAX + 1).expect("the length fits a u32");
         other.write_u32(length).await.expect("the write succeeds");
-        let error = operator.hear().await.expect_err("the frame is too long");
+        let error = operator.recv().await.expect_err("the frame is too long");
         assert!(error.to_string().contains("frame size too big"), "{error}");
     }
 
     #[tokio::test]
-    async fn bytes_that_are_no_message_end_the_session() {
+    async fn undecodable_frame_ends_the_session() {
         let (io, mut other) = duplex(64);
         let mut operator: OperatorSession<_> = Session::new(io);
         other
@@ -224,7 +234,7 @@ mod tests {
             .await
             .expect("the write succeeds");
         let error = operator
-            .hear()
+            .recv()
             .await
             .expect_err("the frame is not a message");
         assert!(matches!(error, SessionError::Decode(_)), "{error}");

@@ -79,9 +79,9 @@ pub struct Detector {
     /// Intervals between ping replies, in milliseconds.
     intervals: VecDeque<f64>,
     /// When the last message arrived; initially, when the stream was first dialed.
-    heard: Micros,
+    last_arrival: Micros,
     /// When the last ping reply arrived.
-    answered: Option<Micros>,
+    last_reply: Option<Micros>,
     /// The interval assumed until samples exist, in milliseconds.
     expected_ms: f64,
 }
@@ -92,35 +92,40 @@ impl Detector {
     pub fn new(now: Micros, interval: Micros) -> Self {
         Self {
             intervals: VecDeque::new(),
-            heard: now,
-            answered: None,
+            last_arrival: now,
+            last_reply: None,
             expected_ms: millis(interval),
         }
     }
 
     /// Records a message. `regular` marks a ping reply, whose interval is added to the samples.
-    pub fn heard(&mut self, now: Micros, regular: bool) {
+    pub fn record_arrival(&mut self, now: Micros, regular: bool) {
         if regular {
-            if let Some(before) = self.answered {
+            if let Some(before) = self.last_reply {
                 if self.intervals.len() == DETECTOR_SAMPLES_MAX {
                     self.intervals.pop_front();
                 }
                 self.intervals.push_back(millis(now.since(before)));
             }
-            self.answered = Some(now);
+            self.last_reply = Some(now);
         }
-        self.heard = self.heard.max(now);
+        self.last_arrival = self.last_arrival.max(now);
+    }
+
+    #[doc(hidden)] // COMPAT
+    pub fn heard(&mut self, now: Micros, regular: bool) {
+        self.record_arrival(now, regular);
     }
 
     /// Records a reconnect, so that the gap before it is not sampled as an interval.
     pub fn reconnected(&mut self) {
-        self.answered = None;
+        self.last_reply = None;
     }
 
     /// Time since the last message.
     #[must_use]
     pub fn silence(&self, now: Micros) -> Micros {
-        now.since(self.heard)
+        now.since(self.last_arrival)
     }
 
     /// The current suspicion level: `-log10` of the probability that a live stream is silent this
@@ -152,7 +157,7 @@ impl Detector {
         // A regular stream is lost at the minimum silence, so no search is needed.
         let shortest = thresholds.silence_min.min(thresholds.silence_max);
         if phi_of((millis(shortest) - mean) / deviation) >= thresholds.phi {
-            return self.heard.plus(shortest);
+            return self.last_arrival.plus(shortest);
         }
         let (mut low, mut high) = (0.0_f64, 40.0_f64);
         for _ in 0..40 {
@@ -163,11 +168,11 @@ impl Detector {
                 high = middle;
             }
         }
-        let surprising = span(mean + high * deviation);
-        let silence = surprising
+        let threshold = span(mean + high * deviation);
+        let silence = threshold
             .max(thresholds.silence_min)
             .min(thresholds.silence_max);
-        self.heard.plus(silence)
+        self.last_arrival.plus(silence)
     }
 
     /// Mean and standard deviation of the intervals, in milliseconds.
@@ -229,7 +234,7 @@ mod tests {
         let mut detector = Detector::new(now, Micros::from_millis(PING_MS));
         for interval in intervals_ms {
             now = now.plus(Micros::from_millis(interval));
-            detector.heard(now, true);
+            detector.record_arrival(now, true);
         }
         (detector, now)
     }
@@ -242,40 +247,40 @@ mod tests {
     }
 
     #[test]
-    fn a_regular_stream_is_lost_after_the_least_silence() {
+    fn regular_stream_is_lost_after_minimum_silence() {
         let (detector, now) = beats([500; 50]);
         assert_eq!(lost_after_ms(&detector, now), SILENCE_MIN_MS);
     }
 
     #[test]
-    fn a_pause_of_half_a_second_on_top_of_an_interval_is_no_loss() {
+    fn half_second_delay_is_not_a_loss() {
         let (detector, now) = beats([500; 50]);
         let later = now.plus(Micros::from_millis(1_000));
         assert_eq!(detector.lost(later, &Thresholds::default()), None);
     }
 
     #[test]
-    fn jitter_of_300_ms_makes_it_patient_but_not_for_long() {
+    fn jitter_of_300_ms_extends_the_timeout_moderately() {
         let (detector, now) = beats((0..50).map(|at| if at % 2 == 0 { 200 } else { 800 }));
         let after = lost_after_ms(&detector, now);
         assert!((1_500..3_500).contains(&after), "{after}");
     }
 
     #[test]
-    fn silence_is_bounded_whatever_was_learnt() {
+    fn timeout_is_capped_at_maximum_silence() {
         let (detector, now) = beats((0..50).map(|at| if at % 2 == 0 { 100 } else { 9_000 }));
         assert_eq!(lost_after_ms(&detector, now), SILENCE_MAX_MS);
     }
 
     #[test]
-    fn a_stream_that_never_answered_is_lost_too() {
+    fn stream_that_never_replied_is_lost() {
         let detector = Detector::new(Micros(0), Micros::from_millis(PING_MS));
         let late = Micros::from_millis(SILENCE_MIN_MS);
         assert!(detector.lost(late, &Thresholds::default()).is_some());
     }
 
     #[test]
-    fn the_timer_and_the_verdict_agree() {
+    fn lost_at_agrees_with_lost() {
         for pattern in [[500_u64, 500], [200, 800], [50, 1_200]] {
             let (detector, _) = beats(pattern.into_iter().cycle().take(60));
             let thresholds = Thresholds::default();
@@ -288,11 +293,11 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_before_a_reconnect_is_not_learnt() {
+    fn gap_before_reconnect_is_not_sampled() {
         let (mut detector, now) = beats([500; 50]);
         detector.reconnected();
         let later = now.plus(Micros::from_millis(60_000));
-        detector.heard(later, true);
+        detector.record_arrival(later, true);
         assert_eq!(lost_after_ms(&detector, later), SILENCE_MIN_MS);
     }
 }

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_history_survives_the_log() {
+    fn new_history_round_trips() {
         let history = NewHistory {
             epoch: Epoch(7),
             beyond: 1 << 40,
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn other_payloads_say_nothing_of_a_history() {
+    fn other_payloads_do_not_decode_as_new_history() {
         for payload in [&[][..], &[1; 16], &[1; 18], &[2; 17]] {
             assert_eq!(NewHistory::decode(payload), None, "{payload:?}");
         }

@@ -174,14 +174,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_written_and_read_as_name_and_volume() {
+    fn node_id_round_trips_as_name_and_volume() {
         let node = NodeId::new("db-1", "00ff");
         assert_eq!(node.to_string(), "db-1/00ff");
         assert_eq!("db-1/00ff".parse(), Ok(node));
     }
 
     #[test]
-    fn a_name_without_a_volume_is_no_node() {
+    fn node_id_requires_name_and_volume() {
         for text in ["db-1", "db-1/", "/00ff", ""] {
             assert!(text.parse::<NodeId>().is_err(), "{text}");
         }

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_part_where_the_epochs_differ() {
+    fn logs_diverge_where_epochs_differ() {
         let old = log(&[(1, 1), (1, 2), (1, 3), (1, 4)]);
         let new = log(&[(1, 1), (1, 2), (2, 3)]);
         assert_eq!(new.outline().common(old.outline()), Some(at(1, 2)));
@@ -225,14 +225,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_log_is_common_up_to_its_end() {
+    fn prefix_is_common_up_to_its_end() {
         let long = log(&[(1, 1), (1, 2), (3, 3), (3, 4)]);
         let short = log(&[(1, 1), (1, 2), (3, 3)]);
         assert_eq!(long.outline().common(short.outline()), Some(at(3, 3)));
     }
 
     #[test]
-    fn nothing_is_common_before_what_was_kept() {
+    fn no_common_position_before_the_retained_range() {
         let mut long = log(&[(1, 1), (1, 2), (1, 3), (2, 4)]);
         long.release_through(Index(3));
         let short = log(&[(1, 1), (1, 2)]);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_released_is_still_known_as_the_base() {
+    fn last_released_entry_becomes_the_base() {
         let mut log = log(&[(1, 1), (1, 2), (2, 3), (2, 4)]);
         log.release_through(Index(3));
         assert_eq!(log.base(), at(2, 3));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_completion_for_entries_that_were_cut_is_ignored() {
+    fn completion_for_truncated_entries_is_ignored() {
         let mut log = log(&[(1, 1), (1, 2), (1, 3)]);
         log.truncate_after(Index(1));
         log.append(at(2, 2));
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "cannot follow")]
-    fn a_log_never_gets_a_hole() {
+    fn appending_with_a_gap_panics() {
         log(&[(1, 1), (1, 3)]);
     }
 }

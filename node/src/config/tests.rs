@@ -6,7 +6,7 @@ fn parse(args: &[&str]) -> Result<Config, String> {
 }
 
 #[test]
-fn the_parser_is_sound() {
+fn clap_definition_is_valid() {
     Config::command().debug_assert();
 }
 
@@ -18,7 +18,7 @@ fn standalone_serves_loopback_only() {
 }
 
 #[test]
-fn a_wrong_value_names_its_flag() {
+fn invalid_value_names_its_flag() {
     let error = parse(&["--standalone", "--data-dir", "d", "--client-listen", "here"]);
     assert!(
         error
@@ -30,7 +30,7 @@ fn a_wrong_value_names_its_flag() {
 }
 
 #[test]
-fn the_quota_may_follow_the_disk() {
+fn half_disk_quota_follows_the_disk_size() {
     let with = |value: &str| {
         let flag = format!("--quota-backend-bytes={value}");
         let config = parse(&["--standalone", "--data-dir", "d", &flag])?;
@@ -49,24 +49,24 @@ fn the_quota_may_follow_the_disk() {
 }
 
 #[test]
-fn a_level_that_does_not_exist_is_refused() {
+fn unknown_log_level_is_rejected() {
     let with = |value: &str| parse(&["--standalone", "--data-dir", "d", "--log-level", value]);
-    for wrong in ["inof", "info,standby_node=dbug", "standby_node"] {
-        let error = with(wrong).expect_err("invalid value");
+    for invalid in ["inof", "info,standby_node=dbug", "standby_node"] {
+        let error = with(invalid).expect_err("invalid value");
         assert!(error.contains("--log-level"), "{error}");
     }
-    for right in ["debug", "info,standby_node=trace", "off"] {
-        assert_eq!(with(right).expect("valid filter").log_level, right);
+    for valid in ["debug", "info,standby_node=trace", "off"] {
+        assert_eq!(with(valid).expect("valid filter").log_level, valid);
     }
 }
 
 #[test]
-fn the_log_keeps_what_it_is_told_to() {
+fn log_segment_and_retention_sizes_are_validated() {
     let with = |flag: &str, value: &str| parse(&["--standalone", "--data-dir", "d", flag, value]);
     let config = with("--log-segment-bytes", "4194304").expect("the minimum is valid");
     assert_eq!(config.log_segment_bytes, Some(4 << 20));
-    for wrong in ["4190208", "4194305", "2147483648", "64M"] {
-        let error = with("--log-segment-bytes", wrong).expect_err("invalid segment size");
+    for invalid in ["4190208", "4194305", "2147483648", "64M"] {
+        let error = with("--log-segment-bytes", invalid).expect_err("invalid segment size");
         assert!(error.contains("multiple of 4096"), "{error}");
     }
     assert!(with("--log-retain-bytes", "1048575").is_err());
@@ -74,7 +74,7 @@ fn the_log_keeps_what_it_is_told_to() {
 }
 
 #[test]
-fn a_node_of_a_cluster_needs_its_cluster_and_certificates() {
+fn cluster_node_requires_cluster_id_and_tls_dir() {
     let error = parse(&["--data-dir", "d"]).expect_err("required flags are missing");
     assert!(
         error.contains("--cluster-id") && error.contains("--tls-dir"),
@@ -83,7 +83,7 @@ fn a_node_of_a_cluster_needs_its_cluster_and_certificates() {
 }
 
 #[test]
-fn without_tls_only_loopback_is_served() {
+fn insecure_mode_requires_loopback_addresses() {
     let common = [
         "--data-dir",
         "d",
@@ -107,7 +107,7 @@ const LOOPBACK: [&str; 7] = [
 ];
 
 #[test]
-fn without_tls_probes_are_answered_on_loopback_too() {
+fn insecure_mode_restricts_probes_to_loopback() {
     let common = ["--data-dir", "d", "--cluster-id", "c"];
     let with = |more: &[&str]| parse(&[&common, &LOOPBACK[..], more].concat());
     let config = with(&[]).expect("the default is a loopback address");
@@ -131,7 +131,7 @@ const CLUSTER_NODE: &str = "name: db-1\ncluster-id: c\ndata-dir: d\ntls-dir: cer
                             quota-backend-bytes: 0\n";
 
 #[test]
-fn a_file_is_enough_for_a_node_of_a_cluster() {
+fn config_file_can_set_every_required_flag() {
     let (_dir, name) = file(CLUSTER_NODE);
     let config = parse(&["--config", &name]).expect("the file sets every required flag");
     assert_eq!(config.name, "db-1");
@@ -143,7 +143,7 @@ fn a_file_is_enough_for_a_node_of_a_cluster() {
 }
 
 #[test]
-fn a_file_may_ask_for_one_copy_and_for_no_tls() {
+fn config_file_can_enable_standalone_and_insecure_mode() {
     let (_dir, name) = file("standalone: true\ndata-dir: d\n");
     assert!(parse(&["--config", &name]).expect("enough").standalone);
     let (_dir, name) = file("insecure-loopback: true\ndata-dir: d\ncluster-id: c\n");
@@ -157,7 +157,7 @@ fn a_file_may_ask_for_one_copy_and_for_no_tls() {
 }
 
 #[test]
-fn what_excludes_each_other_does_so_in_a_file_too() {
+fn flag_conflicts_apply_to_the_config_file() {
     let (_dir, name) = file(CLUSTER_NODE);
     for flag in ["--standalone", "--insecure-loopback"] {
         let error = parse(&["--config", &name, flag]).expect_err("conflicts with tls-dir");
@@ -168,7 +168,7 @@ fn what_excludes_each_other_does_so_in_a_file_too() {
 }
 
 #[test]
-fn a_wrong_value_in_the_file_names_flag_and_file() {
+fn invalid_value_in_the_file_names_flag_and_file() {
     let (_dir, name) = file("client-listen: here\ndata-dir: d\n");
     let error = parse(&["--standalone", "--config", &name]).expect_err("invalid address");
     assert!(
@@ -184,7 +184,7 @@ fn a_wrong_value_in_the_file_names_flag_and_file() {
 }
 
 #[test]
-fn flags_win_over_the_file() {
+fn flags_override_the_file() {
     let (_dir, name) = file("data-dir: from-file\nname: Not_A_Name\n");
     let config = parse(&["--standalone", "--config", &name, "--name", "flag"]);
     let config = config.expect("the file sets the other flags");
@@ -193,7 +193,7 @@ fn flags_win_over_the_file() {
 }
 
 #[test]
-fn the_environment_wins_over_the_file() {
+fn environment_overrides_the_file() {
     let (_dir, name) = file("data-dir: from-file\nstandalone: true\n");
     let with = |variable: &'static str| {
         let set = move |asked: &OsStr| asked == variable;
@@ -205,7 +205,7 @@ fn the_environment_wins_over_the_file() {
 }
 
 #[test]
-fn an_unknown_name_in_the_file_is_refused() {
+fn unknown_key_in_the_file_is_rejected() {
     let (_dir, name) = file("data-directory: x\n");
     let error = parse(&["--standalone", "--config", &name]);
     assert!(error.expect_err("unknown flag").contains("data-directory"));

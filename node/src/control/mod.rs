@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use self::session::{Ended, Session};
+pub use self::session::{CloseReason, Session};
 use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS};
 use crate::tls::{Tls, TlsError, names_of};
 
@@ -65,22 +65,22 @@ pub async fn serve(
 async fn serve_one(session: &Session, stream: TcpStream, tls: Option<&Tls>) {
     // This fails only on a socket that is about to close.
     let _ = stream.set_nodelay(true);
-    let ended = match tls {
+    let result = match tls {
         None => session.run(stream).await,
-        Some(tls) => match let_in(tls, stream).await {
+        Some(tls) => match authenticate(tls, stream).await {
             Ok(stream) => session.run(stream).await,
             Err(error) => {
                 return tracing::warn!(%error, "rejected a control connection");
             }
         },
     };
-    match ended {
+    match result {
         Ok(()) => tracing::debug!("the operator disconnected"),
         Err(error) => tracing::info!(%error, "closed a control session"),
     }
 }
 
-async fn let_in(
+async fn authenticate(
     tls: &Tls,
     stream: TcpStream,
 ) -> Result<tokio_rustls::server::TlsStream<TcpStream>, TlsError> {

@@ -7,21 +7,21 @@ use standby_core::Epoch;
 use standby_core::replica::{LinkState, PeerStatus, RefusalReason, RoleKind, Status as CoreStatus};
 
 use super::Session;
-use crate::limits::STALL_TOLD_MS;
+use crate::limits::STALL_REPORT_MS;
 
 impl Session {
     /// The target of a client's switchover request, if it was made in the current epoch.
     fn wants_switchover_to(&self, status: &CoreStatus) -> String {
-        let asked = self.shared.wants_switchover.lock().clone();
-        let stands = |(epoch, _): &(Epoch, String)| {
+        let request = self.shared.wants_switchover.lock().clone();
+        let is_current = |(epoch, _): &(Epoch, String)| {
             status.view.as_ref().map(|view| view.epoch) == Some(*epoch)
         };
-        let asked = asked.filter(stands);
-        asked.map(|(_, name)| name).unwrap_or_default()
+        let request = request.filter(is_current);
+        request.map(|(_, name)| name).unwrap_or_default()
     }
 
     /// Builds a report. `answers` is the sequence number of the command being answered, or 0.
-    pub(super) fn compose(&self, answers: u64, status: &CoreStatus) -> v1::Report {
+    pub(super) fn build_report(&self, answers: u64, status: &CoreStatus) -> v1::Report {
         let role = match status.role {
             RoleKind::Unassigned => v1::Role::Unspecified,
             RoleKind::Follower => v1::Role::Follower,
@@ -30,7 +30,7 @@ impl Session {
             RoleKind::SteppedDown => v1::Role::SteppedDown,
         };
         let number = |value: &std::sync::atomic::AtomicU64| value.load(Ordering::Relaxed);
-        let if_long = |ms: u64| if ms >= STALL_TOLD_MS { ms } else { 0 };
+        let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -46,7 +46,7 @@ impl Session {
             applied_index: self.shared.applied().0,
             serving: status.serving,
             drained: status.drained,
-            wants_handover: self.shared.wants_handover.load(Ordering::Relaxed),
+            wants_handover: self.shared.terminating.load(Ordering::Relaxed),
             peers: status.peers.iter().map(peer_report).collect(),
             primary_link: status.primary_link.as_ref().map(|link| v1::PrimaryLink {
                 state: match link.state {

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{CONTROL_SILENT_MS, STATUS_TIMEOUT_MS};
-use crate::replication::{Clock, Command, Shared, Told};
+use crate::replication::{Clock, Command, Notification, Shared};
 
 /// The node state that control sessions use.
 pub struct Session {
@@ -35,7 +35,7 @@ pub struct Session {
 
 /// Why this node closed a session.
 #[derive(Debug, thiserror::Error)]
-pub enum Ended {
+pub enum CloseReason {
     /// The connection failed.
     #[error("{0}")]
     Session(#[from] SessionError),
@@ -54,39 +54,39 @@ impl Session {
     /// Serves an operator until it disconnects.
     ///
     /// # Errors
-    /// See [`Ended`].
-    pub async fn run<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> Result<(), Ended> {
+    /// See [`CloseReason`].
+    pub async fn run<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> Result<(), CloseReason> {
         let mut operator = NodeSession::new(io);
         let mut changed = self.changed.clone();
         let mut silent_at = silent_at();
-        operator.tell(&self.report(0).await?)?;
+        operator.send(&self.report(0).await?)?;
         loop {
             let answers = tokio::select! {
-                order = timeout_at(silent_at, operator.hear()) => {
-                    let Some(order) = order.map_err(|_| Ended::Silent)?? else {
+                order = timeout_at(silent_at, operator.recv()) => {
+                    let Some(order) = order.map_err(|_| CloseReason::Silent)?? else {
                         return Ok(());
                     };
                     silent_at = self::silent_at();
-                    self.shared.hear_operator(self.clock.now());
+                    self.shared.record_operator_contact(self.clock.now());
                     let sequence = order.sequence;
-                    self.obey(order)?;
+                    self.execute(order)?;
                     sequence
                 }
-                news = changed.changed() => match news {
+                change = changed.changed() => match change {
                     Ok(()) => 0,
                     // The node is shutting down.
                     Err(_) => return Ok(()),
                 },
             };
-            operator.tell(&self.report(answers).await?)?;
+            operator.send(&self.report(answers).await?)?;
         }
     }
 
-    fn obey(&self, order: v1::Order) -> Result<(), ConvertError> {
+    fn execute(&self, order: v1::Order) -> Result<(), ConvertError> {
         match order.order {
             Some(v1::order::Order::PushView(push)) => self.push_view(push)?,
             Some(v1::order::Order::StepDown(step_down)) => {
-                self.tell(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
+                self.send(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
             }
             Some(v1::order::Order::Ping(_)) | None => {}
         }
@@ -100,7 +100,7 @@ impl Session {
             client_url: peer.client_url,
         });
         // Send the addresses first, because the view makes the node dial.
-        self.tell(Command::Told(Told::Addresses {
+        self.send(Command::Notification(Notification::Addresses {
             epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
             peers: peers.collect(),
             client_url: push.client_url,
@@ -108,7 +108,7 @@ impl Session {
         let Some(view) = push.view else { return Ok(()) };
         let await_nodes: Result<_, _> =
             push.await_nodes.into_iter().map(NodeId::try_from).collect();
-        self.tell(Command::Input(Input::View {
+        self.send(Command::Input(Input::View {
             view: view.try_into()?,
             await_nodes: await_nodes?,
             previous_stopped: push.previous_primary_stopped,
@@ -116,18 +116,18 @@ impl Session {
         Ok(())
     }
 
-    fn tell(&self, command: Command) {
+    fn send(&self, command: Command) {
         // The driver stops only when the process exits.
         let _ = self.driver.send(command);
     }
 
-    async fn report(&self, answers: u64) -> Result<v1::Report, Ended> {
+    async fn report(&self, answers: u64) -> Result<v1::Report, CloseReason> {
         let (reply, status) = oneshot::channel();
-        self.tell(Command::Status(reply));
+        self.send(Command::Status(reply));
         let limit = Duration::from_millis(STATUS_TIMEOUT_MS);
         match tokio::time::timeout(limit, status).await {
-            Ok(Ok(status)) => Ok(self.compose(answers, &status)),
-            _ => Err(Ended::NoStatus),
+            Ok(Ok(status)) => Ok(self.build_report(answers, &status)),
+            _ => Err(CloseReason::NoStatus),
         }
     }
 }

@@ -22,12 +22,12 @@ use crate::limits::{
     APPEND_BYTES, COMMIT_NOTICE_MS, LOG_BACKLOG_BYTES, PEER_MESSAGE_BYTES, PRIMARY_SILENT_MS,
     RESTORE_BACKLOG_BYTES,
 };
-use crate::replication::{ApplyJob, Command, Fatal, PeerLink, Told, end_process};
+use crate::replication::{ApplyJob, Command, Fatal, Notification, PeerLink, exit_fatally};
 
 /// Why a connection closed. Only logged.
-type End = Box<dyn std::error::Error + Send + Sync>;
+type CloseReason = Box<dyn std::error::Error + Send + Sync>;
 
-const ENDING: &str = "the process is shutting down";
+const SHUTTING_DOWN: &str = "the process is shutting down";
 
 /// The framing of peer messages.
 pub(super) fn codec() -> LengthDelimitedCodec {
@@ -41,31 +41,31 @@ pub(super) fn codec() -> LengthDelimitedCodec {
 pub async fn run<O, S>(
     context: Arc<PeerContext<O>>,
     stream: S,
-    dialled: bool,
+    dialed: bool,
     certified: Option<Vec<String>>,
 ) where
     O: Send + 'static,
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let session = context.next_session();
-    let (link, orders) = mpsc::unbounded_channel();
-    let begun = context.driver.send(Command::Peer {
+    let (link, commands) = mpsc::unbounded_channel();
+    let guard = context.driver.send(Command::Peer {
         session,
         link,
-        dialled,
+        dialed,
     });
-    if begun.is_err() {
+    if guard.is_err() {
         return;
     }
     let (read, write) = tokio::io::split(stream);
     // A guard, because the dialer may drop this future before it returns.
-    let _told = TellsEnd {
+    let _guard = NotifyOnDrop {
         context: &context,
         end: Some(Command::Input(Input::Closed(session))),
     };
-    let patience = dialled.then(|| Duration::from_millis(PRIMARY_SILENT_MS));
-    let reader = read_all(&context, session, (read, patience), certified);
-    let writer = Writer::new(&context, write).run(orders);
+    let timeout = dialed.then(|| Duration::from_millis(PRIMARY_SILENT_MS));
+    let reader = read_all(&context, session, (read, timeout), certified);
+    let writer = Writer::new(&context, write).run(commands);
     let end = tokio::select! {
         end = reader => end,
         end = writer => end,
@@ -76,12 +76,12 @@ pub async fn run<O, S>(
 }
 
 /// Sends a command to the driver when dropped.
-struct TellsEnd<'a, O> {
+struct NotifyOnDrop<'a, O> {
     context: &'a PeerContext<O>,
     end: Option<Command>,
 }
 
-impl<O> Drop for TellsEnd<'_, O> {
+impl<O> Drop for NotifyOnDrop<'_, O> {
     fn drop(&mut self) {
         if let Some(end) = self.end.take() {
             // The driver stops only when the process exits.
@@ -95,46 +95,46 @@ impl<O> Drop for TellsEnd<'_, O> {
 async fn begin_snapshot<O: Send + 'static>(
     context: &PeerContext<O>,
     session: SessionId,
-) -> Result<TellsEnd<'_, O>, End> {
+) -> Result<NotifyOnDrop<'_, O>, CloseReason> {
     let (reply, answer) = oneshot::channel();
-    let begins = Command::SnapshotBegins { session, reply };
-    context.driver.send(begins).map_err(|_| ENDING)?;
-    let mut begun = TellsEnd {
+    let command = Command::SnapshotBegins { session, reply };
+    context.driver.send(command).map_err(|_| SHUTTING_DOWN)?;
+    let mut guard = NotifyOnDrop {
         context,
-        end: Some(Command::Told(Told::SnapshotBroken)),
+        end: Some(Command::Notification(Notification::SnapshotInterrupted)),
     };
     if answer.await? {
-        return Ok(begun);
+        return Ok(guard);
     }
-    begun.end = None;
+    guard.end = None;
     Err("received a snapshot that the primary did not announce".into())
 }
 
 async fn read_all<O, R>(
     context: &PeerContext<O>,
     session: SessionId,
-    (read, patience): (R, Option<Duration>),
+    (read, timeout): (R, Option<Duration>),
     certified: Option<Vec<String>>,
-) -> Result<(), End>
+) -> Result<(), CloseReason>
 where
     R: AsyncRead,
     O: Send + 'static,
 {
-    let came = &context.shared.from_primary_bytes;
+    let received = &context.shared.from_primary_bytes;
     let read = InspectReader::new(read, |bytes: &[u8]| {
-        if patience.is_some() {
-            came.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        if timeout.is_some() {
+            received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         }
     });
     let frames = FramedRead::with_capacity(read, codec(), 64 << 10);
     tokio::pin!(frames);
     let mut snapshot = None;
     loop {
-        let before = came.load(Ordering::Relaxed);
-        let next = match patience {
+        let before = received.load(Ordering::Relaxed);
+        let next = match timeout {
             Some(limit) => match tokio::time::timeout(limit, frames.next()).await {
                 // A large message is still arriving over a slow link.
-                Err(_) if came.load(Ordering::Relaxed) != before => continue,
+                Err(_) if received.load(Ordering::Relaxed) != before => continue,
                 next => next?,
             },
             None => frames.next().await,
@@ -148,7 +148,7 @@ where
                 context
                     .driver
                     .send(Command::Input(Input::Message(session, message)))
-                    .map_err(|_| ENDING)?;
+                    .map_err(|_| SHUTTING_DOWN)?;
                 if appends {
                     context.backlog().below(LOG_BACKLOG_BYTES).await;
                 }
@@ -165,40 +165,39 @@ where
                 let backlog = &context.shared.restore_backlog;
                 backlog.grow(chunk.len() as u64);
                 let job = ApplyJob::Restore { first, chunk };
-                context.apply_jobs.send(job).map_err(|_| ENDING)?;
+                context.apply_jobs.send(job).map_err(|_| SHUTTING_DOWN)?;
                 backlog.below(RESTORE_BACKLOG_BYTES).await;
             }
             Packet::SnapshotEnd(position) => {
-                let Some(mut whole) = snapshot.take() else {
+                let Some(mut guard) = snapshot.take() else {
                     return Err("received the end of a snapshot that never started".into());
                 };
-                whole.end = None;
+                guard.end = None;
                 let job = ApplyJob::FinishRestore(position);
-                context.apply_jobs.send(job).map_err(|_| ENDING)?;
+                context.apply_jobs.send(job).map_err(|_| SHUTTING_DOWN)?;
             }
         }
     }
 }
 
 /// Rejects a `Hello` for any node other than the one that the peer's certificate names.
-fn check_name(message: &Message, certified: Option<&[String]>) -> Result<(), End> {
+fn check_name(message: &Message, certified: Option<&[String]>) -> Result<(), CloseReason> {
     if let (Message::Hello(hello), Some(names)) = (message, certified)
         && !names.contains(&hello.node.name)
     {
-        let claimed = &hello.node.name;
-        return Err(format!(
-            "peer identifies as {claimed:?}, but its certificate is for {names:?}"
-        )
-        .into());
+        let name = &hello.node.name;
+        return Err(
+            format!("peer identifies as {name:?}, but its certificate is for {names:?}").into(),
+        );
     }
     Ok(())
 }
 
 /// Exits if the log is unreadable; recovery at the next start determines what is left. A released
 /// entry only ends the stream, and the follower then gets a snapshot.
-fn must_be_readable(error: LogError) -> LogError {
+fn exit_if_log_unreadable(error: LogError) -> LogError {
     if error.is_fatal() {
-        end_process(&Fatal {
+        exit_fatally(&Fatal {
             what: "reading the log for a follower",
             error: error.to_string(),
         });
@@ -212,11 +211,11 @@ struct Stream {
     sent: Position,
     upto: Index,
     commit: Index,
-    told_commit: Index,
+    sent_commit: Index,
 }
 
 /// A snapshot chunk that was read, and the source of the next one.
-type Piece = (
+type ChunkRead = (
     Result<Option<SnapshotChunk>, MachineError>,
     Box<dyn SnapshotSource>,
 );
@@ -230,11 +229,11 @@ enum Snapshot {
     },
     /// Read in the background, so that a slow disk does not delay heartbeats.
     Reading {
-        piece: oneshot::Receiver<Piece>,
+        chunk_read: oneshot::Receiver<ChunkRead>,
         first: bool,
     },
     Read {
-        piece: Piece,
+        chunk_read: ChunkRead,
         first: bool,
     },
 }
@@ -269,11 +268,14 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         }
     }
 
-    async fn run(mut self, mut orders: mpsc::UnboundedReceiver<PeerLink>) -> Result<(), End> {
+    async fn run(
+        mut self,
+        mut commands: mpsc::UnboundedReceiver<PeerLink>,
+    ) -> Result<(), CloseReason> {
         loop {
             // Handle all queued commands, then send as much of the log as possible, then wait.
-            while let Ok(order) = orders.try_recv() {
-                if !self.obey(order).await? {
+            while let Ok(command) = commands.try_recv() {
+                if !self.execute(command).await? {
                     return Ok(());
                 }
             }
@@ -281,46 +283,48 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
                 continue;
             }
             SinkExt::<Bytes>::flush(&mut self.sink).await?;
-            let order = if self.owes_commit() {
+            let command = if self.has_unsent_commit() {
                 let limit = Duration::from_millis(COMMIT_NOTICE_MS);
-                let Ok(order) = tokio::time::timeout(limit, orders.recv()).await else {
+                let Ok(command) = tokio::time::timeout(limit, commands.recv()).await else {
                     self.send_commit().await?;
                     continue;
                 };
-                order
+                command
             } else {
-                self.wait(&mut orders).await
+                self.wait(&mut commands).await
             };
-            let Some(order) = order else { return Ok(()) };
-            if !self.obey(order).await? {
+            let Some(command) = command else {
+                return Ok(());
+            };
+            if !self.execute(command).await? {
                 return Ok(());
             }
         }
     }
 
     /// Waits for the next command, or for the snapshot to open or deliver a chunk.
-    async fn wait(&mut self, orders: &mut mpsc::UnboundedReceiver<PeerLink>) -> Option<PeerLink> {
+    async fn wait(&mut self, commands: &mut mpsc::UnboundedReceiver<PeerLink>) -> Option<PeerLink> {
         match &mut self.snapshot {
             Some(Snapshot::Awaited(opening)) => {
                 tokio::select! {
-                    order = orders.recv() => return order,
+                    command = commands.recv() => return command,
                     opened = opening => {
                         self.snapshot = opened.ok().map(|source| Snapshot::Open { source, first: true });
                     }
                 }
             }
-            Some(Snapshot::Reading { piece, first }) => {
+            Some(Snapshot::Reading { chunk_read, first }) => {
                 let first = *first;
                 tokio::select! {
-                    order = orders.recv() => return order,
-                    read = piece => match read {
-                        Ok(piece) => self.snapshot = Some(Snapshot::Read { piece, first }),
+                    command = commands.recv() => return command,
+                    read = chunk_read => match read {
+                        Ok(chunk_read) => self.snapshot = Some(Snapshot::Read { chunk_read, first }),
                         // The read task died. Close the connection so that the follower retries.
                         Err(_) => return Some(PeerLink::Close),
                     }
                 }
             }
-            _ => return orders.recv().await,
+            _ => return commands.recv().await,
         }
         // The snapshot made progress. Return a no-op so that the loop runs again.
         Some(PeerLink::Limit {
@@ -330,19 +334,19 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
     }
 
     /// Executes one command. Returns `false` to close the connection.
-    async fn obey(&mut self, order: PeerLink) -> Result<bool, End> {
-        match order {
+    async fn execute(&mut self, command: PeerLink) -> Result<bool, CloseReason> {
+        match command {
             PeerLink::Send(message) => self.sink.feed(wire::encode(&message)).await?,
             PeerLink::Stream { epoch, start } => {
                 self.snapshot = None;
                 let (upto, commit) = (start.index, Index(0));
-                let told_commit = commit;
+                let sent_commit = commit;
                 self.stream = Some(Stream {
                     epoch,
                     sent: start,
                     upto,
                     commit,
-                    told_commit,
+                    sent_commit,
                 });
             }
             PeerLink::Limit { upto, commit } => {
@@ -369,7 +373,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
     }
 
     /// Sends one batch of entries, if the stream's limit allows.
-    async fn send_entries(&mut self) -> Result<bool, End> {
+    async fn send_entries(&mut self) -> Result<bool, CloseReason> {
         let Some(stream) = &mut self.stream else {
             return Ok(false);
         };
@@ -380,23 +384,23 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             epoch, sent, upto, ..
         } = *stream;
         let frames = self.context.tail.frames(sent, epoch, upto, APPEND_BYTES);
-        let Some(frames) = frames.await.map_err(must_be_readable)? else {
+        let Some(frames) = frames.await.map_err(exit_if_log_unreadable)? else {
             return Ok(false);
         };
         let append = wire::encode_append(stream.epoch, stream.sent, stream.commit, frames.bytes);
         stream.sent = frames.last;
-        stream.told_commit = stream.commit;
+        stream.sent_commit = stream.commit;
         self.sink.feed(append).await?;
         Ok(true)
     }
 
-    fn owes_commit(&self) -> bool {
+    fn has_unsent_commit(&self) -> bool {
         self.stream
             .as_ref()
-            .is_some_and(|stream| stream.told_commit < stream.commit)
+            .is_some_and(|stream| stream.sent_commit < stream.commit)
     }
 
-    async fn send_commit(&mut self) -> Result<(), End> {
+    async fn send_commit(&mut self) -> Result<(), CloseReason> {
         let Some(stream) = &mut self.stream else {
             return Ok(());
         };
@@ -406,7 +410,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             commit,
             ..
         } = *stream;
-        stream.told_commit = commit;
+        stream.sent_commit = commit;
         self.sink
             .send(wire::encode_append(epoch, sent, commit, Bytes::new()))
             .await?;
@@ -414,20 +418,20 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
     }
 
     /// Advances the snapshot: starts reading the next chunk, or sends one that was read.
-    async fn send_snapshot_chunk(&mut self) -> Result<bool, End> {
+    async fn send_snapshot_chunk(&mut self) -> Result<bool, CloseReason> {
         match self.snapshot.take() {
             Some(Snapshot::Open { mut source, first }) => {
-                let (tell, piece) = oneshot::channel();
+                let (sender, chunk_read) = oneshot::channel();
                 tokio::task::spawn_blocking(move || {
                     let chunk = source.next_chunk();
                     // The connection may have closed.
-                    let _ = tell.send((chunk, source));
+                    let _ = sender.send((chunk, source));
                 });
-                self.snapshot = Some(Snapshot::Reading { piece, first });
+                self.snapshot = Some(Snapshot::Reading { chunk_read, first });
                 Ok(false)
             }
-            Some(Snapshot::Read { piece, first }) => {
-                let (chunk, source) = piece;
+            Some(Snapshot::Read { chunk_read, first }) => {
+                let (chunk, source) = chunk_read;
                 let bytes = if let Some(chunk) = chunk? {
                     self.snapshot = Some(Snapshot::Open {
                         source,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::network::Dial;
 use super::{PeerContext, connection};
 use crate::limits::{
-    CONNECTION_STOOD_MS, HANDSHAKE_MS, PEER_CONNECT_MS, REDIAL_FIRST_MS, REDIAL_LONGEST_MS,
+    CONNECTION_STABLE_MS, HANDSHAKE_MS, PEER_CONNECT_MS, REDIAL_MAX_MS, REDIAL_MIN_MS,
 };
 use crate::replication::Command;
 
@@ -27,20 +27,20 @@ pub async fn run<O: Send + 'static, D: Dial>(
     mut follow: watch::Receiver<Option<NodeId>>,
     mut addresses: Addresses,
 ) {
-    let mut backoff = Backoff::from_millis(REDIAL_FIRST_MS, REDIAL_LONGEST_MS);
-    let mut trouble = Trouble::default();
+    let mut backoff = Backoff::from_millis(REDIAL_MIN_MS, REDIAL_MAX_MS);
+    let mut last_error = LastError::default();
     loop {
         let target = follow.borrow_and_update().clone();
         let address = target
             .as_ref()
             .and_then(|node| address_of(&mut addresses, node));
         let (Some(target), Some(address)) = (target, address) else {
-            if wait_for_news(&mut follow, &mut addresses).await.is_err() {
+            if wait_for_change(&mut follow, &mut addresses).await.is_err() {
                 return;
             }
             continue;
         };
-        let attempt = dial_and_run(&context, &network, (&target, &address), &mut trouble);
+        let attempt = dial_and_run(&context, &network, (&target, &address), &mut last_error);
         tokio::pin!(attempt);
         let outcome = loop {
             tokio::select! {
@@ -70,8 +70,8 @@ pub async fn run<O: Send + 'static, D: Dial>(
             // The driver stops only when the process exits.
             let _ = context.driver.send(Command::Input(Input::ConnectRefused));
         }
-        let stood = Duration::from_millis(CONNECTION_STOOD_MS);
-        if outcome.is_ok_and(|stands| stands >= stood) {
+        let stable = Duration::from_millis(CONNECTION_STABLE_MS);
+        if outcome.is_ok_and(|lasted| lasted >= stable) {
             backoff.reset();
         } else {
             backoff.record_failure();
@@ -92,7 +92,7 @@ fn address_of(addresses: &mut Addresses, node: &NodeId) -> Option<String> {
         .map(|peer| peer.peer.clone())
 }
 
-async fn wait_for_news(
+async fn wait_for_change(
     follow: &mut watch::Receiver<Option<NodeId>>,
     addresses: &mut Addresses,
 ) -> Result<(), watch::error::RecvError> {
@@ -115,10 +115,10 @@ struct Refused(bool);
 
 /// The last connection error, so that a repeated error is logged only once.
 #[derive(Default)]
-struct Trouble(String);
+struct LastError(String);
 
-impl Trouble {
-    fn tell(&mut self, target: &NodeId, address: &str, error: &impl ToString) {
+impl LastError {
+    fn log_if_new(&mut self, target: &NodeId, address: &str, error: &impl ToString) {
         let error = error.to_string();
         if self.0 != error {
             tracing::warn!(%target, address, %error, "cannot connect to the primary");
@@ -132,30 +132,30 @@ async fn dial_and_run<O: Send + 'static, D: Dial>(
     context: &Arc<PeerContext<O>>,
     network: &D,
     (target, address): (&NodeId, &str),
-    trouble: &mut Trouble,
+    last_error: &mut LastError,
 ) -> Result<Duration, Refused> {
     let stream = match connect(network, address).await {
         Ok(stream) => stream,
         Err(error) => {
-            trouble.tell(target, address, &error);
+            last_error.log_if_new(target, address, &error);
             return Err(Refused(error.kind() == io::ErrorKind::ConnectionRefused));
         }
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let Some(tls) = &context.tls else {
-        *trouble = Trouble::default();
+        *last_error = LastError::default();
         connection::run(Arc::clone(context), stream, true, None).await;
-        return Ok(begun.elapsed());
+        return Ok(started.elapsed());
     };
     let limit = Duration::from_millis(HANDSHAKE_MS);
     match tls.connect(stream, &target.name, limit).await {
         Ok(stream) => {
-            *trouble = Trouble::default();
+            *last_error = LastError::default();
             connection::run(Arc::clone(context), stream, true, None).await;
-            Ok(begun.elapsed())
+            Ok(started.elapsed())
         }
         Err(error) => {
-            trouble.tell(target, address, &error);
+            last_error.log_if_new(target, address, &error);
             Err(Refused(false))
         }
     }

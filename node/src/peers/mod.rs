@@ -62,7 +62,7 @@ pub(crate) mod testing {
             ..LogOptions::default()
         };
         let (_writer, reader, _) = Log::open(dir.path(), options).expect("open a new log");
-        let (driver, told) = unbounded_channel();
+        let (driver, inbox) = unbounded_channel();
         let (apply_jobs, _) = unbounded_channel();
         let context = PeerContext {
             driver,
@@ -72,6 +72,6 @@ pub(crate) mod testing {
             tls: None,
             sessions: AtomicU64::new(0),
         };
-        (context, told)
+        (context, inbox)
     }
 }

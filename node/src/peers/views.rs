@@ -21,7 +21,7 @@ use super::dialer::{Addresses, connect};
 use super::network::Dial;
 use super::wire::{self, Packet};
 use super::{PeerContext, connection};
-use crate::limits::{HANDSHAKE_MS, VIEW_ASK_AFTER_MS, VIEW_ASK_EVERY_MS};
+use crate::limits::{HANDSHAKE_MS, VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
 use crate::replication::Command;
 
 /// Why a query failed. Only logged.
@@ -29,7 +29,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The identity that queries are sent with.
 #[derive(Clone, Debug)]
-pub struct Asker {
+pub struct Querier {
     /// The cluster's ID.
     pub cluster_id: ClusterId,
     /// This node.
@@ -41,58 +41,58 @@ pub struct Asker {
 pub async fn run<O: Send + 'static, D: Dial>(
     context: Arc<PeerContext<O>>,
     network: D,
-    asker: Asker,
+    querier: Querier,
     role: watch::Receiver<RoleInfo>,
     addresses: Addresses,
 ) {
-    let pause = Duration::from_millis(VIEW_ASK_EVERY_MS);
-    let mut lonely_ms = 0;
-    let mut turn = 0;
-    let mut heard = context.shared.operator_heard();
+    let pause = Duration::from_millis(VIEW_QUERY_EVERY_MS);
+    let mut isolated_ms = 0;
+    let mut round = 0;
+    let mut contact = context.shared.last_operator_contact();
     while role.has_changed().is_ok() {
         tokio::time::sleep(pause).await;
-        let before = std::mem::replace(&mut heard, context.shared.operator_heard());
+        let before = std::mem::replace(&mut contact, context.shared.last_operator_contact());
         let answered = role.borrow().primary_alive;
-        if answered && heard != before {
-            lonely_ms = 0;
+        if answered && contact != before {
+            isolated_ms = 0;
             continue;
         }
-        lonely_ms += VIEW_ASK_EVERY_MS;
-        if lonely_ms < VIEW_ASK_AFTER_MS {
+        isolated_ms += VIEW_QUERY_EVERY_MS;
+        if isolated_ms < VIEW_QUERY_AFTER_MS {
             continue;
         }
         let known = addresses.borrow().0.clone();
-        let question = asker.ask_next(&context, &network, (&known, turn), answered);
-        match tokio::time::timeout(pause, question).await {
+        let query = querier.query_next(&context, &network, (&known, round), answered);
+        match tokio::time::timeout(pause, query).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, "view query failed"),
             Err(_) => tracing::debug!("view query timed out"),
         }
-        turn += 1;
+        round += 1;
     }
 }
 
 /// Picks the next peer round-robin, skipping this node and the primary of its view.
-fn whom(
+fn next_peer(
     known: &[PeerAddress],
     me: &str,
     primary: Option<&str>,
-    turn: usize,
+    round: usize,
 ) -> Option<PeerAddress> {
     let others: Vec<_> = known
         .iter()
         .filter(|peer| peer.name != me && Some(peer.name.as_str()) != primary)
         .collect();
-    let at = turn.checked_rem(others.len())?;
+    let at = round.checked_rem(others.len())?;
     Some(others[at].clone())
 }
 
-impl Asker {
-    async fn ask_next<O: Send + 'static, D: Dial>(
+impl Querier {
+    async fn query_next<O: Send + 'static, D: Dial>(
         &self,
         context: &PeerContext<O>,
         network: &D,
-        (known, turn): (&[PeerAddress], usize),
+        (known, round): (&[PeerAddress], usize),
         answered: bool,
     ) -> Result<(), Failure> {
         let (reply, status) = oneshot::channel();
@@ -107,10 +107,10 @@ impl Asker {
             return Ok(());
         }
         let primary = status.view.as_ref().map(|view| view.primary.name.as_str());
-        let Some(peer) = whom(known, &self.node.name, primary, turn) else {
+        let Some(peer) = next_peer(known, &self.node.name, primary, round) else {
             return Ok(());
         };
-        let mine = status.view.as_ref().map_or(Epoch(0), |view| view.epoch);
+        let own = status.view.as_ref().map_or(Epoch(0), |view| view.epoch);
         let stream = connect(network, &peer.peer).await?;
         let hello = self.hello(status);
         let limit = Duration::from_millis(HANDSHAKE_MS);
@@ -118,7 +118,7 @@ impl Asker {
             Some(tls) => exchange(tls.connect(stream, &peer.name, limit).await?, &hello).await?,
             None => exchange(stream, &hello).await?,
         };
-        if view.epoch > mine {
+        if view.epoch > own {
             tracing::info!(from = peer.name, %view, "learned a later view from another node");
             let input = Input::View {
                 view,

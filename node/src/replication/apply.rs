@@ -10,18 +10,18 @@ use std::vec;
 
 use crossbeam_channel::Sender;
 use standby_core::{Entry, Index, Position};
-use standby_interface::{MachineError, ReplicationError, SnapshotSource, StateMachine};
+use standby_interface::{ReplicationError, SnapshotSource, StateMachine};
 use standby_store::log::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
 use super::pending::Reply;
-use super::{Closed, Command, Fatal, Jobs, LogJob, Shared, Told, end_process};
-use crate::disk_watch::{look_for_room, may_apply, may_checkpoint};
+use super::{Closed, Command, Jobs, LogJob, Notification, Shared, fatal};
+use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space};
 use crate::limits::{
-    ANSWERS_TOGETHER_MIN, APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_GATHER_MS,
-    CHECKPOINT_EVERY_BYTES, CHECKPOINT_EVERY_MS, DISK_CHECK_MS, DISK_ROOM_WAIT_MS,
+    APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_DELAY_MS, CHECKPOINT_EVERY_BYTES,
+    CHECKPOINT_EVERY_MS, DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
 };
 
 /// A job for the apply thread.
@@ -82,15 +82,15 @@ pub struct ApplyThread<M: StateMachine> {
 /// Committed entries that no client is waiting for, as on a follower. Applying them is delayed
 /// briefly to form larger batches.
 #[derive(Default)]
-struct Gathered {
+struct Deferred {
     through: Index,
     due: Option<Instant>,
 }
 
-impl Gathered {
+impl Deferred {
     fn add(&mut self, through: Index) {
         self.through = self.through.max(through);
-        let due = Instant::now() + Duration::from_millis(APPLY_GATHER_MS);
+        let due = Instant::now() + Duration::from_millis(APPLY_DELAY_MS);
         self.due.get_or_insert(due);
     }
 
@@ -108,17 +108,17 @@ impl<M: StateMachine> ApplyThread<M> {
         let every = Duration::from_millis(CHECKPOINT_EVERY_MS);
         let mut checkpoint_due = Instant::now() + every;
         let mut wanted: Vec<SnapshotRequest> = Vec::new();
-        let mut gathered = Gathered::default();
+        let mut deferred = Deferred::default();
         loop {
-            let wake = gathered.due.unwrap_or(checkpoint_due).min(checkpoint_due);
+            let wake = deferred.due.unwrap_or(checkpoint_due).min(checkpoint_due);
             let wait = wake.saturating_duration_since(Instant::now());
             match self.jobs.next_within(wait) {
                 Ok(Some(ApplyJob::Apply { through, waiters })) if waiters.is_empty() => {
-                    gathered.add(through);
+                    deferred.add(through);
                 }
                 Ok(Some(job)) => {
                     // Apply deferred entries first, to keep the jobs in order.
-                    since_checkpoint += self.apply(gathered.take(), Vec::new());
+                    since_checkpoint += self.apply(deferred.take(), Vec::new());
                     match job {
                         ApplyJob::Snapshot(request) => wanted.push(request),
                         job => since_checkpoint += self.take(job),
@@ -127,8 +127,8 @@ impl<M: StateMachine> ApplyThread<M> {
                 Ok(None) => {}
                 Err(Closed) => return,
             }
-            if gathered.due.is_some_and(|due| due <= Instant::now()) {
-                since_checkpoint += self.apply(gathered.take(), Vec::new());
+            if deferred.due.is_some_and(|due| due <= Instant::now()) {
+                since_checkpoint += self.apply(deferred.take(), Vec::new());
             }
             self.open_snapshots(&mut wanted);
             let due = Instant::now() >= checkpoint_due;
@@ -163,7 +163,7 @@ impl<M: StateMachine> ApplyThread<M> {
                         .unwrap_or_else(|e| fatal("starting a snapshot restore", &e));
                 }
                 let bytes = chunk.len() as u64;
-                self.wait_for_room();
+                self.wait_for_space();
                 let taken = self.machine.restore_chunk(chunk);
                 taken.unwrap_or_else(|error| fatal("restoring a snapshot", &error));
                 self.shared.restore_backlog.shrink(bytes);
@@ -200,18 +200,18 @@ impl<M: StateMachine> ApplyThread<M> {
                 "the log contains the committed, unapplied index {from}"
             );
             // Another writer may have filled the disk since the last poll.
-            look_for_room(&self.shared);
+            refresh_free_space(&self.shared);
             if !may_apply(&self.shared) && may_checkpoint(&self.shared) {
                 // The log is released only up to the checkpoint, and that may be the only space to
                 // gain.
                 self.checkpoint();
             }
-            self.wait_for_room();
+            self.wait_for_space();
             let awaited = waiters.peek().map(|(index, _)| *index);
-            let unasked = entries
+            let unawaited = entries
                 .partition_point(|entry| awaited.is_none_or(|index| entry.position.index < index));
-            let done = if unasked > 0 {
-                let count = self.machine.replay(&entries[..unasked]);
+            let done = if unawaited > 0 {
+                let count = self.machine.replay(&entries[..unawaited]);
                 count.map(|count| (count, Vec::new()))
             } else {
                 let outcomes = self.machine.apply(&entries);
@@ -233,9 +233,9 @@ impl<M: StateMachine> ApplyThread<M> {
 
     /// Blocks while disk space is low. Running out inside the engine is fatal, and a restart would
     /// find the same disk. Reads of applied data continue meanwhile.
-    fn wait_for_room(&self) {
+    fn wait_for_space(&self) {
         let mut waited_ms = 0;
-        while !may_apply(&self.shared) && waited_ms < DISK_ROOM_WAIT_MS {
+        while !may_apply(&self.shared) && waited_ms < DISK_SPACE_TIMEOUT_MS {
             if waited_ms == 0 {
                 tracing::error!("the state machine is waiting for disk space");
             }
@@ -269,7 +269,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 let _ = reply.send(answer);
             }
         };
-        if answers.len() < ANSWERS_TOGETHER_MIN {
+        if answers.len() < RESPONSE_BATCH_MIN {
             send(answers);
         } else {
             // Waking the handlers from inside their runtime avoids one cross-thread wakeup each.
@@ -297,23 +297,8 @@ impl<M: StateMachine> ApplyThread<M> {
         self.shared.set_checkpoint(position.index);
         let _ = self
             .driver
-            .send(Command::Told(Told::Checkpoint(position.index)));
+            .send(Command::Notification(Notification::Checkpoint(
+                position.index,
+            )));
     }
 }
-
-fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
-    end_process(&Fatal {
-        what,
-        error: describe(error),
-    })
-}
-
-fn describe(error: &dyn std::error::Error) -> String {
-    match error.source() {
-        Some(source) => format!("{error}: {}", describe(source)),
-        None => error.to_string(),
-    }
-}
-
-/// For `fatal`: machine errors are ordinary errors.
-const _: fn(&MachineError) -> &dyn std::error::Error = |error| error;

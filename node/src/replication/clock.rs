@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_keeps_step_with_the_clock_that_counts_suspension() {
+    fn clock_tracks_boottime() {
         let clock = Clock::start();
         let before = clock_gettime(ClockId::Boottime);
         let first = clock.now();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use standby_core::replica::{LinkState, PeerStatus, RoleKind, Status};
 use standby_core::{Epoch, Micros, NodeId};
 
-use crate::limits::STALL_IS_NEWS_MS;
+use crate::limits::WRITE_STALL_REPORT_MS;
 
 /// The parts of the status that the operator acts on, without counters that change on every write.
 /// A change triggers a report.
@@ -51,7 +51,7 @@ impl Digest {
             stalled: status
                 .write_stall
                 .as_ref()
-                .is_some_and(|stall| stall.waiting >= Micros::from_millis(STALL_IS_NEWS_MS)),
+                .is_some_and(|stall| stall.waiting >= Micros::from_millis(WRITE_STALL_REPORT_MS)),
             refusal: status.refusal.is_some(),
             disk_full,
         }

@@ -24,11 +24,11 @@ use tokio::time::Instant;
 
 use super::digest::Digest;
 use super::pending::Pending;
-use super::spin_wait::Patience;
+use super::spin_wait::SpinWait;
 use super::{ApplyJob, Clock, LogJob, Proposals, Shared, SnapshotRequest, Tail, log_thread_bytes};
 use crate::limits::{
-    DRIVER_BATCH_MAX, LOG_BACKLOG_BYTES, LOOK_FOR_ANSWER_US, LOOK_FOR_COMMAND_US,
-    LOOK_WHILE_GROUPS_MAX, LOOK_WHILE_WAITING_MAX,
+    DRIVER_BATCH_MAX, LOG_BACKLOG_BYTES, SPIN_BATCH_ENTRIES_MAX, SPIN_FOR_COMMAND_US,
+    SPIN_FOR_RESPONSE_US, SPIN_IN_FLIGHT_MAX,
 };
 use standby_core::Micros;
 use standby_interface::SnapshotSource;
@@ -45,7 +45,7 @@ pub enum Command {
         /// The connection's command queue.
         link: mpsc::UnboundedSender<PeerLink>,
         /// Whether this node dialed the peer.
-        dialled: bool,
+        dialed: bool,
     },
     /// A snapshot has started to arrive.
     SnapshotBegins {
@@ -61,18 +61,18 @@ pub enum Command {
     /// A query for the replica's current status.
     Status(oneshot::Sender<Status>),
     /// A notification from another thread or the control port.
-    Told(Told),
+    Notification(Notification),
 }
 
 /// An event that the driver handles without stepping the replica.
 #[derive(Debug)]
-pub enum Told {
+pub enum Notification {
     /// The operator should get a report now: termination or a switchover was requested, or the disk
     /// became full or recovered.
-    News,
+    ReportNow,
     /// The connection closed during a snapshot restore, which leaves the state unreadable with no
     /// known replacement.
-    SnapshotBroken,
+    SnapshotInterrupted,
     /// The state is durable up to this index.
     Checkpoint(Index),
     /// The peers' addresses and the read-write URL.
@@ -159,27 +159,27 @@ pub struct Driver<O> {
     reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), ReplicationError>>>,
     next_ticket: u64,
     /// When to next drop requests whose clients are gone.
-    forget_due: Micros,
+    prune_due: Micros,
     /// Connections whose follower is resyncing from a snapshot and is not streaming the log yet.
     /// Tracked here because the replica forgets them at each epoch change, and such a follower
     /// sends nothing until it is done.
-    filling: BTreeSet<SessionId>,
+    resyncing: BTreeSet<SessionId>,
     /// The number of bytes received from the primary at the last check.
     from_primary_bytes: u64,
     /// On a primary, the last time by which every awaited node had replied.
     answered_at: Micros,
     /// The last index of each write batch in flight to the disk.
-    under_way: VecDeque<Index>,
+    in_flight: VecDeque<Index>,
     /// Moving average of the entries per write batch, times 16.
-    usual_group: usize,
+    average_batch: usize,
     digest: Option<Digest>,
     digest_due: Micros,
     /// A publish was skipped by rate limiting and is still due.
-    publish_owed: bool,
+    publish_pending: bool,
     /// Spinning for disk and peer responses.
-    answers: Patience,
+    response_spin: SpinWait,
     /// Spinning for the next command of a client that writes sequentially.
-    commands: Patience,
+    command_spin: SpinWait,
 }
 
 impl<O: Send + 'static> Driver<O> {
@@ -192,30 +192,30 @@ impl<O: Send + 'static> Driver<O> {
             pending: Pending::default(),
             reads: BTreeMap::new(),
             next_ticket: 0,
-            forget_due: Micros(0),
-            filling: BTreeSet::new(),
+            prune_due: Micros(0),
+            resyncing: BTreeSet::new(),
             from_primary_bytes: 0,
             answered_at: Micros(0),
-            under_way: VecDeque::new(),
-            usual_group: 0,
+            in_flight: VecDeque::new(),
+            average_batch: 0,
             digest: None,
             digest_due: Micros(0),
-            publish_owed: false,
-            answers: Patience::new(LOOK_FOR_ANSWER_US),
-            commands: Patience::new(LOOK_FOR_COMMAND_US),
+            publish_pending: false,
+            response_spin: SpinWait::new(SPIN_FOR_RESPONSE_US),
+            command_spin: SpinWait::new(SPIN_FOR_COMMAND_US),
         }
     }
 
     /// Disables spinning, because simulated time does not advance during a spin.
     #[cfg(test)]
-    pub(crate) fn sleeping(mut self) -> Self {
-        (self.answers, self.commands) = (Patience::new(0), Patience::new(0));
+    pub(crate) fn without_spinning(mut self) -> Self {
+        (self.response_spin, self.command_spin) = (SpinWait::new(0), SpinWait::new(0));
         self
     }
 
     /// Runs until all senders to its inbox are dropped.
     pub async fn run(mut self) {
-        self.settle();
+        self.process_outputs();
         // One timer for all iterations. It is the earliest on this thread, so other timers can be
         // set without waking the runtime's timer driver.
         let timer = tokio::time::sleep(Duration::ZERO);
@@ -223,7 +223,7 @@ impl<O: Send + 'static> Driver<O> {
         let mut set_for = None;
         loop {
             let mut due = self.parts.replica.next_deadline();
-            if self.publish_owed {
+            if self.publish_pending {
                 due = due.min(self.digest_due);
             }
             if set_for != Some(due) {
@@ -231,7 +231,7 @@ impl<O: Send + 'static> Driver<O> {
                 timer.as_mut().reset(Instant::now() + wait);
                 set_for = Some(due);
             }
-            let next = if let Some(command) = self.soon().await {
+            let next = if let Some(command) = self.spin_for_command().await {
                 Ok(Some(command))
             } else {
                 tokio::select! {
@@ -244,9 +244,9 @@ impl<O: Send + 'static> Driver<O> {
                 }
             };
             let backlog = &self.parts.shared.backlog;
-            let reads_nothing = backlog.exceeds(LOG_BACKLOG_BYTES);
-            self.parts.replica.set_reads_nothing(reads_nothing);
-            self.hear_parts();
+            let reading_paused = backlog.exceeds(LOG_BACKLOG_BYTES);
+            self.parts.replica.set_reading_paused(reading_paused);
+            self.record_partial_messages();
             match next {
                 Ok(Some(command)) => self.take_batch(command),
                 Err(Elapsed) => {
@@ -255,9 +255,9 @@ impl<O: Send + 'static> Driver<O> {
                 }
                 Ok(None) => return,
             }
-            self.forget_who_gave_up();
+            self.prune_abandoned();
             self.propose();
-            self.settle();
+            self.process_outputs();
             if !self.parts.inbox.is_empty() {
                 // Let the connections send their output before taking more input.
                 tokio::task::yield_now().await;
@@ -266,17 +266,19 @@ impl<O: Send + 'static> Driver<O> {
     }
 
     /// Reports partial progress to the replica while a large message from the primary is arriving.
-    fn hear_parts(&mut self) {
+    fn record_partial_messages(&mut self) {
         let bytes = &self.parts.shared.from_primary_bytes;
         let bytes = bytes.load(Ordering::Relaxed);
         if bytes != self.from_primary_bytes {
             self.from_primary_bytes = bytes;
-            self.parts.replica.hears_part(self.parts.clock.now());
+            self.parts
+                .replica
+                .record_partial_message(self.parts.clock.now());
         }
     }
 
     /// Spins on the inbox if a command is expected very soon.
-    async fn soon(&mut self) -> Option<Command> {
+    async fn spin_for_command(&mut self) -> Option<Command> {
         let replica = &self.parts.replica;
         let leads = replica.accepts_proposals();
         let done = if leads {
@@ -284,15 +286,19 @@ impl<O: Send + 'static> Driver<O> {
         } else {
             replica.log().durable()
         };
-        let under_way = replica.log().last().index.0.saturating_sub(done.0);
+        let in_flight = replica.log().last().index.0.saturating_sub(done.0);
         let now = self.parts.clock.now();
         // Under load the log is often briefly idle too, but a spinning thread yields to every other
         // one, and would see the command later than if it had slept.
-        let calm = self.usual_group <= 16 * LOOK_WHILE_GROUPS_MAX;
-        let few = under_way > 0 && under_way <= LOOK_WHILE_WAITING_MAX;
-        self.answers.note(calm && few, now);
-        self.commands.note(calm && leads && under_way == 0, now);
-        let until = self.answers.look_until().or(self.commands.look_until())?;
+        let low_load = self.average_batch <= 16 * SPIN_BATCH_ENTRIES_MAX;
+        let few = in_flight > 0 && in_flight <= SPIN_IN_FLIGHT_MAX;
+        self.response_spin.record(low_load && few, now);
+        self.command_spin
+            .record(low_load && leads && in_flight == 0, now);
+        let until = self
+            .response_spin
+            .spin_until()
+            .or(self.command_spin.spin_until())?;
         while self.parts.clock.now() < until {
             if let Ok(command) = self.parts.inbox.try_recv() {
                 return Some(command);
@@ -326,7 +332,7 @@ impl<O: Send + 'static> Driver<O> {
                 match &input {
                     Input::Closed(session) => {
                         self.links.remove(session);
-                        self.filling.remove(session);
+                        self.resyncing.remove(session);
                     }
                     Input::StepDown(epoch) => self.before_stepping_down(*epoch),
                     Input::SnapshotInstalled(_) => self.parts.tail.clear(),
@@ -337,10 +343,10 @@ impl<O: Send + 'static> Driver<O> {
             Command::Peer {
                 session,
                 link,
-                dialled,
+                dialed,
             } => {
                 self.links.insert(session, link);
-                let connected = if dialled {
+                let connected = if dialed {
                     Input::Connected(session)
                 } else {
                     Input::Accepted(session)
@@ -363,7 +369,7 @@ impl<O: Send + 'static> Driver<O> {
                 // The caller may have timed out.
                 let _ = reply.send(self.parts.replica.status(now));
             }
-            Command::Told(told) => self.told(told),
+            Command::Notification(notification) => self.notification(notification),
         }
     }
 
@@ -387,23 +393,23 @@ impl<O: Send + 'static> Driver<O> {
     }
 
     /// Executes the replica's outputs, then publishes the resulting state.
-    fn settle(&mut self) {
+    fn process_outputs(&mut self) {
         let mut ready = Vec::new();
         for output in self.parts.replica.drain() {
-            self.carry_out(output, &mut ready);
+            self.execute(output, &mut ready);
         }
         if !ready.is_empty() {
             self.apply_job(ApplyJob::Reads(ready));
         }
-        if self.parts.replica.gives_way() {
-            self.let_clients_go();
+        if self.parts.replica.is_being_replaced() {
+            self.fail_waiting_requests();
         }
         self.parts.shared.set_lease(self.parts.replica.read_lease());
         crate::logging::set_epoch(self.parts.replica.epoch().0);
         self.publish();
     }
 
-    fn carry_out(
+    fn execute(
         &mut self,
         output: Output,
         ready: &mut Vec<oneshot::Sender<Result<(), ReplicationError>>>,
@@ -411,7 +417,7 @@ impl<O: Send + 'static> Driver<O> {
         match output {
             Output::StoreView(view) => self.log_job(LogJob::StoreView(self.stored(view))),
             Output::Append(entries) => {
-                self.usual_group = (7 * self.usual_group + 16 * entries.len()) / 8;
+                self.average_batch = (7 * self.average_batch + 16 * entries.len()) / 8;
                 self.parts.shared.backlog.grow(log_thread_bytes(&entries));
                 self.parts.tail.push(&entries);
                 self.log_job(LogJob::Append(entries));
@@ -427,7 +433,7 @@ impl<O: Send + 'static> Driver<O> {
                 epoch,
                 start,
             } => {
-                self.filling.remove(&session);
+                self.resyncing.remove(&session);
                 self.link(session, PeerLink::Stream { epoch, start });
             }
             Output::Limit {
@@ -443,7 +449,7 @@ impl<O: Send + 'static> Driver<O> {
                 self.apply_job(ApplyJob::Snapshot(SnapshotRequest { at_least, reply }));
                 // The connection may have closed in the same batch.
                 if self.links.contains_key(&session) {
-                    self.filling.insert(session);
+                    self.resyncing.insert(session);
                 }
                 self.link(session, PeerLink::Snapshot(source));
             }
@@ -475,10 +481,10 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    fn link(&self, session: SessionId, order: PeerLink) {
+    fn link(&self, session: SessionId, command: PeerLink) {
         if let Some(link) = self.links.get(&session) {
             // A connection that has just closed reports that itself.
-            let _ = link.send(order);
+            let _ = link.send(command);
         }
     }
 
@@ -486,7 +492,7 @@ impl<O: Send + 'static> Driver<O> {
         tracing::info!(role = ?kind, "role changed");
         // Publish the new role to clients immediately.
         self.digest_due = Micros(0);
-        self.under_way.clear();
+        self.in_flight.clear();
         if !matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
             self.pending.refuse_all(&ReplicationError::RoleLost);
         }

@@ -14,10 +14,10 @@ use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{Clock, Command, Proposals, Shared, Told};
+use super::{Clock, Command, Notification, Proposals, Shared};
 use crate::limits::{
     PROPOSAL_TIMEOUT_MS, PROPOSALS_IN_FLIGHT_BYTES, PROPOSALS_IN_FLIGHT_MAX, READ_TIMEOUT_MS,
-    SWITCHOVER_ASKED_MS,
+    SWITCHOVER_REQUEST_MS,
 };
 
 /// The replication handle used by protocol servers.
@@ -72,25 +72,25 @@ impl Drop for Waiting<'_> {
 }
 
 /// A switchover request, reported to the operator until dropped.
-struct Wish<'a> {
+struct SwitchoverRequest<'a> {
     shared: &'a Shared,
-    wish: (Epoch, String),
+    request: (Epoch, String),
 }
 
-impl<'a> Wish<'a> {
+impl<'a> SwitchoverRequest<'a> {
     fn make(shared: &'a Shared, epoch: Epoch, name: String) -> Self {
-        let wish = (epoch, name);
-        *shared.wants_switchover.lock() = Some(wish.clone());
-        Self { shared, wish }
+        let request = (epoch, name);
+        *shared.wants_switchover.lock() = Some(request.clone());
+        Self { shared, request }
     }
 }
 
-impl Drop for Wish<'_> {
+impl Drop for SwitchoverRequest<'_> {
     fn drop(&mut self) {
-        let mut standing = self.shared.wants_switchover.lock();
+        let mut current = self.shared.wants_switchover.lock();
         // A later request may have replaced this one.
-        if standing.as_ref() == Some(&self.wish) {
-            *standing = None;
+        if current.as_ref() == Some(&self.request) {
+            *current = None;
         }
     }
 }
@@ -140,7 +140,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         Ok(())
     }
 
-    fn disk_has_room(&self) -> Result<(), ReplicationError> {
+    fn check_disk_space(&self) -> Result<(), ReplicationError> {
         if !self.shared.disk_full.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -153,7 +153,7 @@ impl<O: Send + 'static> NodeReplication<O> {
 
     /// Reports a client's switchover request to the operator, and waits until the primary changes
     /// or the request times out.
-    async fn ask_for_switchover(&self, name: String) -> Result<(), ReplicationError> {
+    async fn request_switchover(&self, name: String) -> Result<(), ReplicationError> {
         let Some(view) = self.view.borrow().clone() else {
             return Err(ReplicationError::NotPrimary);
         };
@@ -167,16 +167,16 @@ impl<O: Send + 'static> NodeReplication<O> {
             return Err(ReplicationError::NotSynchronous { name });
         }
         tracing::info!(to = name, "a client requested a switchover");
-        let wish = Wish::make(&self.shared, view.epoch, name.clone());
-        self.send(Command::Told(Told::News))?;
+        let request = SwitchoverRequest::make(&self.shared, view.epoch, name.clone());
+        self.send(Command::Notification(Notification::ReportNow))?;
         let mut role = self.role.clone();
         let moved = role.wait_for(|info| {
             let primary = info.primary.as_ref();
             primary.is_some_and(|node| *node != self.node)
         });
-        let after_ms = SWITCHOVER_ASKED_MS;
+        let after_ms = SWITCHOVER_REQUEST_MS;
         let moved = tokio::time::timeout(Duration::from_millis(after_ms), moved).await;
-        drop(wish);
+        drop(request);
         match moved {
             Err(_) => Err(ReplicationError::Timeout { after_ms }),
             Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
@@ -224,7 +224,7 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
         Box::pin(async move {
             Self::fits_into_log(&payload)?;
             if !frees_space {
-                self.disk_has_room()?;
+                self.check_disk_space()?;
             }
             let waiting = Waiting::enter(&self.shared, payload.len())?;
             let (reply, answer) = oneshot::channel();
@@ -255,7 +255,7 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
     }
 
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {
-        Box::pin(self.ask_for_switchover(name))
+        Box::pin(self.request_switchover(name))
     }
 
     fn role(&self) -> watch::Receiver<RoleInfo> {

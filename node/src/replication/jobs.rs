@@ -59,16 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_come_in_order_and_then_the_end_is_told() {
+    fn jobs_arrive_in_order_until_the_queue_closes() {
         let (sender, mut jobs) = jobs().expect("create a queue");
         sender.send(1).expect("the receiver exists");
         sender.send(2).expect("the receiver exists");
-        let patience = Duration::from_mins(1);
-        assert_eq!(jobs.next_within(patience), Ok(Some(1)));
+        let timeout = Duration::from_mins(1);
+        assert_eq!(jobs.next_within(timeout), Ok(Some(1)));
         assert_eq!(jobs.take(), Some(2));
         assert_eq!(jobs.take(), None);
         assert_eq!(jobs.next_within(Duration::ZERO), Ok(None));
         drop(sender);
-        assert_eq!(jobs.next_within(patience), Err(Closed));
+        assert_eq!(jobs.next_within(timeout), Err(Closed));
     }
 }

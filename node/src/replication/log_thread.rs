@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Command, Fatal, Jobs, Shared, Told, end_process};
+use super::{Command, Fatal, Jobs, Notification, Shared, exit_fatally, fatal};
 use crate::disk_watch::is_disk_full;
 use crate::limits::{
-    DISK_CHECK_MS, DISK_ROOM_WAIT_MS, LAG_LITTLE_DIVISOR, LAG_LOG_MAX_BYTES, LAG_ROOM_BYTES,
-    LAG_ROOM_LEAST_DIVISOR, LOG_MARK_AFTER_MS, RELEASE_AT_ONCE_BYTES,
+    DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LAG_FREE_BYTES, LAG_FREE_MIN_DIVISOR, LAG_LOG_MAX_BYTES,
+    LAG_SMALL_LOG_DIVISOR, LOG_MARK_AFTER_MS, RELEASE_STEP_BYTES,
 };
 
 /// A job for the log thread.
@@ -91,7 +91,7 @@ impl LogThread {
         while let Some(job) = next.take() {
             match job {
                 LogJob::Append(entries) => next = self.append(entries),
-                other => self.one(other),
+                other => self.run_job(other),
             }
         }
     }
@@ -102,7 +102,7 @@ impl LogThread {
         let mut entries = Some(first);
         while let Some(batch) = entries.take() {
             bytes += bytes_of(&batch);
-            self.with_room("appending to the log", |log| log.append(&batch));
+            self.retry_while_disk_full("appending to the log", |log| log.append(&batch));
             match self.jobs.take() {
                 Some(LogJob::Append(more)) => entries = Some(more),
                 other => following = other,
@@ -117,13 +117,13 @@ impl LogThread {
         self.log
             .sync()
             .unwrap_or_else(|error| fatal("syncing the log", &error));
-        self.tell(Input::Durable(self.log.last()));
+        self.notify(Input::Durable(self.log.last()));
     }
 
     /// Runs a log operation that may need a new segment, retrying while the disk is full. A failed
     /// attempt leaves the log unchanged. The node reports a full disk meanwhile, so a primary's
     /// stall is visible and a standby can be replaced. Exiting would only hide the cause.
-    fn with_room(
+    fn retry_while_disk_full(
         &mut self,
         doing: &'static str,
         mut act: impl FnMut(&mut LogWriter) -> Result<(), LogError>,
@@ -132,8 +132,8 @@ impl LogThread {
         loop {
             match act(&mut self.log) {
                 Ok(()) => break,
-                Err(LogError::NoSpace { .. }) if self.make_room() => {}
-                Err(error @ LogError::NoSpace { .. }) if waited_ms < DISK_ROOM_WAIT_MS => {
+                Err(LogError::NoSpace { .. }) if self.free_up_space() => {}
+                Err(error @ LogError::NoSpace { .. }) if waited_ms < DISK_SPACE_TIMEOUT_MS => {
                     if waited_ms == 0 {
                         self.begin_waiting(doing, &error);
                         // Syncing the earlier entries needs no space.
@@ -152,7 +152,7 @@ impl LogThread {
     fn write_state(&mut self, doing: &'static str, stored: &StoredView) {
         let mut waited_ms = 0;
         while let Err(error) = self.volume.store_view(stored) {
-            if !is_disk_full(&error) || waited_ms >= DISK_ROOM_WAIT_MS {
+            if !is_disk_full(&error) || waited_ms >= DISK_SPACE_TIMEOUT_MS {
                 fatal(doing, &error);
             }
             if waited_ms == 0 {
@@ -167,18 +167,18 @@ impl LogThread {
     fn begin_waiting(&self, doing: &'static str, error: &dyn std::error::Error) {
         tracing::error!(doing, %error, "the log is waiting for disk space");
         let shared = &self.shared;
-        shared.log_waits_for_room.store(true, Ordering::Relaxed);
+        shared.log_awaits_space.store(true, Ordering::Relaxed);
         shared.disk_full.store(true, Ordering::Relaxed);
         // The driver stops only when the process exits.
-        let _ = self.driver.send(Command::Told(Told::News));
+        let _ = self
+            .driver
+            .send(Command::Notification(Notification::ReportNow));
     }
 
     fn end_waiting(&self, doing: &'static str, waited_ms: u64) {
         if waited_ms > 0 {
             tracing::info!(doing, waited_ms, "the log has disk space again");
-            self.shared
-                .log_waits_for_room
-                .store(false, Ordering::Relaxed);
+            self.shared.log_awaits_space.store(false, Ordering::Relaxed);
         }
     }
 
@@ -198,17 +198,17 @@ impl LogThread {
         settled.unwrap_or_else(|error| fatal("storing the second copy of the view", &error));
     }
 
-    fn one(&mut self, job: LogJob) {
+    fn run_job(&mut self, job: LogJob) {
         match job {
             LogJob::Append(_) => unreachable!("appends are batched separately"),
             LogJob::Truncate(index) => {
-                self.with_room("truncating the log", |log| log.truncate_after(index));
-                self.tell(Input::Durable(self.log.last()));
+                self.retry_while_disk_full("truncating the log", |log| log.truncate_after(index));
+                self.notify(Input::Durable(self.log.last()));
             }
             LogJob::Reset(position) => {
-                self.with_room("resetting the log", |log| log.reset(position));
-                self.note_rebuildable();
-                self.tell(Input::SnapshotInstalled(position));
+                self.retry_while_disk_full("resetting the log", |log| log.reset(position));
+                self.update_rebuildable();
+                self.notify(Input::SnapshotInstalled(position));
             }
             LogJob::StoreView(stored) => self.store_view(stored),
             LogJob::StoreAddresses { peers, client_url } => {
@@ -245,23 +245,23 @@ impl LogThread {
         );
         self.write_state("storing the view", &stored);
         self.stored = Some(stored);
-        self.tell(Input::ViewStored(epoch));
+        self.notify(Input::ViewStored(epoch));
     }
 
     /// Releases the log up to the checkpoint, and returns whether that freed anything. Nodes that
     /// needed those entries resync from a snapshot. Retried while the log waits for space, because
     /// checkpoints continue.
-    fn make_room(&mut self) -> bool {
+    fn free_up_space(&mut self) -> bool {
         self.release_excess(self.shared.checkpoint(), 0)
     }
 
     fn release(&mut self, checkpoint: Index, peers: Index, retain_bytes: u64) {
         self.mirror_view();
         // Retain nothing for returning nodes while the disk is full or the state needs space.
-        let wants_room = self.shared.wants_room();
-        let keep_bytes = if wants_room { 0 } else { retain_bytes };
+        let needs_space = self.shared.needs_space();
+        let keep_bytes = if needs_space { 0 } else { retain_bytes };
         let log_bytes = self.log.disk_bytes();
-        self.shared.log_room.hold(log_bytes);
+        self.shared.log_space.hold(log_bytes);
         if log_bytes <= keep_bytes {
             return;
         }
@@ -269,28 +269,28 @@ impl LogThread {
         // written meanwhile, and needs another snapshot if they are released.
         let free = self.shared.disk_free.load(Ordering::Relaxed);
         let total = self.shared.disk_total.load(Ordering::Relaxed);
-        let leaves = (total / 4)
-            .min(LAG_ROOM_BYTES)
-            .max(total / LAG_ROOM_LEAST_DIVISOR);
+        let min_free = (total / 4)
+            .min(LAG_FREE_BYTES)
+            .max(total / LAG_FREE_MIN_DIVISOR);
         // A follower that is resyncing would have to start over.
-        let fills = peers == Index(0);
-        let has_room = free > leaves && (fills || log_bytes <= LAG_LOG_MAX_BYTES);
-        let little = log_bytes
+        let resyncing = peers == Index(0);
+        let has_space = free > min_free && (resyncing || log_bytes <= LAG_LOG_MAX_BYTES);
+        let is_small = log_bytes
             <= retain_bytes
                 .saturating_mul(2)
-                .max(total / LAG_LITTLE_DIVISOR);
-        let lag_allowed = !wants_room && (has_room || little);
+                .max(total / LAG_SMALL_LOG_DIVISOR);
+        let lag_allowed = !needs_space && (has_space || is_small);
         let through = if lag_allowed {
             checkpoint.min(peers)
         } else {
             checkpoint
         };
         // Limit the step size, because writes wait while segments are removed.
-        let at_once = log_bytes.saturating_sub(RELEASE_AT_ONCE_BYTES);
-        let keep_bytes = if wants_room {
+        let after_one_step = log_bytes.saturating_sub(RELEASE_STEP_BYTES);
+        let keep_bytes = if needs_space {
             0
         } else {
-            keep_bytes.max(at_once)
+            keep_bytes.max(after_one_step)
         };
         self.release_excess(through, keep_bytes);
     }
@@ -304,13 +304,13 @@ impl LogThread {
         }
         let base = self.log.base();
         if base != before {
-            self.note_rebuildable();
-            self.tell(Input::Released(base.index));
+            self.update_rebuildable();
+            self.notify(Input::Released(base.index));
         }
         base != before
     }
 
-    fn note_rebuildable(&self) {
+    fn update_rebuildable(&self) {
         self.shared.rebuildable.set_from_log(self.log.is_complete());
     }
 
@@ -328,13 +328,13 @@ impl LogThread {
         let reset = self.log.reset(Position::START);
         reset.unwrap_or_else(|error| fatal("discarding the log", &error));
         tracing::warn!(%volume, "discarded the volume's data and assigned a new volume ID (V11)");
-        end_process(&Fatal {
+        exit_fatally(&Fatal {
             what: "the volume lost acknowledged writes",
             error: "its data was discarded; the process restarts as a new, empty node".into(),
         })
     }
 
-    fn tell(&self, input: Input) {
+    fn notify(&self, input: Input) {
         // The driver stops only when the process exits.
         let _ = self.driver.send(Command::Input(input));
     }
@@ -346,16 +346,6 @@ pub fn bytes_of(entries: &[Entry]) -> u64 {
         .iter()
         .map(|entry| entry.payload.len() as u64 + 64)
         .sum()
-}
-
-fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    end_process(&Fatal { what, error: text })
 }
 
 #[cfg(test)]

@@ -16,13 +16,13 @@ mod tail;
 
 pub use apply::{ApplyJob, ApplyThread, SnapshotRequest};
 pub use clock::Clock;
-pub use driver::{Command, Driver, DriverParts, PeerLink, Told};
+pub use driver::{Command, Driver, DriverParts, Notification, PeerLink};
 pub use handle::NodeReplication;
 pub use jobs::{Closed, Jobs, jobs};
 pub(crate) use log_thread::bytes_of as log_thread_bytes;
 pub use log_thread::{LogJob, LogThread};
 pub use proposals::{Proposal, Proposals};
-pub use shared::{LogBacklog, LogRoom, Rebuildable, Shared};
+pub use shared::{LogBacklog, LogSpace, Rebuildable, Shared};
 pub use tail::{Tail, TailFrames};
 
 /// An error after which the process must exit, because the state of the disk is unknown.
@@ -37,16 +37,26 @@ pub struct Fatal {
 
 /// The prefix of the panic message that stands in for a process exit in tests.
 #[cfg(test)]
-pub(crate) const NODE_ENDS: &str = "fatal error, exiting";
+pub(crate) const FATAL_EXIT: &str = "fatal error, exiting";
 
 /// Exits the process immediately. The next start recovers from the log.
 ///
 /// # Panics
 /// In tests, where many nodes share one process, it panics instead of exiting.
-pub fn end_process(fatal: &Fatal) -> ! {
+pub fn exit_fatally(fatal: &Fatal) -> ! {
     tracing::error!(what = fatal.what, error = %fatal.error, "fatal error, exiting");
     #[cfg(test)]
-    panic!("{NODE_ENDS}: {fatal}");
+    panic!("{FATAL_EXIT}: {fatal}");
     #[cfg(not(test))]
     std::process::exit(1);
+}
+
+/// Exits because the operation `what` failed, logging `error` with its chain of causes.
+fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    let causes: Vec<_> = causes.map(ToString::to_string).collect();
+    exit_fatally(&Fatal {
+        what,
+        error: causes.join(": "),
+    })
 }

@@ -39,7 +39,7 @@ impl<O> Pending<O> {
     /// Whether more commands may be appended on a disk of `disk_bytes`. While commits are stalled,
     /// every client retry grows the log. That could fill a small disk, and freeing space itself
     /// needs space.
-    pub fn has_room(&self, disk_bytes: u64) -> bool {
+    pub fn has_capacity(&self, disk_bytes: u64) -> bool {
         let is_stalled = |oldest: &Waiting<O>| oldest.reply.is_closed();
         let max_bytes = if self.waiting.front().is_some_and(is_stalled) {
             let share = usize::try_from(disk_bytes / UNCOMMITTED_STALLED_DIVISOR);
@@ -87,31 +87,34 @@ mod tests {
     const LARGE_DISK: u64 = 1 << 40;
 
     #[test]
-    fn what_is_committed_makes_room_for_more() {
+    fn committing_frees_capacity() {
         let mut pending = Pending::<()>::default();
         for index in 1..=2 {
-            assert!(pending.has_room(LARGE_DISK));
-            let (reply, _gave_up) = oneshot::channel();
+            assert!(pending.has_capacity(LARGE_DISK));
+            let (reply, _receiver) = oneshot::channel();
             pending.push(Index(index), UNCOMMITTED_BYTES / 2, reply);
         }
-        assert!(!pending.has_room(LARGE_DISK));
+        assert!(!pending.has_capacity(LARGE_DISK));
         assert_eq!(pending.through(Index(1)).len(), 1);
-        assert!(pending.has_room(LARGE_DISK));
+        assert!(pending.has_capacity(LARGE_DISK));
         pending.refuse_all(&ReplicationError::RoleLost);
         assert!(pending.through(Index(2)).is_empty());
     }
 
     #[test]
-    fn commands_of_clients_that_gave_up_take_little_of_a_small_disk() {
+    fn abandoned_commands_are_limited_on_a_small_disk() {
         let small_disk = 1 << 30;
         let mut pending = Pending::<()>::default();
         let (reply, waits) = oneshot::channel();
         pending.push(Index(1), 40 << 20, reply);
-        assert!(pending.has_room(small_disk), "the client is still waiting");
+        assert!(
+            pending.has_capacity(small_disk),
+            "the client is still waiting"
+        );
         drop(waits);
-        assert!(!pending.has_room(small_disk));
-        assert!(pending.has_room(LARGE_DISK));
+        assert!(!pending.has_capacity(small_disk));
+        assert!(pending.has_capacity(LARGE_DISK));
         pending.through(Index(1));
-        assert!(pending.has_room(small_disk));
+        assert!(pending.has_capacity(small_disk));
     }
 }

@@ -10,7 +10,7 @@ use super::pending::Reply;
 pub type Proposal<O> = (Bytes, Reply<O>);
 
 /// The queue of client commands. The in-flight limits bound it on entry, and
-/// [`Proposals::forget_who_gave_up`] removes the commands of clients that are gone.
+/// [`Proposals::prune_abandoned`] removes the commands of clients that are gone.
 #[derive(Debug)]
 pub struct Proposals<O> {
     waiting: Mutex<Vec<Proposal<O>>>,
@@ -35,7 +35,7 @@ impl<O> Proposals<O> {
     }
 
     /// Drops the commands whose clients are no longer waiting.
-    pub fn forget_who_gave_up(&self) {
+    pub fn prune_abandoned(&self) {
         self.waiting.lock().retain(|(_, reply)| !reply.is_closed());
     }
 
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_that_waits_is_told() {
+    fn only_the_first_queued_command_wakes_the_driver() {
         let proposals = Proposals::<()>::default();
         let proposal = || (Bytes::new(), tokio::sync::oneshot::channel().0);
         assert!(proposals.add(proposal()));
@@ -60,13 +60,13 @@ mod tests {
     }
 
     #[test]
-    fn commands_whose_clients_gave_up_are_forgotten() {
+    fn abandoned_commands_are_pruned() {
         let proposals = Proposals::<()>::default();
         let (reply, _waits) = tokio::sync::oneshot::channel();
-        let gave_up = tokio::sync::oneshot::channel().0;
-        let told = [reply, gave_up].map(|reply| proposals.add((Bytes::new(), reply)));
-        assert_eq!(told, [true, false]);
-        proposals.forget_who_gave_up();
+        let abandoned = tokio::sync::oneshot::channel().0;
+        let must_wake = [reply, abandoned].map(|reply| proposals.add((Bytes::new(), reply)));
+        assert_eq!(must_wake, [true, false]);
+        proposals.prune_abandoned();
         assert_eq!(proposals.take().len(), 1);
     }
 }

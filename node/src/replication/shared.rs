@@ -12,13 +12,13 @@ use tokio::sync::{Notify, watch};
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.
 #[derive(Debug)]
-pub struct LogRoom {
+pub struct LogSpace {
     wanted: AtomicBool,
     /// The log's total size; `u64::MAX` until known.
     held_bytes: AtomicU64,
 }
 
-impl Default for LogRoom {
+impl Default for LogSpace {
     fn default() -> Self {
         Self {
             wanted: AtomicBool::new(false),
@@ -27,7 +27,7 @@ impl Default for LogRoom {
     }
 }
 
-impl LogRoom {
+impl LogSpace {
     /// Whether the log should release its retained space.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
@@ -60,13 +60,13 @@ pub struct Rebuildable {
 
 impl Rebuildable {
     /// Records whether the log reaches back to the first entry.
-    pub fn set_from_log(&self, whole: bool) {
-        self.from_log.store(whole, Ordering::Relaxed);
+    pub fn set_from_log(&self, complete: bool) {
+        self.from_log.store(complete, Ordering::Relaxed);
     }
 
     /// Records whether another node in the view's complete set is reachable.
-    pub fn set_from_peer(&self, heard: bool) {
-        self.from_peer.store(heard, Ordering::Relaxed);
+    pub fn set_from_peer(&self, reachable: bool) {
+        self.from_peer.store(reachable, Ordering::Relaxed);
     }
 
     /// Whether any source is available.
@@ -88,7 +88,7 @@ pub struct Shared {
     /// Bytes received from the primary, including partial messages.
     pub from_primary_bytes: AtomicU64,
     /// When the operator's last command arrived, on the process clock.
-    operator_heard: AtomicU64,
+    last_operator_contact: AtomicU64,
     /// Number of client requests in flight.
     pub waiting: AtomicUsize,
     /// Total size of the client requests in flight.
@@ -96,9 +96,9 @@ pub struct Shared {
     /// The disk is too full for writes.
     pub disk_full: AtomicBool,
     /// The log is waiting for disk space to write entries that it already accepted.
-    pub log_waits_for_room: AtomicBool,
-    /// See [`LogRoom`].
-    pub log_room: Arc<LogRoom>,
+    pub log_awaits_space: AtomicBool,
+    /// See [`LogSpace`].
+    pub log_space: Arc<LogSpace>,
     /// See [`Rebuildable`].
     pub rebuildable: Arc<Rebuildable>,
     /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
@@ -110,7 +110,7 @@ pub struct Shared {
     /// Total bytes on the disk at the last poll.
     pub disk_total: AtomicU64,
     /// The primary is terminating and waiting for a switchover.
-    pub wants_handover: AtomicBool,
+    pub terminating: AtomicBool,
     /// A client's switchover request: the epoch in which it was made, and the target.
     pub wants_switchover: Mutex<Option<(Epoch, String)>>,
     /// Entries waiting for the disk.
@@ -133,18 +133,18 @@ impl Shared {
             applied: watch::Sender::new(applied),
             checkpoint: AtomicU64::new(0),
             from_primary_bytes: AtomicU64::new(0),
-            operator_heard: AtomicU64::new(0),
+            last_operator_contact: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             waiting_bytes: AtomicUsize::new(0),
             disk_full: AtomicBool::new(false),
-            log_waits_for_room: AtomicBool::new(false),
-            log_room: Arc::default(),
+            log_awaits_space: AtomicBool::new(false),
+            log_space: Arc::default(),
             rebuildable: Arc::default(),
             quota_reached: AtomicBool::new(false),
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),
-            wants_handover: AtomicBool::new(false),
+            terminating: AtomicBool::new(false),
             wants_switchover: Mutex::new(None),
             backlog: LogBacklog::default(),
             restore_backlog: LogBacklog::default(),
@@ -155,8 +155,8 @@ impl Shared {
 
     /// Whether disk space is short, so that the log should retain nothing for returning nodes.
     #[must_use]
-    pub fn wants_room(&self) -> bool {
-        self.disk_full.load(Ordering::Relaxed) || self.log_room.is_wanted()
+    pub fn needs_space(&self) -> bool {
+        self.disk_full.load(Ordering::Relaxed) || self.log_space.is_wanted()
     }
 
     /// Publishes the read lease. Call it after publishing the commit index that the lease relies
@@ -205,14 +205,14 @@ impl Shared {
     }
 
     /// Records that a command from the operator arrived.
-    pub fn hear_operator(&self, now: Micros) {
-        self.operator_heard.store(now.0, Ordering::Relaxed);
+    pub fn record_operator_contact(&self, now: Micros) {
+        self.last_operator_contact.store(now.0, Ordering::Relaxed);
     }
 
     /// When the operator's last command arrived; zero before the first.
     #[must_use]
-    pub fn operator_heard(&self) -> Micros {
-        Micros(self.operator_heard.load(Ordering::Relaxed))
+    pub fn last_operator_contact(&self) -> Micros {
+        Micros(self.last_operator_contact.load(Ordering::Relaxed))
     }
 
     /// The commit index.
@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_goes_by_the_lease_only_while_it_holds() {
+    fn leased_read_requires_an_unexpired_lease() {
         let shared = Shared::new(Index(3));
         assert_eq!(shared.leased_read(Micros(10)), None);
         shared.set_commit(Index(7));

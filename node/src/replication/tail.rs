@@ -56,8 +56,8 @@ impl Tail {
     pub fn truncate_after(&self, index: Index) {
         let mut held = self.entries.write();
         let (entries, bytes) = &mut *held;
-        while let Some(cut) = entries.pop_back_if(|entry| entry.position.index > index) {
-            *bytes -= log_thread_bytes(std::slice::from_ref(&cut));
+        while let Some(removed) = entries.pop_back_if(|entry| entry.position.index > index) {
+            *bytes -= log_thread_bytes(std::slice::from_ref(&removed));
         }
     }
 
@@ -93,7 +93,7 @@ impl Tail {
         // Check after reading: this detects a truncation before the read, and a later one is
         // harmless.
         match self.position_of(after.index) {
-            Some(stands) if stands == after => {}
+            Some(found) if found == after => {}
             None if after.index < self.log.base().index => {
                 return Err(LogError::Released {
                     requested: from,
@@ -139,10 +139,10 @@ impl Tail {
         if skip >= held.0.len() {
             return None;
         }
-        let mut room = max_bytes;
+        let mut budget = max_bytes;
         let wanted = held.0.range(skip..).take_while(|entry| {
-            let fits = room > 0 && entry.position.index <= through;
-            room = room.saturating_sub(entry.payload.len());
+            let fits = budget > 0 && entry.position.index <= through;
+            budget = budget.saturating_sub(entry.payload.len());
             fits
         });
         Some(wanted.cloned().collect())
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_replaced_a_cut_entry_is_not_sent_as_its_successor() {
+    async fn replacement_entries_are_not_sent_after_a_truncated_one() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let tail = tail(dir.path());
         tail.push(&[entry(1, 1), entry(1, 2), entry(1, 3)]);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_of_an_epoch_carries_nothing_of_later_ones() {
+    async fn stream_excludes_entries_of_later_epochs() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let tail = tail(dir.path());
         tail.push(&[entry(1, 1), entry(1, 2), entry(2, 3)]);

@@ -16,8 +16,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::limits::{
-    CLIENTS_CLOSED_AFTER_MS, HANDSHAKE_MS, PASS_ON_RETRY_MS, PASS_ON_TRIES,
-    PASSED_ON_CLOSED_AFTER_MS, PASSED_ON_MS,
+    CLIENTS_CLOSED_AFTER_MS, FORWARD_ATTEMPTS, FORWARD_CLOSED_AFTER_MS, FORWARD_MS,
+    FORWARD_RETRY_MS, HANDSHAKE_MS,
 };
 use crate::peers::dialer::{Addresses, connect};
 use crate::peers::network::Tcp;
@@ -34,19 +34,19 @@ pub(super) struct Clients {
 
 impl Clients {
     /// Runs until the driver stops.
-    pub(super) async fn look_after(mut self) {
+    pub(super) async fn run(mut self) {
         let (mut before, mut epoch) = (Role::Unassigned, Epoch(0));
-        let mut moved_out = None;
+        let mut handled_epoch = None;
         loop {
             let now = self.role.borrow_and_update().clone();
-            let steps_down = now.role == Role::SteppedDown && moved_out != Some(now.epoch);
+            let steps_down = now.role == Role::SteppedDown && handled_epoch != Some(now.epoch);
             // Requests are held before the role changes, and the watch can miss a short-lived role.
             let held = self.server.forwarder().is_active() && now.role != Role::SteppedDown;
             if steps_down || (held && (!now.role.is_primary() || now.epoch != epoch)) {
                 if steps_down {
-                    moved_out = Some(now.epoch);
+                    handled_epoch = Some(now.epoch);
                 }
-                self.move_out().await;
+                self.handle_switchover().await;
                 // Re-read the role immediately, since it may have changed meanwhile.
                 (before, epoch) = (Role::Follower, now.epoch);
                 continue;
@@ -64,35 +64,35 @@ impl Clients {
     /// Handles a switchover. Holds requests until the new primary is known, then forwards them for
     /// as long as hosts may need to pick up the Service change. However that ends, this node then
     /// answers requests itself again.
-    async fn move_out(&mut self) {
+    async fn handle_switchover(&mut self) {
         let forwarder = self.server.forwarder().clone();
         forwarder.hold();
         let limit = Duration::from_millis(REQUESTS_HELD_MS);
-        let (next, connection) = match timeout(limit, self.find_way(&forwarder)).await {
-            Ok(Ok(Some(way))) => way,
+        let (next, connection) = match timeout(limit, self.forward_with_retries(&forwarder)).await {
+            Ok(Ok(Some(connected))) => connected,
             Ok(Ok(None)) => return forwarder.stop(),
-            Ok(Err(error)) => return self.gives_up(&forwarder, &error.to_string()),
+            Ok(Err(error)) => return self.abandon_forwarding(&forwarder, &error.to_string()),
             Err(_) => {
                 let why = format!("no new primary after {REQUESTS_HELD_MS} ms");
-                return self.gives_up(&forwarder, &why);
+                return self.abandon_forwarding(&forwarder, &why);
             }
         };
-        self.close(&PASSED_ON_CLOSED_AFTER_MS);
+        self.close(&FORWARD_CLOSED_AFTER_MS);
         let elsewhere = |info: &RoleInfo| info.primary.as_ref() != Some(&next);
-        let ended_early = tokio::select! {
-            () = sleep(Duration::from_millis(PASSED_ON_MS)) => None,
+        let stopped_early = tokio::select! {
+            () = sleep(Duration::from_millis(FORWARD_MS)) => None,
             _ = connection => Some("the connection to it closed"),
             _ = self.role.wait_for(elsewhere) => Some("the primary changed again"),
         };
         forwarder.stop();
-        if let Some(why) = ended_early {
+        if let Some(why) = stopped_early {
             tracing::info!(why, "stopped forwarding requests to the new primary");
             self.close(&CLIENTS_CLOSED_AFTER_MS);
         }
     }
 
     /// Abandons forwarding. Clients are refused until they reconnect to the new primary.
-    fn gives_up(&self, forwarder: &Forwarder, why: &str) {
+    fn abandon_forwarding(&self, forwarder: &Forwarder, why: &str) {
         forwarder.stop();
         tracing::warn!(why, "cannot forward requests to the new primary");
         self.close(&CLIENTS_CLOSED_AFTER_MS);
@@ -100,17 +100,19 @@ impl Clients {
 
     /// Starts forwarding, with a few retries because the new primary may be busy with its
     /// promotion.
-    async fn find_way(
+    async fn forward_with_retries(
         &self,
         forwarder: &Forwarder,
     ) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
         let mut tries = 1;
         loop {
             match self.forward_to(forwarder).await {
-                Err(error) if tries < PASS_ON_TRIES && error.kind() != io::ErrorKind::TimedOut => {
+                Err(error)
+                    if tries < FORWARD_ATTEMPTS && error.kind() != io::ErrorKind::TimedOut =>
+                {
                     tracing::debug!(%error, "the new primary is not reachable yet");
                     tries += 1;
-                    sleep(Duration::from_millis(PASS_ON_RETRY_MS)).await;
+                    sleep(Duration::from_millis(FORWARD_RETRY_MS)).await;
                 }
                 outcome => return outcome,
             }

@@ -19,15 +19,17 @@ use tokio::sync::{mpsc, watch};
 
 use crate::config::{Config, Reads};
 use crate::disk_watch::{self, is_disk_full};
-use crate::limits::{DISK_CHECK_MS, DISK_ROOM_WAIT_MS, LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
+use crate::limits::{
+    DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR,
+};
 use crate::peers::dialer;
-use crate::recovery::{self, Fitted};
+use crate::recovery::{self, Reconciled};
 use crate::replication::{
     ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, LogJob, LogThread, Proposals,
     Shared, Tail, jobs,
 };
 
-use super::state::Signs;
+use super::state::EngineFlags;
 
 /// A node whose threads are running, before its ports are served.
 pub(super) struct Engine {
@@ -78,11 +80,11 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     };
 
     let (mut log, reader, recovered) = open_log(config, &volume)?;
-    let signs = Signs::default();
+    let flags = EngineFlags::default();
     let can_rebuild = recovery::is_rebuildable(&log, stored.as_ref(), &volume);
-    let opened = super::state::open(&volume, can_rebuild, &signs)?;
-    let (mut state, fitted) = fit(&volume, opened, (&mut log, &recovered))?;
-    check_stored(stored.as_ref(), fitted.outline.last.epoch)?;
+    let opened = super::state::open(&volume, can_rebuild, &flags)?;
+    let (mut state, reconciled) = reconcile(&volume, opened, (&mut log, &recovered))?;
+    check_stored(stored.as_ref(), reconciled.outline.last.epoch)?;
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();
     let start = Start {
@@ -90,17 +92,17 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         node: node.clone(),
         run: run.clone(),
         view: stored.as_ref().map(|stored| stored.view.clone()),
-        log: fitted.outline,
+        log: reconciled.outline,
         applied: state.applied().index,
-        refusal: fitted.refusal,
+        refusal: reconciled.refusal,
         timing: timing(config),
     };
     let replica = Replica::new(start, clock.now());
     // Set only now: damage found during startup is returned as an error, while later damage is
     // fatal.
-    signs.rebuildable.set_from_log(log.is_complete());
-    let shared = Arc::new(shared(&state, &volume, signs));
-    disk_watch::look(&config.data_dir, &shared)
+    flags.rebuildable.set_from_log(log.is_complete());
+    let shared = Arc::new(shared(&state, &volume, flags));
+    disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
     let view = state.view();
     let hub = WatchHub::new(view.current_revision());
@@ -142,24 +144,24 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
 
 /// Reconciles the log with the state. A quarantined state is removed only after a clean recovery;
 /// until then it may be the best copy.
-fn fit(
+fn reconcile(
     volume: &Volume,
-    (state, put_aside): (EtcdState, bool),
+    (state, quarantined): (EtcdState, bool),
     (log, recovered): (&mut LogWriter, &Recovered),
-) -> anyhow::Result<(EtcdState, Fitted)> {
-    let fitted = recovery::fit(log, recovered, state.applied())?;
-    if let Some(refusal) = &fitted.refusal {
+) -> anyhow::Result<(EtcdState, Reconciled)> {
+    let reconciled = recovery::reconcile(log, recovered, state.applied())?;
+    if let Some(refusal) = &reconciled.refusal {
         tracing::error!(doubt = %refusal, "this volume cannot become primary");
-    } else if !put_aside {
-        super::state::forget_damaged(volume)?;
+    } else if !quarantined {
+        super::state::remove_quarantined(volume)?;
     }
-    Ok((state, fitted))
+    Ok((state, reconciled))
 }
 
-fn shared(state: &EtcdState, volume: &Volume, signs: Signs) -> Shared {
+fn shared(state: &EtcdState, volume: &Volume, flags: EngineFlags) -> Shared {
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
-    (shared.log_room, shared.rebuildable) = (signs.log_room, signs.rebuildable);
+    (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
     shared
 }
 
@@ -177,7 +179,7 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
         segment_bytes: config.log_segment_bytes.unwrap_or(default.segment_bytes),
         ..default
     };
-    let opened = with_room("opening the log", || Log::open(&dir, options))?;
+    let opened = retry_while_disk_full("opening the log", || Log::open(&dir, options))?;
     if let Some(torn) = &opened.2.torn {
         tracing::info!(after = %torn.after, bytes = torn.bytes, "truncated a torn tail of the log");
     }
@@ -186,7 +188,7 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
 
 /// Retries `act` while the disk is full. Exiting would only cause a crash loop until space is
 /// freed.
-pub(super) fn with_room<T, E>(
+pub(super) fn retry_while_disk_full<T, E>(
     doing: &str,
     mut act: impl FnMut() -> Result<T, E>,
 ) -> anyhow::Result<T>
@@ -197,7 +199,7 @@ where
     loop {
         match act() {
             Ok(done) => return Ok(done),
-            Err(error) if is_disk_full(&error) && waited_ms < DISK_ROOM_WAIT_MS => {
+            Err(error) if is_disk_full(&error) && waited_ms < DISK_SPACE_TIMEOUT_MS => {
                 if waited_ms == 0 {
                     tracing::error!(doing, %error, "the disk is full; startup is waiting for disk space");
                 }
@@ -283,7 +285,7 @@ fn start_threads(
         servers: servers.clone(),
     };
     let forwarder = forwarder.clone();
-    let driving = Driver::new(DriverParts {
+    let driver_task = Driver::new(DriverParts {
         replica: parts.replica,
         inbox,
         proposals: Arc::clone(&proposals),
@@ -310,7 +312,7 @@ fn start_threads(
         .build()
         .context("cannot start the driver's runtime")?;
     let driver_thread = runtime.handle().clone();
-    spawn("driver", move || runtime.block_on(driving.run()))?;
+    spawn("driver", move || runtime.block_on(driver_task.run()))?;
     Ok(Handles {
         driver,
         driver_thread,

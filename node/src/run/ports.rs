@@ -12,7 +12,7 @@ use crate::config::Config;
 
 /// Moves a listener to another runtime, so that it stays responsive when this runtime's threads
 /// hang on the disk.
-pub(super) fn moved(listener: TcpListener, to: &Handle) -> std::io::Result<TcpListener> {
+pub(super) fn move_to_runtime(listener: TcpListener, to: &Handle) -> std::io::Result<TcpListener> {
     let listener = listener.into_std()?;
     let _entered = to.enter();
     TcpListener::from_std(listener)
@@ -57,14 +57,14 @@ async fn bind(flag: &'static str, address: std::net::SocketAddr) -> anyhow::Resu
 #[derive(Clone, Debug)]
 pub(super) struct PortWatch {
     shutdown: CancellationToken,
-    ended: mpsc::Sender<anyhow::Error>,
+    failures: mpsc::Sender<anyhow::Error>,
 }
 
 impl PortWatch {
     /// Watches ports until `shutdown`. The receiver yields the first failure.
     pub(super) fn until(shutdown: CancellationToken) -> (Self, mpsc::Receiver<anyhow::Error>) {
-        let (ended, first) = mpsc::channel(1);
-        (Self { shutdown, ended }, first)
+        let (failures, first) = mpsc::channel(1);
+        (Self { shutdown, failures }, first)
     }
 
     /// Runs a port's server and reports if it stops early. A node without one of its ports looks
@@ -72,16 +72,16 @@ impl PortWatch {
     pub(super) async fn port<E: Display>(
         self,
         flag: &'static str,
-        serves: impl Future<Output = Result<(), E>>,
+        server: impl Future<Output = Result<(), E>>,
     ) {
-        let error = match serves.await {
+        let error = match server.await {
             Ok(()) if self.shutdown.is_cancelled() => return,
             Ok(()) => anyhow!("{flag}: the server stopped unexpectedly"),
             Err(error) => anyhow!("{flag}: the server failed: {error}"),
         };
         tracing::error!("{error}");
         // One error is enough to stop the process.
-        let _ = self.ended.try_send(error);
+        let _ = self.failures.try_send(error);
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_port_that_cannot_be_served_ends_the_node() {
+    async fn failed_server_is_reported() {
         let (watch, mut first) = PortWatch::until(CancellationToken::new());
         let taken = async { Err::<(), _>("no such metric") };
         watch.clone().port("--client-listen", taken).await;
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_ends_with_the_node_is_no_error() {
+    async fn server_stopped_by_shutdown_is_not_reported() {
         let shutdown = CancellationToken::new();
         let (watch, mut first) = PortWatch::until(shutdown.clone());
         shutdown.cancel();

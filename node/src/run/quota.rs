@@ -9,32 +9,32 @@ use standby_etcd::services::node::Node;
 use standby_etcd::state::Outcome;
 
 use crate::config::Quota;
-use crate::limits::{MERGE_AGAIN_MAX_MS, MERGE_AGAIN_MS, QUOTA_LOOK_MS};
+use crate::limits::{MERGE_RETRY_MAX_MS, MERGE_RETRY_MIN_MS, QUOTA_CHECK_MS};
 use crate::replication::{NodeReplication, Shared};
 
 /// Backoff for repeated merges while large requests do not fit under the quota. The last merge may
 /// have been blocked by something temporary, such as a large log or an open snapshot, and no
 /// further compaction may come to trigger one. The delay grows because merging a state full of live
 /// data gains nothing.
-struct MergeAgain {
-    looks: u64,
-    after_looks: u64,
+struct MergeBackoff {
+    checks: u64,
+    after_checks: u64,
     /// The compacted revision. A new compaction resets the backoff, since it may have freed a lot.
     compacted: i64,
 }
 
-impl Default for MergeAgain {
+impl Default for MergeBackoff {
     fn default() -> Self {
         Self {
-            looks: 0,
-            after_looks: MERGE_AGAIN_MS / QUOTA_LOOK_MS,
+            checks: 0,
+            after_checks: MERGE_RETRY_MIN_MS / QUOTA_CHECK_MS,
             compacted: -1,
         }
     }
 }
 
-impl MergeAgain {
-    fn is_time(&mut self, is_near: bool, compacted: i64) -> bool {
+impl MergeBackoff {
+    fn is_due(&mut self, is_near: bool, compacted: i64) -> bool {
         if !is_near || compacted != self.compacted {
             *self = Self {
                 compacted,
@@ -44,13 +44,13 @@ impl MergeAgain {
         if !is_near {
             return false;
         }
-        self.looks += 1;
-        let is_time = self.looks >= self.after_looks;
-        if is_time {
-            self.looks = 0;
-            self.after_looks = (2 * self.after_looks).min(MERGE_AGAIN_MAX_MS / QUOTA_LOOK_MS);
+        self.checks += 1;
+        let is_due = self.checks >= self.after_checks;
+        if is_due {
+            self.checks = 0;
+            self.after_checks = (2 * self.after_checks).min(MERGE_RETRY_MAX_MS / QUOTA_CHECK_MS);
         }
-        is_time
+        is_due
     }
 }
 
@@ -60,15 +60,15 @@ pub(super) async fn watch_quota(
     shared: Arc<Shared>,
     follows_disk: bool,
 ) {
-    let mut merges = MergeAgain::default();
+    let mut merges = MergeBackoff::default();
     loop {
-        tokio::time::sleep(Duration::from_millis(QUOTA_LOOK_MS)).await;
+        tokio::time::sleep(Duration::from_millis(QUOTA_CHECK_MS)).await;
         if follows_disk {
             let disk_bytes = shared.disk_total.load(Ordering::Relaxed);
             node.set_quota(Quota::HalfDisk.bytes(disk_bytes));
         }
         let reached = node.check_quota(1).is_err();
-        if merges.is_time(node.is_near_quota(), node.view().compacted_revision()) {
+        if merges.is_due(node.is_near_quota(), node.view().compacted_revision()) {
             node.view().reclaim_if_due();
         }
         if shared.quota_reached.swap(reached, Ordering::Relaxed) != reached {
@@ -95,18 +95,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_that_stays_full_is_merged_again_ever_more_rarely() {
-        let mut merges = MergeAgain::default();
-        let mut after = |looks: u64| (1..=looks).filter(|_| merges.is_time(true, 7)).count();
-        let first = MERGE_AGAIN_MS / QUOTA_LOOK_MS;
+    fn merges_of_a_full_state_back_off() {
+        let mut merges = MergeBackoff::default();
+        let mut after = |checks: u64| (1..=checks).filter(|_| merges.is_due(true, 7)).count();
+        let first = MERGE_RETRY_MIN_MS / QUOTA_CHECK_MS;
         assert_eq!((after(first - 1), after(1)), (0, 1));
         assert_eq!((after(2 * first - 1), after(1)), (0, 1));
-        let day = 24 * 3_600_000 / QUOTA_LOOK_MS;
+        let day = 24 * 3_600_000 / QUOTA_CHECK_MS;
         let times = after(day);
         assert!((24..32).contains(&times), "{times}");
         let mut soon = |compacted| {
             (1..=first)
-                .filter(|_| merges.is_time(true, compacted))
+                .filter(|_| merges.is_due(true, compacted))
                 .count()
         };
         assert_eq!(
@@ -114,8 +114,8 @@ mod tests {
             (0, 1),
             "a new compaction resets the backoff"
         );
-        merges.is_time(false, 9);
-        let soon = (1..=first).filter(|_| merges.is_time(true, 9)).count();
+        merges.is_due(false, 9);
+        let soon = (1..=first).filter(|_| merges.is_due(true, 9)).count();
         assert_eq!(soon, 1, "dropping below the quota resets the backoff");
     }
 }

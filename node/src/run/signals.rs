@@ -10,21 +10,21 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// Watches for SIGTERM and SIGINT.
-pub(super) struct Ending {
-    asked: CancellationToken,
+pub(super) struct Signals {
+    requested: CancellationToken,
     /// Whether the node is serving, and so needs a graceful shutdown.
     serves: Arc<AtomicBool>,
 }
 
-impl Ending {
+impl Signals {
     /// Installs the handlers on `runtime`, because startup can block the main thread for minutes.
     /// Until the node serves, a signal exits immediately, which is safe at any point of startup.
     pub(super) fn watch(runtime: &Handle) -> io::Result<Self> {
         let _entered = runtime.enter();
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        let (asked, serves) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
-        let (ask, serving) = (asked.clone(), Arc::clone(&serves));
+        let (requested, serves) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
+        let (request, serving) = (requested.clone(), Arc::clone(&serves));
         runtime.spawn(async move {
             tokio::select! {
                 _ = terminate.recv() => {}
@@ -34,14 +34,14 @@ impl Ending {
                 tracing::info!("termination requested during startup");
                 std::process::exit(0);
             }
-            ask.cancel();
+            request.cancel();
         });
-        Ok(Self { asked, serves })
+        Ok(Self { requested, serves })
     }
 
     /// Switches to graceful shutdown. The returned token is canceled on a signal.
-    pub(super) fn in_order(self) -> CancellationToken {
+    pub(super) fn graceful(self) -> CancellationToken {
         self.serves.store(true, Ordering::SeqCst);
-        self.asked
+        self.requested
     }
 }

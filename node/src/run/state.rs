@@ -18,71 +18,71 @@ use standby_store::engine::{
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 use standby_store::volume::Volume;
 
-use super::engine::with_room;
-use crate::limits::{DISK_CHECK_MS, LOG_GIVES_WAY_LOOKS_MAX};
-use crate::replication::{Fatal, LogRoom, Rebuildable, end_process};
+use super::engine::retry_while_disk_full;
+use crate::limits::{DISK_CHECK_MS, LOG_RELEASE_POLLS_MAX};
+use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
 
 /// Flags shared between the storage engine and the rest of the node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Signs {
+pub(super) struct EngineFlags {
     /// Whether a lost state could be rebuilt.
     pub rebuildable: Arc<Rebuildable>,
     /// The log space that the state may reclaim.
-    pub log_room: Arc<LogRoom>,
+    pub log_space: Arc<LogSpace>,
 }
 
 /// Opens the state on `volume`, and returns whether the existing one was quarantined.
 ///
 /// `can_rebuild` means that the log or another node has all the data. Otherwise a damaged state is
-/// left in place, because a partly damaged state is better than none. `signs` applies the same rule
+/// left in place, because a partly damaged state is better than none. `flags` applies the same rule
 /// to damage found later.
 pub(super) fn open(
     volume: &Volume,
     can_rebuild: bool,
-    signs: &Signs,
+    flags: &EngineFlags,
 ) -> anyhow::Result<(EtcdState, bool)> {
-    let (dir, aside) = (volume.engine_dir(), volume.damaged_engine_dir());
-    let open_now = || open_in(volume, signs);
+    let (dir, quarantine) = (volume.engine_dir(), volume.damaged_engine_dir());
+    let open_now = || open_in(volume, flags);
     let damage = match open_now() {
         Err(error) if can_rebuild && is_corruption(&error) => error,
         opened => return opened.map(|state| (state, false)),
     };
-    let kept_in = aside.display();
+    let kept_in = quarantine.display();
     tracing::error!(error = %format!("{damage:#}"), %kept_in, "the state is damaged; starting empty and rebuilding it");
     // An existing quarantined state has all the data; this one is only an unfinished rebuild.
-    let is_second = aside.exists();
+    let is_second = quarantine.exists();
     if is_second {
         FjallEngine::destroy(&dir).context("removing a damaged state")?;
     } else {
-        FjallEngine::rename(&dir, &aside).context("quarantining the damaged state")?;
+        FjallEngine::rename(&dir, &quarantine).context("quarantining the damaged state")?;
     }
-    let begun = open_now().or_else(|error| {
+    let opened_empty = open_now().or_else(|error| {
         if !is_second {
             // An empty state fails too, so the files were not the cause.
-            FjallEngine::rename(&aside, &dir).context("restoring the quarantined state")?;
+            FjallEngine::rename(&quarantine, &dir).context("restoring the quarantined state")?;
         }
         Err(error)
     });
-    begun.map(|state| (state, true))
+    opened_empty.map(|state| (state, true))
 }
 
 /// Removes the quarantined state to free its space. Call this only once the log and the state are
 /// intact again; until then it may be the best copy.
-pub(super) fn forget_damaged(volume: &Volume) -> anyhow::Result<()> {
+pub(super) fn remove_quarantined(volume: &Volume) -> anyhow::Result<()> {
     FjallEngine::destroy(&volume.damaged_engine_dir()).context("removing a damaged state")
 }
 
-fn open_in(volume: &Volume, signs: &Signs) -> anyhow::Result<EtcdState> {
+fn open_in(volume: &Volume, flags: &EngineFlags) -> anyhow::Result<EtcdState> {
     let (dir, options) = (
         volume.engine_dir(),
         FjallOptions::with_hot_keys_from(HOT_KEYS_FROM),
     );
-    let engine = with_room("opening the state", || FjallEngine::open(&dir, &options))?;
+    let engine = retry_while_disk_full("opening the state", || FjallEngine::open(&dir, &options))?;
     let engine = Checked {
         engine,
-        rebuildable: Arc::clone(&signs.rebuildable),
-        log_room: Arc::clone(&signs.log_room),
-        aside: volume.damaged_engine_dir(),
+        rebuildable: Arc::clone(&flags.rebuildable),
+        log_space: Arc::clone(&flags.log_space),
+        quarantine: volume.damaged_engine_dir(),
     };
     // This scans the whole state, and so detects damage.
     Ok(EtcdState::open(Arc::new(engine))?)
@@ -104,16 +104,16 @@ fn is_corruption(error: &anyhow::Error) -> bool {
 struct Checked {
     engine: FjallEngine,
     rebuildable: Arc<Rebuildable>,
-    log_room: Arc<LogRoom>,
+    log_space: Arc<LogSpace>,
     /// The quarantine directory.
-    aside: PathBuf,
+    quarantine: PathBuf,
 }
 
 impl Checked {
     /// Removes the quarantined state if a snapshot restore needs its space.
-    fn make_room(&self) -> Result<(), EngineError> {
+    fn free_up_space(&self) -> Result<(), EngineError> {
         if self.engine.free_bytes() < ENGINE_RESYNC_RESERVE_BYTES {
-            return FjallEngine::destroy(&self.aside);
+            return FjallEngine::destroy(&self.quarantine);
         }
         Ok(())
     }
@@ -121,20 +121,20 @@ impl Checked {
     /// Asks the log to release what it retains for returning nodes, if that would be enough, and
     /// returns whether space was freed. Those nodes then resync from a snapshot, and a running
     /// resync starts over.
-    fn has_more_room(&self, lacking_bytes: u64) -> bool {
-        if !self.log_room.has(lacking_bytes) {
+    fn reclaim_log_space(&self, lacking_bytes: u64) -> bool {
+        if !self.log_space.has(lacking_bytes) {
             return false;
         }
         let before_bytes = self.engine.free_bytes();
-        self.log_room.want(true);
-        let look = Duration::from_millis(DISK_CHECK_MS);
-        let more = (0..LOG_GIVES_WAY_LOOKS_MAX).any(|_| {
-            sleep(look);
+        self.log_space.want(true);
+        let poll_interval = Duration::from_millis(DISK_CHECK_MS);
+        let more = (0..LOG_RELEASE_POLLS_MAX).any(|_| {
+            sleep(poll_interval);
             self.engine.free_bytes() > before_bytes
         });
         // Segments are removed one at a time; wait for the rest.
-        sleep(look);
-        self.log_room.want(false);
+        sleep(poll_interval);
+        self.log_space.want(false);
         more
     }
 }
@@ -142,7 +142,7 @@ impl Checked {
 /// Returns `read`, unless it failed because of damage and the state can be rebuilt; then exits.
 fn checked<T>(rebuildable: &Rebuildable, read: Result<T, EngineError>) -> Result<T, EngineError> {
     match read {
-        Err(error) if rebuildable.holds() && error.is_corruption() => end_process(&Fatal {
+        Err(error) if rebuildable.holds() && error.is_corruption() => exit_fatally(&Fatal {
             what: "reading the state",
             error: error.to_string(),
         }),
@@ -186,12 +186,12 @@ impl Engine for Checked {
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
-        self.make_room()?;
+        self.free_up_space()?;
         self.engine.begin_resync()
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
-        self.make_room()?;
+        self.free_up_space()?;
         self.engine.write_resync(batch)
     }
 
@@ -212,7 +212,7 @@ impl Engine for Checked {
             Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
-            } if self.has_more_room(needed_bytes.saturating_sub(free_bytes)) => {
+            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => {
                 checked(&self.rebuildable, self.engine.reclaim())
             }
             outcome => Ok(outcome),

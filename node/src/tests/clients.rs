@@ -4,8 +4,8 @@ use standby_interface::Role;
 
 use super::cluster::Cluster;
 use crate::limits::{
-    FORGET_EVERY_MS, PEER_CONNECT_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS, VIEW_ASK_AFTER_MS,
-    VIEW_ASK_EVERY_MS,
+    PEER_CONNECT_MS, PRIMARY_UNANSWERED_MS, PRUNE_EVERY_MS, REPORT_PACE_MS, VIEW_QUERY_AFTER_MS,
+    VIEW_QUERY_EVERY_MS,
 };
 
 /// Allowance for a few messages at the latencies used here, plus rounding.
@@ -18,10 +18,10 @@ fn role(cluster: &Cluster, at: usize) -> (Role, bool) {
 }
 
 #[test]
-fn clients_of_a_primary_that_nobody_answers_are_told_that_they_have_none() {
+fn isolated_primary_reports_no_leader_to_clients() {
     let mut cluster = Cluster::of_three(300, 5);
     assert_eq!(role(&cluster, 0), (Role::Primary, true));
-    cluster.cut(0, 1);
+    cluster.partition(0, 1);
     cluster.pass(PRIMARY_UNANSWERED_MS - SOME_MESSAGES_MS);
     assert_eq!(
         role(&cluster, 0),
@@ -30,7 +30,7 @@ fn clients_of_a_primary_that_nobody_answers_are_told_that_they_have_none() {
     );
     cluster.pass(2 * SOME_MESSAGES_MS);
     assert_eq!(role(&cluster, 0), (Role::Primary, false));
-    cluster.mend(0, 1);
+    cluster.heal(0, 1);
     cluster.until(
         "the primary is alive again",
         3 * PRIMARY_UNANSWERED_MS,
@@ -40,27 +40,27 @@ fn clients_of_a_primary_that_nobody_answers_are_told_that_they_have_none() {
 }
 
 #[test]
-fn a_primary_that_is_cut_off_hears_of_its_successor_from_a_replica() {
+fn partitioned_primary_learns_of_its_successor_from_a_replica() {
     let mut cluster = Cluster::of_three(301, 5);
-    cluster.cut(0, 1);
-    cluster.cut(0, 2);
+    cluster.partition(0, 1);
+    cluster.partition(0, 2);
     cluster.promote(1, &[1, 2]);
     cluster.pass(PRIMARY_UNANSWERED_MS);
     // The replica follows the new primary, so it does not connect to the old one.
-    cluster.mend(0, 2);
-    let asks_after_ms = VIEW_ASK_AFTER_MS + 2 * VIEW_ASK_EVERY_MS;
-    let limit_ms = asks_after_ms + PEER_CONNECT_MS + SOME_MESSAGES_MS;
+    cluster.heal(0, 2);
+    let queries_after_ms = VIEW_QUERY_AFTER_MS + 2 * VIEW_QUERY_EVERY_MS;
+    let limit_ms = queries_after_ms + PEER_CONNECT_MS + SOME_MESSAGES_MS;
     cluster.until("a follower", limit_ms, |now| {
         role(now, 0).0 == Role::Follower
     });
-    cluster.mend(0, 1);
+    cluster.heal(0, 1);
     cluster.pair(1, 2);
     cluster.write_all(1, 10);
     cluster.check(1);
 }
 
 #[test]
-fn a_primary_whose_disk_hangs_lets_its_clients_go_when_another_is_named() {
+fn replaced_primary_with_a_hung_disk_fails_its_requests() {
     let mut cluster = Cluster::of_three(302, 5);
     cluster.set_hanging(0, true);
     for _ in 0..10 {
@@ -82,15 +82,15 @@ fn a_primary_whose_disk_hangs_lets_its_clients_go_when_another_is_named() {
 }
 
 #[test]
-fn commands_whose_clients_gave_up_do_not_gather_before_a_disk_that_hangs() {
+fn abandoned_commands_do_not_accumulate_behind_a_hung_disk() {
     let mut cluster = Cluster::of_three(303, 5);
     cluster.set_hanging(0, true);
     for _ in 0..50 {
         cluster.write(0);
         cluster.step();
     }
-    cluster.give_up_waiting();
-    cluster.pass(3 * FORGET_EVERY_MS);
+    cluster.abandon_writes();
+    cluster.pass(3 * PRUNE_EVERY_MS);
     let live = cluster.live(0).expect("the node is running");
     assert_eq!(live.proposals.take().len(), 0);
     cluster.set_hanging(0, false);

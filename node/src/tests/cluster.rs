@@ -19,9 +19,9 @@ use turmoil::{Builder, Sim};
 
 use super::machine::{Image, Store};
 use super::network::{DEAD_AFTER_MS, Links, Network, PEER_PORT};
-use super::node::{self, Live, Seat, cluster_id};
+use super::node::{self, NodeSlot, RunningNode, cluster_id};
 use crate::limits::PRIMARY_SILENT_MS;
-use crate::replication::{Command, NODE_ENDS, Told};
+use crate::replication::{Command, FATAL_EXIT, Notification};
 
 /// Simulated time per step.
 const STEP_MS: u64 = 1;
@@ -40,38 +40,38 @@ thread_local! {
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-fn note_panics() {
+fn record_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let said = panic.payload().downcast_ref::<String>().cloned();
-            let said = said.unwrap_or_else(|| panic.to_string());
-            if !said.starts_with(NODE_ENDS) {
+            let message = panic.payload().downcast_ref::<String>().cloned();
+            let message = message.unwrap_or_else(|| panic.to_string());
+            if !message.starts_with(FATAL_EXIT) {
                 before(panic);
             }
-            PANICS.with_borrow_mut(|panics| panics.push(said));
+            PANICS.with_borrow_mut(|panics| panics.push(message));
         }));
     });
 }
 
 /// A small xorshift generator, so that a seed determines the faults.
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
-    pub fn roll(&mut self, sides: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        (self.0 >> 11) % sides
+        (self.0 >> 11) % bound
     }
 
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
-        let at = usize::try_from(self.roll(from.len() as u64));
+        let at = usize::try_from(self.below(from.len() as u64));
         from[at.expect("an index fits a usize")]
     }
 }
@@ -82,7 +82,7 @@ type Answer = Result<(Position, ()), ReplicationError>;
 pub struct Cluster {
     pub sim: Sim<'static>,
     pub links: Links,
-    seats: Vec<Arc<Seat>>,
+    slots: Vec<Arc<NodeSlot>>,
     _dirs: Vec<tempfile::TempDir>,
     view: Option<View>,
     down: BTreeSet<usize>,
@@ -95,7 +95,7 @@ impl Cluster {
     /// Creates `count` nodes without a view, with message latencies in `delay_ms`.
     pub fn new(seed: u64, count: usize, delay_ms: RangeInclusive<u64>) -> Self {
         eprintln!("seed {seed}");
-        note_panics();
+        record_panics();
         PANICS.with_borrow_mut(Vec::clear);
         let mut sim = Builder::new()
             .rng_seed(seed)
@@ -106,29 +106,29 @@ impl Cluster {
             .enable_random_order()
             .build();
         let links = Links::default();
-        let (mut seats, mut dirs) = (Vec::new(), Vec::new());
+        let (mut slots, mut dirs) = (Vec::new(), Vec::new());
         for at in 0..count {
             let dir = tempfile::tempdir().expect("a temporary directory");
             let (name, open) = (format!("n{at}"), Arc::default());
-            let seat = Arc::new(Seat {
+            let slot = Arc::new(NodeSlot {
                 dir: dir.path().join("data"),
                 store: Arc::new(Mutex::new(Store::default())),
                 network: Network::new(&name, &links, &open),
                 hangs: Arc::default(),
                 live: Mutex::new(None),
-                ended: Mutex::new(Vec::new()),
+                exits: Mutex::new(Vec::new()),
                 open,
                 name,
             });
-            let runs = Arc::clone(&seat);
-            sim.host(seat.name.clone(), move || node::run(Arc::clone(&runs)));
-            seats.push(seat);
+            let host_slot = Arc::clone(&slot);
+            sim.host(slot.name.clone(), move || node::run(Arc::clone(&host_slot)));
+            slots.push(slot);
             dirs.push(dir);
         }
         Self {
             sim,
             links,
-            seats,
+            slots,
             _dirs: dirs,
             view: None,
             down: BTreeSet::new(),
@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     /// Like [`Self::of_three`], but every message takes exactly `delay_ms`.
-    pub fn of_three_far(seed: u64, delay_ms: u64) -> Self {
+    pub fn of_three_with_fixed_delay(seed: u64, delay_ms: u64) -> Self {
         Self::of_three_with(seed, delay_ms..=delay_ms)
     }
 
@@ -160,12 +160,12 @@ impl Cluster {
     pub fn step(&mut self) {
         let stepped = self.sim.step();
         stepped.unwrap_or_else(|error| panic!("{error}"));
-        for at in 0..self.seats.len() {
-            let name = self.seats[at].name.clone();
+        for at in 0..self.slots.len() {
+            let name = self.slots[at].name.clone();
             if !self.down.contains(&at) && !self.sim.is_host_running(name.clone()) {
                 self.sim.bounce(name);
             }
-            let open = self.seats[at].open.load(Ordering::Relaxed);
+            let open = self.slots[at].open.load(Ordering::Relaxed);
             assert!(open <= OPEN_MAX, "n{at} has {open} connections open");
         }
         let acknowledged = &mut self.acknowledged;
@@ -187,11 +187,16 @@ impl Cluster {
         }
     }
 
-    /// Steps until `is` holds, and returns the elapsed milliseconds.
-    pub fn until(&mut self, what: &str, limit_ms: u64, is: impl Fn(&mut Self) -> bool) -> u64 {
+    /// Steps until `condition` holds, and returns the elapsed milliseconds.
+    pub fn until(
+        &mut self,
+        what: &str,
+        limit_ms: u64,
+        condition: impl Fn(&mut Self) -> bool,
+    ) -> u64 {
         let begun = self.sim.elapsed();
         loop {
-            if is(self) {
+            if condition(self) {
                 break;
             }
             self.step();
@@ -207,12 +212,12 @@ impl Cluster {
     }
 
     fn describe(&mut self) -> String {
-        let all: Vec<_> = (0..self.seats.len()).map(|at| self.status(at)).collect();
+        let all: Vec<_> = (0..self.slots.len()).map(|at| self.status(at)).collect();
         format!("{all:#?}")
     }
 
-    pub fn live(&self, at: usize) -> Option<Live> {
-        self.seats[at].live.lock().clone()
+    pub fn live(&self, at: usize) -> Option<RunningNode> {
+        self.slots[at].live.lock().clone()
     }
 
     pub fn id(&self, at: usize) -> NodeId {
@@ -220,12 +225,12 @@ impl Cluster {
     }
 
     pub fn store(&self, at: usize) -> Arc<Mutex<Store>> {
-        Arc::clone(&self.seats[at].store)
+        Arc::clone(&self.slots[at].store)
     }
 
     /// How many times the node exited with a fatal error.
-    pub fn ended(&self, at: usize) -> usize {
-        self.seats[at].ended.lock().len()
+    pub fn exits(&self, at: usize) -> usize {
+        self.slots[at].exits.lock().len()
     }
 
     pub fn acknowledged(&self) -> usize {
@@ -247,16 +252,16 @@ impl Cluster {
     }
 
     /// Pushes the recorded view to the nodes `to`.
-    pub fn tell(&self, to: &[usize], await_nodes: &BTreeSet<NodeId>) {
-        let peers = self.seats.iter().map(|seat| PeerAddress {
-            name: seat.name.clone(),
-            peer: format!("{}:{PEER_PORT}", seat.name),
+    pub fn push_view(&self, to: &[usize], await_nodes: &BTreeSet<NodeId>) {
+        let peers = self.slots.iter().map(|slot| PeerAddress {
+            name: slot.name.clone(),
+            peer: format!("{}:{PEER_PORT}", slot.name),
             client_url: String::new(),
         });
         let peers: Vec<_> = peers.collect();
         let view = self.view.clone().expect("a view is recorded");
         for live in to.iter().filter_map(|at| self.live(*at)) {
-            let told = Told::Addresses {
+            let notification = Notification::Addresses {
                 epoch: Some(view.epoch),
                 peers: peers.clone(),
                 client_url: "http://rw".into(),
@@ -267,19 +272,19 @@ impl Cluster {
                 previous_stopped: false,
             };
             // A process that is just exiting learns the view later.
-            let _ = live.driver.send(Command::Told(told));
+            let _ = live.driver.send(Command::Notification(notification));
             let _ = live.driver.send(Command::Input(input));
         }
     }
 
-    fn everybody(&self) -> Vec<usize> {
-        (0..self.seats.len()).collect()
+    fn all_nodes(&self) -> Vec<usize> {
+        (0..self.slots.len()).collect()
     }
 
     fn first(&mut self, at: usize) {
         self.step();
         self.view = Some(View::first(cluster_id(), self.id(at)));
-        self.tell(&self.everybody(), &BTreeSet::new());
+        self.push_view(&self.all_nodes(), &BTreeSet::new());
         self.until("the first primary", HEALED_MS, |now| {
             now.status(at).is_some_and(|s| s.role == RoleKind::Primary)
         });
@@ -290,14 +295,14 @@ impl Cluster {
         let view = self.view.as_ref().expect("a view is recorded");
         view.check_successor(&next).expect("a valid view change");
         self.view = Some(next);
-        self.tell(to, &BTreeSet::new());
+        self.push_view(to, &BTreeSet::new());
     }
 
     /// Makes `with` the synchronous standby as soon as it is in sync.
     pub fn pair(&mut self, primary: usize, with: usize) {
         let standby = BTreeSet::from([self.id(with)]);
-        let everybody = self.everybody();
-        self.tell(&everybody, &standby);
+        let all_nodes = self.all_nodes();
+        self.push_view(&all_nodes, &standby);
         let node = self.id(with);
         self.until("a complete standby", HEALED_MS, |now| {
             let epoch = now.view.as_ref().map(|view| view.epoch);
@@ -309,7 +314,7 @@ impl Cluster {
         });
         let next = self.view.as_ref().expect("recorded");
         let next = next.with_synchronous(standby);
-        self.record(next, &everybody);
+        self.record(next, &all_nodes);
         self.until("a serving primary", HEALED_MS, |now| {
             now.status(primary).is_some_and(|status| status.serving)
         });
@@ -355,51 +360,51 @@ impl Cluster {
 
     /// Makes a node's disk hang or recover.
     pub fn set_hanging(&self, at: usize, hangs: bool) {
-        self.seats[at].hangs.store(hangs, Ordering::Relaxed);
+        self.slots[at].hangs.store(hangs, Ordering::Relaxed);
     }
 
     /// Abandons the unanswered writes, whose outcomes are then unknown.
-    pub fn give_up_waiting(&mut self) {
+    pub fn abandon_writes(&mut self) {
         self.waiting.clear();
     }
 
     /// Kills the process. Its host stays up and refuses connections.
     pub fn kill(&mut self, at: usize) {
-        let name = self.seats[at].name.clone();
+        let name = self.slots[at].name.clone();
         self.down.insert(at);
-        *self.seats[at].live.lock() = None;
+        *self.slots[at].live.lock() = None;
         self.links.set_refusing(&name, true);
         self.sim.crash(name);
     }
 
     pub fn start(&mut self, at: usize) {
-        let name = self.seats[at].name.clone();
+        let name = self.slots[at].name.clone();
         self.down.remove(&at);
         self.links.set_refusing(&name, false);
         self.sim.bounce(name);
     }
 
     fn names(&self, one: usize, other: usize) -> (String, String) {
-        (self.seats[one].name.clone(), self.seats[other].name.clone())
+        (self.slots[one].name.clone(), self.slots[other].name.clone())
     }
 
     /// Drops everything that `from` sends to `to`.
-    pub fn cut_one_way(&mut self, from: usize, to: usize) {
+    pub fn partition_one_way(&mut self, from: usize, to: usize) {
         let (from, to) = self.names(from, to);
-        self.links.cut(&from, &to);
+        self.links.partition(&from, &to);
         self.sim.partition_oneway(from, to);
     }
 
-    pub fn cut(&mut self, one: usize, other: usize) {
+    pub fn partition(&mut self, one: usize, other: usize) {
         let (one, other) = self.names(one, other);
-        self.links.cut(&one, &other);
-        self.links.cut(&other, &one);
+        self.links.partition(&one, &other);
+        self.links.partition(&other, &one);
         self.sim.partition(one, other);
     }
 
-    pub fn mend(&mut self, one: usize, other: usize) {
+    pub fn heal(&mut self, one: usize, other: usize) {
         let (one, other) = self.names(one, other);
-        self.links.mend(&one, &other);
+        self.links.heal(&one, &other);
         self.sim.repair(one, other);
     }
 
@@ -419,20 +424,20 @@ impl Cluster {
     /// position.
     pub fn check(mut self, primary: usize) {
         self.until("all nodes in sync", HEALED_MS, |now| {
-            let image = |at: usize| now.seats[at].store.lock().now.position;
-            let same = (0..now.seats.len()).all(|at| image(at) == image(primary));
+            let image = |at: usize| now.slots[at].store.lock().now.position;
+            let same = (0..now.slots.len()).all(|at| image(at) == image(primary));
             let last = now.live(primary).map(|live| live.shared.commit());
             same && now.waiting.is_empty() && last == Some(image(primary).index)
         });
-        let count = self.seats.len();
+        let count = self.slots.len();
         self.until("one connection per follower", HEALED_MS, |now| {
             (0..count).all(|at| {
                 let wanted = if at == primary { count - 1 } else { 1 };
-                now.seats[at].open.load(Ordering::Relaxed) == wanted
+                now.slots[at].open.load(Ordering::Relaxed) == wanted
             })
         });
         let images: Vec<Image> = (0..count)
-            .map(|at| self.seats[at].store.lock().now.clone())
+            .map(|at| self.slots[at].store.lock().now.clone())
             .collect();
         for (at, image) in images.iter().enumerate() {
             assert!(
@@ -447,8 +452,8 @@ impl Cluster {
         let once: BTreeSet<_> = found.values().collect();
         assert_eq!(once.len(), images[primary].commands.len(), "doubled");
         PANICS.with_borrow(|panics| {
-            for said in panics {
-                assert!(said.starts_with(NODE_ENDS), "{said}");
+            for message in panics {
+                assert!(message.starts_with(FATAL_EXIT), "{message}");
             }
         });
     }

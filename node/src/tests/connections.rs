@@ -16,9 +16,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use turmoil::{Builder, Sim};
 
-use super::cluster::Dice;
+use super::cluster::Rng;
 use super::network::{Links, Network, PEER_PORT};
-use crate::limits::{PEER_CONNECT_MS, PEER_CONNECTIONS_MAX, PRIMARY_SILENT_MS, REDIAL_LONGEST_MS};
+use crate::limits::{PEER_CONNECT_MS, PEER_CONNECTIONS_MAX, PRIMARY_SILENT_MS, REDIAL_MAX_MS};
 use crate::peers::network::Dial as _;
 use crate::peers::testing::context;
 use crate::peers::{dialer, listener};
@@ -26,14 +26,14 @@ use crate::replication::{Command, PeerLink};
 
 /// What one endpoint received, by connection.
 #[derive(Default)]
-struct Heard {
+struct Received {
     /// Message numbers, in arrival order.
     messages: BTreeMap<SessionId, Vec<u64>>,
     /// Connections that closed.
     closed: Vec<SessionId>,
 }
 
-type Log = Arc<Mutex<Heard>>;
+type Log = Arc<Mutex<Received>>;
 
 /// Size of a large message, which needs several reads. One message in `LARGE_ONE_IN` is large.
 const LARGE_BYTES: usize = 300_000;
@@ -56,16 +56,16 @@ fn message(number: u64) -> Message {
     }
 }
 
-/// Records the messages and lifetime of each connection. With `talks`, also sends messages numbered
+/// Records the messages and lifetime of each connection. With `sends`, also sends messages numbered
 /// from 0 on each.
-async fn listen(mut told: UnboundedReceiver<Command>, log: Log, talks: bool) {
+async fn listen(mut inbox: UnboundedReceiver<Command>, log: Log, sends: bool) {
     // Keeps the links open when not sending.
     let mut silent = Vec::new();
-    while let Some(command) = told.recv().await {
+    while let Some(command) = inbox.recv().await {
         match command {
             Command::Peer { session, link, .. } => {
                 log.lock().messages.insert(session, Vec::new());
-                if !talks {
+                if !sends {
                     silent.push(link);
                     continue;
                 }
@@ -125,15 +125,15 @@ fn primary_at(host: &str) -> (Vec<PeerAddress>, String) {
 }
 
 /// Starts the host `p`, which accepts connections.
-fn accepting(sim: &mut Sim<'static>, links: &Links, talks: bool) -> Log {
+fn accepting(sim: &mut Sim<'static>, links: &Links, sends: bool) -> Log {
     let log = Log::default();
-    let (links, heard) = (links.clone(), Arc::clone(&log));
+    let (links, received) = (links.clone(), Arc::clone(&log));
     sim.host("p", move || {
-        let (links, heard) = (links.clone(), Arc::clone(&heard));
+        let (links, received) = (links.clone(), Arc::clone(&received));
         async move {
-            *heard.lock() = Heard::default();
-            let (context, told) = context();
-            tokio::spawn(listen(told, heard, talks));
+            *received.lock() = Received::default();
+            let (context, inbox) = context();
+            tokio::spawn(listen(inbox, received, sends));
             let network = Network::new("p", &links, &Arc::default());
             let port = network.listen().await?;
             listener::run(Arc::new(context), port, CancellationToken::new()).await;
@@ -144,15 +144,15 @@ fn accepting(sim: &mut Sim<'static>, links: &Links, talks: bool) -> Log {
 }
 
 /// Starts the host `f`, which maintains a connection to `p`.
-fn dialling(sim: &mut Sim<'static>, links: &Links) -> Log {
+fn dialing(sim: &mut Sim<'static>, links: &Links) -> Log {
     let log = Log::default();
-    let (links, heard) = (links.clone(), Arc::clone(&log));
+    let (links, received) = (links.clone(), Arc::clone(&log));
     sim.host("f", move || {
-        let (links, heard) = (links.clone(), Arc::clone(&heard));
+        let (links, received) = (links.clone(), Arc::clone(&received));
         async move {
-            *heard.lock() = Heard::default();
-            let (context, told) = context();
-            tokio::spawn(listen(told, heard, true));
+            *received.lock() = Received::default();
+            let (context, inbox) = context();
+            tokio::spawn(listen(inbox, received, true));
             let network = Network::new("f", &links, &Arc::default());
             let (_follow, following) = watch::channel(Some(NodeId::new("p", "1")));
             let (_known, knowing) = watch::channel(primary_at("p"));
@@ -164,7 +164,7 @@ fn dialling(sim: &mut Sim<'static>, links: &Links) -> Log {
 }
 
 /// Asserts that each connection's messages arrived in order without gaps, and returns their number.
-fn whole_and_in_order(log: &Log) -> usize {
+fn assert_in_order(log: &Log) -> usize {
     let log = log.lock();
     for (session, messages) in &log.messages {
         let expected: Vec<_> = (0..messages.len() as u64).collect();
@@ -173,7 +173,7 @@ fn whole_and_in_order(log: &Log) -> usize {
     log.messages.values().map(Vec::len).sum()
 }
 
-fn one_stands(log: &Log) {
+fn assert_one_open(log: &Log) {
     let log = log.lock();
     assert_eq!(
         log.messages.len() - log.closed.len(),
@@ -183,55 +183,55 @@ fn one_stands(log: &Log) {
 }
 
 #[test]
-fn messages_arrive_whole_and_in_order_or_their_connection_ends() {
+fn messages_arrive_intact_and_in_order_or_the_connection_closes() {
     for seed in 200..206 {
-        let mut dice = Dice::new(seed);
-        let (mut sim, links) = (sim(seed, 1 + dice.roll(60)), Links::default());
+        let mut rng = Rng::new(seed);
+        let (mut sim, links) = (sim(seed, 1 + rng.below(60)), Links::default());
         let at_p = accepting(&mut sim, &links, true);
-        let at_f = dialling(&mut sim, &links);
+        let at_f = dialing(&mut sim, &links);
         for _ in 0..6 {
-            pass(&mut sim, 500 + dice.roll(1_000));
-            match dice.roll(5) {
+            pass(&mut sim, 500 + rng.below(1_000));
+            match rng.below(5) {
                 0 => {
                     sim.partition("p", "f");
-                    pass(&mut sim, dice.roll(12_000));
+                    pass(&mut sim, rng.below(12_000));
                     sim.repair("p", "f");
                 }
                 1 | 2 => {
-                    let (from, to) = dice.pick(&[("p", "f"), ("f", "p")]);
+                    let (from, to) = rng.pick(&[("p", "f"), ("f", "p")]);
                     sim.partition_oneway(from, to);
-                    pass(&mut sim, dice.roll(12_000));
+                    pass(&mut sim, rng.below(12_000));
                     sim.repair_oneway(from, to);
                 }
                 3 => {
                     sim.hold("p", "f");
-                    pass(&mut sim, dice.roll(12_000));
+                    pass(&mut sim, rng.below(12_000));
                     sim.release("p", "f");
                 }
                 _ => {
-                    let host = dice.pick(&["p", "f"]);
+                    let host = rng.pick(&["p", "f"]);
                     sim.crash(host);
-                    pass(&mut sim, dice.roll(2_000));
+                    pass(&mut sim, rng.below(2_000));
                     sim.bounce(host);
                 }
             }
-            whole_and_in_order(&at_p);
-            whole_and_in_order(&at_f);
+            assert_in_order(&at_p);
+            assert_in_order(&at_f);
         }
         // Long enough to detect every dead connection.
         pass(&mut sim, 60_000);
-        assert!(whole_and_in_order(&at_p) > 1_000);
-        assert!(whole_and_in_order(&at_f) > 1_000);
-        one_stands(&at_p);
-        one_stands(&at_f);
+        assert!(assert_in_order(&at_p) > 1_000);
+        assert!(assert_in_order(&at_f) > 1_000);
+        assert_one_open(&at_p);
+        assert_one_open(&at_f);
     }
 }
 
 #[test]
-fn a_primary_that_accepts_and_says_nothing_is_dialled_anew_within_its_limit() {
+fn silent_primary_is_redialed_after_the_timeout() {
     let (mut sim, links) = (sim(210, 5), Links::default());
-    let dialled: Arc<Mutex<Vec<Duration>>> = Arc::default();
-    let times = Arc::clone(&dialled);
+    let dialed: Arc<Mutex<Vec<Duration>>> = Arc::default();
+    let times = Arc::clone(&dialed);
     sim.host("p", move || {
         let times = Arc::clone(&times);
         async move {
@@ -245,20 +245,20 @@ fn a_primary_that_accepts_and_says_nothing_is_dialled_anew_within_its_limit() {
             }
         }
     });
-    dialling(&mut sim, &links);
+    dialing(&mut sim, &links);
     pass(&mut sim, 6 * PRIMARY_SILENT_MS);
-    let dialled = dialled.lock();
-    assert!(dialled.len() >= 5, "{dialled:?}");
+    let dialed = dialed.lock();
+    assert!(dialed.len() >= 5, "{dialed:?}");
     let least = Duration::from_millis(PRIMARY_SILENT_MS);
-    let most = least + Duration::from_millis(PEER_CONNECT_MS + REDIAL_LONGEST_MS);
-    for pair in dialled.windows(2) {
+    let most = least + Duration::from_millis(PEER_CONNECT_MS + REDIAL_MAX_MS);
+    for pair in dialed.windows(2) {
         let gap = pair[1].saturating_sub(pair[0]);
         assert!((least..=most).contains(&gap), "{gap:?}");
     }
 }
 
 #[test]
-fn no_more_connections_are_let_in_than_the_limit_and_ended_ones_make_room() {
+fn connection_limit_is_enforced_and_closed_slots_are_reused() {
     let (mut sim, links) = (sim(220, 5), Links::default());
     let log = accepting(&mut sim, &links, false);
     let open = Arc::new(AtomicUsize::new(0));
@@ -268,34 +268,34 @@ fn no_more_connections_are_let_in_than_the_limit_and_ended_ones_make_room() {
         async move {
             let mut kept = Vec::new();
             for _ in 0..PEER_CONNECTIONS_MAX + 20 {
-                let mut line = network.dial(&format!("p:{PEER_PORT}")).await?;
+                let mut connection = network.dial(&format!("p:{PEER_PORT}")).await?;
                 // A rejected connection may fail here.
-                let _ = line.write_all(b"").await;
-                kept.push(line);
+                let _ = connection.write_all(b"").await;
+                kept.push(connection);
             }
             std::future::pending().await
         }
     });
-    let standing = || {
+    let open_count = || {
         let log = log.lock();
         log.messages.len() - log.closed.len()
     };
     pass(&mut sim, 5_000);
-    assert_eq!(standing(), PEER_CONNECTIONS_MAX);
+    assert_eq!(open_count(), PEER_CONNECTIONS_MAX);
     sim.crash("f");
     pass(&mut sim, 60_000);
-    assert_eq!(standing(), 0, "the peer is gone");
+    assert_eq!(open_count(), 0, "the peer is gone");
     sim.bounce("f");
     pass(&mut sim, 5_000);
-    assert_eq!(standing(), PEER_CONNECTIONS_MAX);
+    assert_eq!(open_count(), PEER_CONNECTIONS_MAX);
 }
 
 #[test]
-fn a_primary_that_ends_every_connection_at_once_is_dialled_with_growing_pauses() {
+fn redials_back_off_when_connections_close_immediately() {
     const SPAN_MS: u64 = 10_000;
     let (mut sim, links) = (sim(230, 5), Links::default());
-    let dialled: Arc<AtomicUsize> = Arc::default();
-    let count = Arc::clone(&dialled);
+    let dialed: Arc<AtomicUsize> = Arc::default();
+    let count = Arc::clone(&dialed);
     sim.host("p", move || {
         let count = Arc::clone(&count);
         async move {
@@ -306,12 +306,12 @@ fn a_primary_that_ends_every_connection_at_once_is_dialled_with_growing_pauses()
             }
         }
     });
-    dialling(&mut sim, &links);
+    dialing(&mut sim, &links);
     pass(&mut sim, SPAN_MS);
-    let dialled = dialled.load(Ordering::Relaxed) as u64;
-    let with_longest_pause = SPAN_MS / REDIAL_LONGEST_MS;
+    let dialed = dialed.load(Ordering::Relaxed) as u64;
+    let with_longest_pause = SPAN_MS / REDIAL_MAX_MS;
     assert!(
-        (with_longest_pause / 2..=with_longest_pause + 5).contains(&dialled),
-        "{dialled}"
+        (with_longest_pause / 2..=with_longest_pause + 5).contains(&dialed),
+        "{dialed}"
     );
 }

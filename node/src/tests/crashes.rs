@@ -13,7 +13,7 @@ const KEPT: usize = 80;
 const RELEASED_AFTER: usize = 500;
 
 #[test]
-fn a_standby_that_is_killed_in_the_middle_of_a_stream_goes_on_where_its_log_ends() {
+fn standby_killed_mid_stream_resumes_from_its_log() {
     let mut cluster = Cluster::of_three(20, 3);
     for at in 1..20 {
         for step in 0..20 {
@@ -31,7 +31,7 @@ fn a_standby_that_is_killed_in_the_middle_of_a_stream_goes_on_where_its_log_ends
 }
 
 #[test]
-fn what_a_primary_acknowledged_before_it_was_killed_stands_on_its_successor() {
+fn acknowledged_writes_survive_a_killed_primary() {
     let mut acknowledged = 0;
     for at in 0..14 {
         let mut cluster = Cluster::of_three(30 + at, 3);
@@ -42,7 +42,7 @@ fn what_a_primary_acknowledged_before_it_was_killed_stands_on_its_successor() {
         }
         cluster.kill(0);
         acknowledged += cluster.acknowledged();
-        cluster.give_up_waiting();
+        cluster.abandon_writes();
         cluster.promote(1, &[1, 2]);
         cluster.pair(1, 2);
         cluster.start(0);
@@ -53,7 +53,7 @@ fn what_a_primary_acknowledged_before_it_was_killed_stands_on_its_successor() {
 }
 
 #[test]
-fn nodes_that_were_all_killed_find_each_other_by_what_is_on_their_volumes() {
+fn nodes_reconnect_from_stored_addresses_after_a_full_restart() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut cluster = Cluster::of_three(50, 3);
         cluster.write_all(0, 100);
@@ -87,29 +87,29 @@ fn nodes_that_were_all_killed_find_each_other_by_what_is_on_their_volumes() {
 }
 
 /// Three nodes, of which the third needs a snapshot. Its link to the primary has a latency of
-/// `far_ms`, so the transfer takes a while.
-fn one_lags(seed: u64, far_ms: u64) -> Cluster {
+/// `latency_ms`, so the transfer takes a while.
+fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_three(seed, 3);
     cluster.kill(2);
     cluster.write_all(0, RELEASED_AFTER);
-    let far = Duration::from_millis(far_ms);
+    let far = Duration::from_millis(latency_ms);
     cluster.sim.set_link_latency("n0", "n2", far);
     cluster.start(2);
     cluster
 }
 
-fn until_pieces(cluster: &mut Cluster, pieces: usize) {
+fn wait_for_chunks(cluster: &mut Cluster, chunks: usize) {
     let store = cluster.store(2);
     cluster.until("snapshot chunks", HEALED_MS, |_| {
-        store.lock().pieces >= pieces
+        store.lock().chunks >= chunks
     });
     assert_eq!(store.lock().restored, 0, "the snapshot is still incomplete");
 }
 
 #[test]
-fn a_node_on_another_continent_is_filled_by_a_snapshot() {
-    for far_ms in [60, 130, 300] {
-        let mut cluster = one_lags(80, far_ms);
+fn snapshot_completes_over_a_high_latency_link() {
+    for latency_ms in [60, 130, 300] {
+        let mut cluster = cluster_needing_snapshot(80, latency_ms);
         let store = cluster.store(2);
         cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1
@@ -120,7 +120,7 @@ fn a_node_on_another_continent_is_filled_by_a_snapshot() {
 }
 
 #[test]
-fn a_message_that_takes_longer_than_any_silence_may_last_arrives() {
+fn message_slower_than_the_silence_timeout_arrives() {
     // The whole retained log fits in one message.
     let mut cluster = Cluster::of_three(90, 3);
     cluster.kill(2);
@@ -140,7 +140,7 @@ fn a_message_that_takes_longer_than_any_silence_may_last_arrives() {
 }
 
 #[test]
-fn over_a_line_that_is_both_slow_and_long_a_node_is_given_the_log_too() {
+fn log_replicates_over_a_slow_high_latency_link() {
     let mut cluster = Cluster::of_three(92, 3);
     cluster.kill(2);
     cluster.write_all(0, KEPT);
@@ -159,8 +159,8 @@ fn over_a_line_that_is_both_slow_and_long_a_node_is_given_the_log_too() {
 }
 
 #[test]
-fn a_node_at_the_end_of_a_slow_line_is_filled_by_a_snapshot() {
-    let mut cluster = one_lags(95, 40);
+fn snapshot_completes_over_a_slow_link() {
+    let mut cluster = cluster_needing_snapshot(95, 40);
     cluster.links.slow("n2", 20);
     let store = cluster.store(2);
     cluster.until("a restored snapshot", 120_000, |_| {
@@ -169,10 +169,10 @@ fn a_node_at_the_end_of_a_slow_line_is_filled_by_a_snapshot() {
 }
 
 #[test]
-fn a_node_that_is_killed_while_it_takes_in_a_snapshot_takes_in_a_whole_one_later() {
-    for pieces in [1, 2, 20, 40] {
-        let mut cluster = one_lags(60, 40);
-        until_pieces(&mut cluster, pieces);
+fn node_killed_during_a_restore_gets_a_new_snapshot() {
+    for chunks in [1, 2, 20, 40] {
+        let mut cluster = cluster_needing_snapshot(60, 40);
+        wait_for_chunks(&mut cluster, chunks);
         cluster.kill(2);
         cluster.write_all(0, 5);
         cluster.start(2);
@@ -185,12 +185,12 @@ fn a_node_that_is_killed_while_it_takes_in_a_snapshot_takes_in_a_whole_one_later
 }
 
 #[test]
-fn a_primary_that_is_killed_while_it_sends_a_snapshot_leaves_no_half_one_behind() {
-    for pieces in [1, 2, 20, 40] {
-        let mut cluster = one_lags(70, 40);
-        until_pieces(&mut cluster, pieces);
+fn primary_killed_during_a_snapshot_leaves_no_partial_state() {
+    for chunks in [1, 2, 20, 40] {
+        let mut cluster = cluster_needing_snapshot(70, 40);
+        wait_for_chunks(&mut cluster, chunks);
         cluster.kill(0);
-        cluster.until("the receiver to exit", HEALED_MS, |now| now.ended(2) == 1);
+        cluster.until("the receiver to exit", HEALED_MS, |now| now.exits(2) == 1);
         cluster.promote(1, &[1, 2]);
         let store = cluster.store(2);
         cluster.until("a restored snapshot", HEALED_MS, |_| {
@@ -204,19 +204,19 @@ fn a_primary_that_is_killed_while_it_sends_a_snapshot_leaves_no_half_one_behind(
 }
 
 #[test]
-fn a_link_that_is_cut_during_a_snapshot_ends_it_within_the_limit_and_it_begins_again() {
-    for (pieces, one_way) in [(1, true), (20, false), (40, true)] {
-        let mut cluster = one_lags(80, 40);
-        until_pieces(&mut cluster, pieces);
+fn snapshot_times_out_in_a_partition_and_restarts() {
+    for (chunks, one_way) in [(1, true), (20, false), (40, true)] {
+        let mut cluster = cluster_needing_snapshot(80, 40);
+        wait_for_chunks(&mut cluster, chunks);
         if one_way {
-            cluster.cut_one_way(0, 2);
+            cluster.partition_one_way(0, 2);
         } else {
-            cluster.cut(0, 2);
+            cluster.partition(0, 2);
         }
-        let waited_ms = cluster.until("the receiver to exit", HEALED_MS, |now| now.ended(2) == 1);
+        let waited_ms = cluster.until("the receiver to exit", HEALED_MS, |now| now.exits(2) == 1);
         let limit_ms = PRIMARY_SILENT_MS;
         assert!(waited_ms <= limit_ms + 100, "{waited_ms} ms");
-        cluster.mend(0, 2);
+        cluster.heal(0, 2);
         let store = cluster.store(2);
         cluster.until("a restored snapshot", HEALED_MS, |_| {
             store.lock().restored == 1

@@ -8,7 +8,7 @@ use standby_core::{Entry, EntryKind, Epoch, Index, Position};
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
 
 /// Entries per snapshot chunk; small, so that a transfer takes a while.
-const PIECE_ENTRIES: usize = 1;
+const CHUNK_ENTRIES: usize = 1;
 
 /// The state at one position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Store {
     /// The state at the last checkpoint.
     pub saved: Image,
     /// Total number of snapshot chunks restored.
-    pub pieces: usize,
+    pub chunks: usize,
     /// Total number of snapshots completely restored.
     pub restored: usize,
 }
@@ -44,22 +44,22 @@ impl Machine {
     }
 }
 
-struct Pieces {
+struct Chunks {
     image: Image,
     next: usize,
 }
 
-impl SnapshotSource for Pieces {
+impl SnapshotSource for Chunks {
     fn position(&self) -> Position {
         self.image.position
     }
 
     fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
         let left = &self.image.commands[self.next..];
-        let piece = &left[..left.len().min(PIECE_ENTRIES)];
-        self.next += piece.len();
+        let chunk = &left[..left.len().min(CHUNK_ENTRIES)];
+        self.next += chunk.len();
         let mut bytes = BytesMut::new();
-        for (position, command) in piece {
+        for (position, command) in chunk {
             bytes.put_u64(position.epoch.0);
             bytes.put_u64(position.index.0);
             bytes.put_u32(u32::try_from(command.len()).expect("a small command"));
@@ -98,7 +98,7 @@ impl StateMachine for Machine {
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
         let image = self.0.lock().now.clone();
-        Ok(Box::new(Pieces { image, next: 0 }))
+        Ok(Box::new(Chunks { image, next: 0 }))
     }
 
     fn begin_restore(&mut self) -> Result<(), MachineError> {
@@ -108,7 +108,7 @@ impl StateMachine for Machine {
 
     fn restore_chunk(&mut self, mut chunk: Bytes) -> Result<(), MachineError> {
         let mut store = self.0.lock();
-        store.pieces += 1;
+        store.chunks += 1;
         while chunk.has_remaining() {
             let position = Position::new(Epoch(chunk.get_u64()), Index(chunk.get_u64()));
             let bytes = usize::try_from(chunk.get_u32()).expect("a small command");

@@ -29,42 +29,42 @@ const IDLE_MS: u64 = PEER_KEEPALIVE_MS * (1 + PEER_KEEPALIVES_MAX as u64);
 pub const DEAD_AFTER_MS: u64 = 15_000;
 
 /// Interval between a connection's liveness checks.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Bytes that one endpoint has sent and read.
 #[derive(Clone, Copy, Default)]
-struct Carried {
+struct ByteCounts {
     sent: u64,
     taken: u64,
 }
 
 #[derive(Default)]
-struct Known {
+struct LinkTable {
     /// Partitioned directions, as `(from, to)` host names.
-    cut: BTreeSet<(String, String)>,
+    partition: BTreeSet<(String, String)>,
     /// Hosts that are up but refuse connections.
     refusing: BTreeSet<String>,
     /// Receive rate of throttled hosts, in bytes per millisecond.
     slow: BTreeMap<String, usize>,
     /// Open connection endpoints, by local and remote address.
-    ends: BTreeMap<(SocketAddr, SocketAddr), Carried>,
+    endpoints: BTreeMap<(SocketAddr, SocketAddr), ByteCounts>,
 }
 
 /// The shared state of all links.
 #[derive(Clone, Default)]
-pub struct Links(Arc<Mutex<Known>>);
+pub struct Links(Arc<Mutex<LinkTable>>);
 
 impl Links {
     /// Drops everything that `from` sends to `to`.
-    pub fn cut(&self, from: &str, to: &str) {
-        self.0.lock().cut.insert((from.into(), to.into()));
+    pub fn partition(&self, from: &str, to: &str) {
+        self.0.lock().partition.insert((from.into(), to.into()));
     }
 
     /// Heals both directions.
-    pub fn mend(&self, one: &str, other: &str) {
+    pub fn heal(&self, one: &str, other: &str) {
         let mut known = self.0.lock();
-        known.cut.remove(&(one.into(), other.into()));
-        known.cut.remove(&(other.into(), one.into()));
+        known.partition.remove(&(one.into(), other.into()));
+        known.partition.remove(&(other.into(), one.into()));
     }
 
     /// Sets whether the host refuses connections, as it does while its process is down.
@@ -78,13 +78,13 @@ impl Links {
     }
 
     /// Limits the rate at which `host` receives, in bytes per millisecond.
-    pub fn slow(&self, host: &str, bytes_a_ms: usize) {
-        self.0.lock().slow.insert(host.into(), bytes_a_ms);
+    pub fn slow(&self, host: &str, bytes_per_ms: usize) {
+        self.0.lock().slow.insert(host.into(), bytes_per_ms);
     }
 
-    fn is_cut(&self, one: &str, other: &str) -> bool {
+    fn is_partitioned(&self, one: &str, other: &str) -> bool {
         let known = self.0.lock();
-        let is = |from: &str, to: &str| known.cut.contains(&(from.into(), to.into()));
+        let is = |from: &str, to: &str| known.partition.contains(&(from.into(), to.into()));
         is(one, other) || is(other, one)
     }
 
@@ -118,19 +118,19 @@ impl Network {
         })
     }
 
-    fn line(&self, inner: TcpStream) -> io::Result<Line> {
-        let ends = (inner.local_addr()?, inner.peer_addr()?);
+    fn connection(&self, inner: TcpStream) -> io::Result<Connection> {
+        let endpoints = (inner.local_addr()?, inner.peer_addr()?);
         let mut known = self.links.0.lock();
-        known.ends.insert(ends, Carried::default());
+        known.endpoints.insert(endpoints, ByteCounts::default());
         drop(known);
         self.open.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
-        Ok(Line {
+        Ok(Connection {
             inner,
-            ends,
+            endpoints,
             network: self.clone(),
-            look: Box::pin(tokio::time::sleep(LOOK)),
-            heard_at: now,
+            check_timer: Box::pin(tokio::time::sleep(CHECK_INTERVAL)),
+            last_message_at: now,
             taken: 0,
             taken_at: now,
             pause: None,
@@ -139,18 +139,18 @@ impl Network {
 }
 
 impl Dial for Network {
-    type Stream = Line;
+    type Stream = Connection;
 
-    async fn dial(&self, address: &str) -> io::Result<Line> {
+    async fn dial(&self, address: &str) -> io::Result<Connection> {
         let (host, _) = address.split_once(':').expect("host and port");
-        if self.links.is_cut(&self.me, host) {
+        if self.links.is_partitioned(&self.me, host) {
             // turmoil would refuse immediately, or accept across a one-way partition.
             std::future::pending::<()>().await;
         }
         if self.links.refuses(host) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        self.line(TcpStream::connect(address.to_owned()).await?)
+        self.connection(TcpStream::connect(address.to_owned()).await?)
     }
 }
 
@@ -161,23 +161,23 @@ pub struct Port {
 }
 
 impl Accept for Port {
-    type Stream = Line;
+    type Stream = Connection;
 
-    async fn accept(&self) -> io::Result<Line> {
+    async fn accept(&self) -> io::Result<Connection> {
         let (stream, _) = self.listener.accept().await?;
-        self.network.line(stream)
+        self.network.connection(stream)
     }
 }
 
 /// A simulated TCP connection.
-pub struct Line {
+pub struct Connection {
     inner: TcpStream,
     /// The local and remote addresses.
-    ends: (SocketAddr, SocketAddr),
+    endpoints: (SocketAddr, SocketAddr),
     network: Network,
-    look: Pin<Box<Sleep>>,
+    check_timer: Pin<Box<Sleep>>,
     /// When data last arrived.
-    heard_at: Instant,
+    last_message_at: Instant,
     /// Bytes that the peer has read; `taken_at` is when that last changed.
     taken: u64,
     taken_at: Instant,
@@ -185,30 +185,31 @@ pub struct Line {
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl Line {
-    fn known(&self) -> MutexGuard<'_, Known> {
+impl Connection {
+    fn known(&self) -> MutexGuard<'_, LinkTable> {
         self.network.links.0.lock()
     }
 
     /// Whether the kernel would time the connection out: sent data stays unread, or keepalive
     /// probes find the peer gone.
     fn is_dead(&mut self) -> bool {
-        let (own, other) = (self.ends, (self.ends.1, self.ends.0));
+        let (own, other) = (self.endpoints, (self.endpoints.1, self.endpoints.0));
         let known = self.known();
-        let sent = known.ends.get(&own).copied().unwrap_or_default();
-        let there = known.ends.get(&other).copied();
+        let sent = known.endpoints.get(&own).copied().unwrap_or_default();
+        let remote = known.endpoints.get(&other).copied();
         drop(known);
         let now = Instant::now();
-        let taken = there.map_or(self.taken, |other| other.taken);
+        let taken = remote.map_or(self.taken, |other| other.taken);
         if taken != self.taken || taken == sent.sent {
             (self.taken, self.taken_at) = (taken, now);
         }
-        let unanswered = there.is_none() && now - self.heard_at >= Duration::from_millis(IDLE_MS);
+        let unanswered =
+            remote.is_none() && now - self.last_message_at >= Duration::from_millis(IDLE_MS);
         unanswered || now - self.taken_at >= Duration::from_millis(DEAD_AFTER_MS)
     }
 }
 
-impl Line {
+impl Connection {
     /// Reads, subject to the host's rate limit.
     fn poll_some(
         &mut self,
@@ -216,14 +217,14 @@ impl Line {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let slow = self.known().slow.get(&self.network.me).copied();
-        let Some(bytes_a_ms) = slow else {
+        let Some(bytes_per_ms) = slow else {
             return Pin::new(&mut self.inner).poll_read(context, into);
         };
         if let Some(pause) = &mut self.pause {
             ready!(pause.as_mut().poll(context));
             self.pause = None;
         }
-        let mut part = vec![0; bytes_a_ms.min(into.remaining())];
+        let mut part = vec![0; bytes_per_ms.min(into.remaining())];
         let mut part = ReadBuf::new(&mut part);
         let read = ready!(Pin::new(&mut self.inner).poll_read(context, &mut part));
         into.put_slice(part.filled());
@@ -232,14 +233,14 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for Connection {
     fn drop(&mut self) {
-        self.known().ends.remove(&self.ends);
+        self.known().endpoints.remove(&self.endpoints);
         self.network.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -247,25 +248,25 @@ impl AsyncRead for Line {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         if let Poll::Ready(read) = self.poll_some(context, into) {
-            let came = (into.filled().len() - before) as u64;
-            self.heard_at = Instant::now();
-            let own = self.ends;
-            if let Some(end) = self.known().ends.get_mut(&own) {
-                end.taken += came;
+            let received = (into.filled().len() - before) as u64;
+            self.last_message_at = Instant::now();
+            let own = self.endpoints;
+            if let Some(end) = self.known().endpoints.get_mut(&own) {
+                end.taken += received;
             }
             return Poll::Ready(read);
         }
         loop {
-            ready!(self.look.as_mut().poll(context));
+            ready!(self.check_timer.as_mut().poll(context));
             if self.is_dead() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.look = Box::pin(tokio::time::sleep(LOOK));
+            self.check_timer = Box::pin(tokio::time::sleep(CHECK_INTERVAL));
         }
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for Connection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -273,8 +274,8 @@ impl AsyncWrite for Line {
     ) -> Poll<io::Result<usize>> {
         let written = ready!(Pin::new(&mut self.inner).poll_write(context, bytes));
         if let Ok(written) = &written {
-            let own = self.ends;
-            if let Some(end) = self.known().ends.get_mut(&own) {
+            let own = self.endpoints;
+            if let Some(end) = self.known().endpoints.get_mut(&own) {
                 end.sent += *written as u64;
             }
         }

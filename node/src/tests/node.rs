@@ -22,7 +22,7 @@ use super::network::Network;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::recovery;
 use crate::replication::{
-    ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, LogJob, LogThread, NODE_ENDS,
+    ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, FATAL_EXIT, LogJob, LogThread,
     Proposals, Shared, Tail, jobs,
 };
 
@@ -36,7 +36,7 @@ const RETAIN_BYTES: u64 = 96 << 10;
 const SEGMENT_BYTES: u64 = 32 << 10;
 
 /// The parts of a node that outlive its process.
-pub struct Seat {
+pub struct NodeSlot {
     pub name: String,
     pub dir: PathBuf,
     pub store: Arc<Mutex<Store>>,
@@ -46,14 +46,14 @@ pub struct Seat {
     /// Whether the disk hangs.
     pub hangs: Arc<AtomicBool>,
     /// The running process, if any.
-    pub live: Mutex<Option<Live>>,
+    pub live: Mutex<Option<RunningNode>>,
     /// The fatal error messages of earlier processes.
-    pub ended: Mutex<Vec<String>>,
+    pub exits: Mutex<Vec<String>>,
 }
 
 /// Handles to a running node.
 #[derive(Clone)]
-pub struct Live {
+pub struct RunningNode {
     pub node: NodeId,
     pub driver: UnboundedSender<Command>,
     pub proposals: Arc<Proposals<()>>,
@@ -67,15 +67,15 @@ pub fn cluster_id() -> ClusterId {
 
 /// Drops its value on a separate thread, because a tokio runtime must not be dropped inside
 /// another.
-struct Apart<T: Send + 'static>(Option<T>);
+struct DropOnThread<T: Send + 'static>(Option<T>);
 
-impl<T: Send + 'static> Apart<T> {
+impl<T: Send + 'static> DropOnThread<T> {
     fn get(&mut self) -> &mut T {
         self.0.as_mut().expect("taken only when dropped")
     }
 }
 
-impl<T: Send + 'static> Drop for Apart<T> {
+impl<T: Send + 'static> Drop for DropOnThread<T> {
     fn drop(&mut self) {
         let inner = self.0.take();
         let dropped = std::thread::spawn(move || drop(inner)).join();
@@ -84,8 +84,8 @@ impl<T: Send + 'static> Drop for Apart<T> {
 }
 
 /// Stands in for the log thread, running one job at a time with the same batching of appends.
-async fn keep_log(
-    mut thread: Apart<LogThread>,
+async fn run_log_jobs(
+    mut thread: DropOnThread<LogThread>,
     behind: UnboundedSender<LogJob>,
     mut inbox: UnboundedReceiver<LogJob>,
     hangs: Arc<AtomicBool>,
@@ -107,8 +107,8 @@ async fn keep_log(
 }
 
 /// Stands in for the apply thread, running one job at a time.
-async fn keep_state(
-    mut thread: Apart<ApplyThread<Machine>>,
+async fn run_apply_jobs(
+    mut thread: DropOnThread<ApplyThread<Machine>>,
     mut inbox: UnboundedReceiver<ApplyJob<()>>,
 ) {
     let (mut wanted, mut unsaved) = (Vec::new(), 0);
@@ -127,30 +127,30 @@ async fn keep_state(
 }
 
 /// Runs a node until its process would exit.
-pub async fn run(seat: Arc<Seat>) -> turmoil::Result {
-    let mut tasks = start(&seat).await?;
-    let mut ends = vec![tasks.join_next().await.expect("the node has tasks")];
-    *seat.live.lock() = None;
+pub async fn run(slot: Arc<NodeSlot>) -> turmoil::Result {
+    let mut tasks = start(&slot).await?;
+    let mut results = vec![tasks.join_next().await.expect("the node has tasks")];
+    *slot.live.lock() = None;
     // One task's exit may have stopped others.
-    ends.extend(std::iter::from_fn(|| tasks.try_join_next()));
+    results.extend(std::iter::from_fn(|| tasks.try_join_next()));
     // Otherwise this process's connections would stay open.
     tasks.shutdown().await;
-    let mut panics = ends.into_iter().filter_map(Result::err);
-    let said = panics.find_map(said_at_the_end);
-    let Some(said) = said.filter(|said| said.starts_with(NODE_ENDS)) else {
-        return Err(format!("a task of {} exited unexpectedly", seat.name).into());
+    let mut panics = results.into_iter().filter_map(Result::err);
+    let message = panics.find_map(panic_message);
+    let Some(message) = message.filter(|message| message.starts_with(FATAL_EXIT)) else {
+        return Err(format!("a task of {} exited unexpectedly", slot.name).into());
     };
-    seat.ended.lock().push(said);
+    slot.exits.lock().push(message);
     Ok(())
 }
 
-fn said_at_the_end(error: JoinError) -> Option<String> {
+fn panic_message(error: JoinError) -> Option<String> {
     let panic = error.try_into_panic().ok()?;
-    panic.downcast::<String>().ok().map(|said| *said)
+    panic.downcast::<String>().ok().map(|message| *message)
 }
 
 /// What startup recovers from the volume.
-struct Found {
+struct Recovered {
     volume: Volume,
     stored: Option<StoredView>,
     log: LogWriter,
@@ -162,12 +162,12 @@ struct Found {
     hangs: Arc<AtomicBool>,
 }
 
-fn open(seat: &Seat) -> turmoil::Result<Found> {
-    let mut volume = Volume::open(&seat.dir, &seat.name)?;
+fn open(slot: &NodeSlot) -> turmoil::Result<Recovered> {
+    let mut volume = Volume::open(&slot.dir, &slot.name)?;
     volume.bind(&cluster_id())?;
     let stored = volume.load_view()?;
     let node = NodeId {
-        name: seat.name.clone(),
+        name: slot.name.clone(),
         volume: volume.identity().volume.clone(),
     };
     let options = LogOptions {
@@ -176,21 +176,21 @@ fn open(seat: &Seat) -> turmoil::Result<Found> {
         ..LogOptions::default()
     };
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options)?;
-    let machine = Machine::open(&seat.store);
-    let fitted = recovery::fit(&mut log, &recovered, machine.applied())?;
+    let machine = Machine::open(&slot.store);
+    let reconciled = recovery::reconcile(&mut log, &recovered, machine.applied())?;
     let clock = Clock::simulated();
     let start = Start {
         cluster_id: cluster_id(),
         node: node.clone(),
         run: uuid::Uuid::new_v4().to_string(),
         view: stored.as_ref().map(|stored| stored.view.clone()),
-        log: fitted.outline,
+        log: reconciled.outline,
         applied: machine.applied().index,
-        refusal: fitted.refusal,
+        refusal: reconciled.refusal,
         timing: Timing::default(),
     };
     let replica = Replica::new(start, clock.now());
-    Ok(Found {
+    Ok(Recovered {
         volume,
         stored,
         log,
@@ -199,7 +199,7 @@ fn open(seat: &Seat) -> turmoil::Result<Found> {
         replica,
         clock,
         node,
-        hangs: Arc::clone(&seat.hangs),
+        hangs: Arc::clone(&slot.hangs),
     })
 }
 
@@ -227,7 +227,10 @@ fn known_addresses(stored: Option<&StoredView>) -> (Vec<PeerAddress>, String) {
 }
 
 /// Starts the tasks that stand in for a real node's threads.
-fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live, ForPeers)> {
+fn start_threads(
+    found: Recovered,
+    tasks: &mut JoinSet<()>,
+) -> turmoil::Result<(RunningNode, ForPeers)> {
     let shared = Arc::new(Shared::new(found.machine.applied().index));
     let tail = Arc::new(Tail::new(found.reader.clone()));
     let proposals = Arc::new(Proposals::default());
@@ -238,7 +241,7 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
     let (role, role_out) = watch::channel(unassigned(&found.replica));
     let (follow, follow_out) = watch::channel(None);
     let (behind, log_queue) = jobs()?;
-    let log_thread = Apart(Some(LogThread {
+    let log_thread = DropOnThread(Some(LogThread {
         log: found.log,
         volume: found.volume,
         stored: found.stored,
@@ -246,7 +249,7 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
         driver: driver.clone(),
         shared: Arc::clone(&shared),
     }));
-    tasks.spawn_local(keep_log(log_thread, behind, log_inbox, found.hangs));
+    tasks.spawn_local(run_log_jobs(log_thread, behind, log_inbox, found.hangs));
     let apply_thread = ApplyThread {
         machine: found.machine,
         log: found.reader,
@@ -256,8 +259,9 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
         shared: Arc::clone(&shared),
         servers: Handle::current(),
     };
-    tasks.spawn_local(keep_state(Apart(Some(apply_thread)), apply_inbox));
-    let driving = Driver::new(DriverParts {
+    let apply_thread = DropOnThread(Some(apply_thread));
+    tasks.spawn_local(run_apply_jobs(apply_thread, apply_inbox));
+    let driver_task = Driver::new(DriverParts {
         replica: found.replica,
         inbox,
         proposals: Arc::clone(&proposals),
@@ -274,7 +278,7 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
         retain_bytes: RETAIN_BYTES,
         hold_clients: Box::new(|| {}),
     });
-    tasks.spawn_local(driving.sleeping().run());
+    tasks.spawn_local(driver_task.without_spinning().run());
     let context = Arc::new(PeerContext {
         driver: driver.clone(),
         apply_jobs,
@@ -283,7 +287,7 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
         tls: None,
         sessions: AtomicU64::new(0),
     });
-    let live = Live {
+    let live = RunningNode {
         node: found.node,
         driver,
         proposals,
@@ -298,26 +302,26 @@ fn start_threads(found: Found, tasks: &mut JoinSet<()>) -> turmoil::Result<(Live
     Ok((live, peers))
 }
 
-async fn start(seat: &Seat) -> turmoil::Result<JoinSet<()>> {
+async fn start(slot: &NodeSlot) -> turmoil::Result<JoinSet<()>> {
     let mut tasks = JoinSet::new();
-    let (live, peers) = start_threads(open(seat)?, &mut tasks)?;
+    let (live, peers) = start_threads(open(slot)?, &mut tasks)?;
     let ForPeers {
         context,
         follow,
         addresses,
     } = peers;
-    let asker = views::Asker {
+    let querier = views::Querier {
         cluster_id: cluster_id(),
         node: live.node.clone(),
     };
-    let network = || seat.network.clone();
-    let port = seat.network.listen().await?;
+    let network = || slot.network.clone();
+    let port = slot.network.listen().await?;
     let shutdown = CancellationToken::new();
     tasks.spawn_local(listener::run(Arc::clone(&context), port, shutdown));
     let (role, known) = (live.role.clone(), addresses.clone());
-    let asks = views::run(Arc::clone(&context), network(), asker, role, known);
-    tasks.spawn_local(asks);
+    let view_task = views::run(Arc::clone(&context), network(), querier, role, known);
+    tasks.spawn_local(view_task);
     tasks.spawn_local(dialer::run(context, network(), follow, addresses));
-    *seat.live.lock() = Some(live);
+    *slot.live.lock() = Some(live);
     Ok(tasks)
 }

@@ -2,13 +2,13 @@
 
 use standby_core::replica::LinkState;
 
-use super::cluster::{Cluster, Dice, HEALED_MS};
-use crate::limits::{PEER_CONNECT_MS, REDIAL_LONGEST_MS, VIEW_ASK_AFTER_MS, VIEW_ASK_EVERY_MS};
+use super::cluster::{Cluster, HEALED_MS, Rng};
+use crate::limits::{PEER_CONNECT_MS, REDIAL_MAX_MS, VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
 
 /// Allowance for a few messages at the latencies used here, plus rounding.
 const SOME_MESSAGES_MS: u64 = 200;
 /// Maximum time for a follower to reconnect once its primary is reachable.
-const REDIALLED_MS: u64 = PEER_CONNECT_MS + REDIAL_LONGEST_MS + SOME_MESSAGES_MS;
+const RECONNECT_MS: u64 = PEER_CONNECT_MS + REDIAL_MAX_MS + SOME_MESSAGES_MS;
 
 fn link(cluster: &mut Cluster, at: usize) -> Option<LinkState> {
     let link = cluster.status(at)?.primary_link?;
@@ -22,7 +22,7 @@ fn wait_for_link(cluster: &mut Cluster, at: usize, limit_ms: u64) -> u64 {
 }
 
 #[test]
-fn over_slow_links_everything_arrives_in_order() {
+fn writes_replicate_in_order_over_slow_links() {
     let mut cluster = Cluster::of_three(1, 150);
     cluster.write_all(0, 200);
     assert_eq!(cluster.acknowledged(), 200);
@@ -30,9 +30,9 @@ fn over_slow_links_everything_arrives_in_order() {
 }
 
 #[test]
-fn nodes_in_far_places_find_each_other_and_go_on() {
+fn cluster_forms_and_commits_over_high_latency_links() {
     for (seed, delay_ms) in [(8, 60), (9, 150)] {
-        let mut cluster = Cluster::of_three_far(seed, delay_ms);
+        let mut cluster = Cluster::of_three_with_fixed_delay(seed, delay_ms);
         cluster.write_all(0, 50);
         assert_eq!(cluster.acknowledged(), 50);
         cluster.check(0);
@@ -40,12 +40,12 @@ fn nodes_in_far_places_find_each_other_and_go_on() {
 }
 
 #[test]
-fn a_primary_that_is_heard_no_more_is_dialled_anew_as_soon_as_it_can_be() {
+fn standby_reconnects_promptly_after_a_partition_heals() {
     for (seed, one_way) in [(2, None), (3, Some((0, 1))), (4, Some((1, 0)))] {
         let mut cluster = Cluster::of_three(seed, 5);
         match one_way {
-            Some((from, to)) => cluster.cut_one_way(from, to),
-            None => cluster.cut(0, 1),
+            Some((from, to)) => cluster.partition_one_way(from, to),
+            None => cluster.partition(0, 1),
         }
         for _ in 0..50 {
             cluster.write(0);
@@ -56,14 +56,14 @@ fn a_primary_that_is_heard_no_more_is_dialled_anew_as_soon_as_it_can_be() {
             0,
             "acknowledged without the standby"
         );
-        cluster.mend(0, 1);
-        wait_for_link(&mut cluster, 1, REDIALLED_MS);
+        cluster.heal(0, 1);
+        wait_for_link(&mut cluster, 1, RECONNECT_MS);
         cluster.check(0);
     }
 }
 
 #[test]
-fn what_a_link_held_back_is_not_lost_and_does_no_harm_when_it_comes() {
+fn stalled_link_loses_and_corrupts_nothing() {
     let mut cluster = Cluster::of_three(5, 5);
     for hold_ms in [300, 900, 3_000, 40_000] {
         cluster.hold(0, 1);
@@ -72,16 +72,16 @@ fn what_a_link_held_back_is_not_lost_and_does_no_harm_when_it_comes() {
             cluster.pass(hold_ms / 20);
         }
         cluster.release(0, 1);
-        wait_for_link(&mut cluster, 1, REDIALLED_MS);
+        wait_for_link(&mut cluster, 1, RECONNECT_MS);
         cluster.write_all(0, 20);
     }
     cluster.check(0);
 }
 
 #[test]
-fn a_replica_that_takes_nothing_delays_nobody_and_is_given_up() {
+fn unreachable_replica_delays_no_write_and_is_disconnected() {
     let mut cluster = Cluster::of_three(6, 5);
-    cluster.cut(0, 2);
+    cluster.partition(0, 2);
     for _ in 0..2_000 {
         cluster.write(0);
         cluster.pass(20);
@@ -92,18 +92,18 @@ fn a_replica_that_takes_nothing_delays_nobody_and_is_given_up() {
         peers.iter().filter(|peer| peer.session.is_some()).count(),
         1
     );
-    cluster.mend(0, 2);
-    wait_for_link(&mut cluster, 2, REDIALLED_MS);
+    cluster.heal(0, 2);
+    wait_for_link(&mut cluster, 2, RECONNECT_MS);
     cluster.check(0);
 }
 
 #[test]
-fn a_node_whose_primary_is_gone_hears_of_the_next_view_from_another_node() {
+fn replica_learns_the_next_view_from_a_peer() {
     let mut cluster = Cluster::of_three(7, 5);
     cluster.write_all(0, 20);
     cluster.kill(0);
     cluster.promote(1, &[1]);
-    let limit_ms = VIEW_ASK_AFTER_MS + 2 * VIEW_ASK_EVERY_MS + REDIALLED_MS;
+    let limit_ms = VIEW_QUERY_AFTER_MS + 2 * VIEW_QUERY_EVERY_MS + RECONNECT_MS;
     wait_for_link(&mut cluster, 2, limit_ms);
     cluster.pair(1, 2);
     cluster.write_all(1, 20);
@@ -112,27 +112,27 @@ fn a_node_whose_primary_is_gone_hears_of_the_next_view_from_another_node() {
 }
 
 /// Injects and heals one link fault after another under write load.
-fn suffer(seed: u64, faults: usize) {
-    let mut dice = Dice::new(seed);
-    let mut cluster = Cluster::of_three(seed, 1 + dice.roll(40));
+fn run_with_link_faults(seed: u64, faults: usize) {
+    let mut rng = Rng::new(seed);
+    let mut cluster = Cluster::of_three(seed, 1 + rng.below(40));
     for _ in 0..faults {
-        let (one, other) = dice.pick(&[(0, 1), (1, 0), (0, 2), (2, 0), (1, 2)]);
-        let kind = dice.roll(3);
+        let (one, other) = rng.pick(&[(0, 1), (1, 0), (0, 2), (2, 0), (1, 2)]);
+        let kind = rng.below(3);
         match kind {
-            0 => cluster.cut(one, other),
-            1 => cluster.cut_one_way(one, other),
+            0 => cluster.partition(one, other),
+            1 => cluster.partition_one_way(one, other),
             _ => cluster.hold(one, other),
         }
-        let longest_ms = dice.pick(&[200, 2_000, 2_000, 15_000]);
-        for _ in 0..=dice.roll(longest_ms) / 20 {
+        let longest_ms = rng.pick(&[200, 2_000, 2_000, 15_000]);
+        for _ in 0..=rng.below(longest_ms) / 20 {
             cluster.write(0);
             cluster.pass(20);
         }
         match kind {
-            0 | 1 => cluster.mend(one, other),
+            0 | 1 => cluster.heal(one, other),
             _ => cluster.release(one, other),
         }
-        cluster.pass(dice.roll(1_500));
+        cluster.pass(rng.below(1_500));
     }
     let goal = cluster.acknowledged() + 10;
     cluster.until("writes to resume", HEALED_MS, |now| {
@@ -143,8 +143,8 @@ fn suffer(seed: u64, faults: usize) {
 }
 
 #[test]
-fn whatever_becomes_of_links_nothing_acknowledged_is_lost() {
+fn random_link_faults_lose_no_acknowledged_write() {
     for seed in 100..106 {
-        suffer(seed, 12);
+        run_with_link_faults(seed, 12);
     }
 }

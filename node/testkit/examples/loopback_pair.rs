@@ -16,10 +16,10 @@ use standby_testkit::LoopbackCluster;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let mut words = std::env::args_os().skip(1).map(PathBuf::from);
-    let binary = words.next().context("BINARY is missing")?;
-    let folder = words.next();
-    let cluster = LoopbackCluster::start(&binary, 2, folder.as_deref()).await?;
+    let mut args = std::env::args_os().skip(1).map(PathBuf::from);
+    let binary = args.next().context("BINARY is missing")?;
+    let directory = args.next();
+    let cluster = LoopbackCluster::start(&binary, 2, directory.as_deref()).await?;
     let pid = |at| cluster.node(at).pid().context("the node is not running");
     println!("{} {} {}", cluster.client_url(0), pid(0)?, pid(1)?);
     // Exit at end of input, ignoring its content.

@@ -25,7 +25,7 @@ pub struct Certificates {
     ca: String,
     issuer: Issuer<'static, KeyPair>,
     /// The certificate and key used by the stub operator and by clients.
-    ours: (String, String),
+    operator_identity: (String, String),
 }
 
 impl Certificates {
@@ -40,12 +40,12 @@ impl Certificates {
         let key = KeyPair::generate()?;
         let ca = params.self_signed(&key)?.pem();
         let issuer = Issuer::new(params, key);
-        let ours = issue(&issuer, &[OPERATOR_IDENTITY])?;
+        let operator_identity = issue(&issuer, &[OPERATOR_IDENTITY])?;
         Ok(Self {
             dir: tempfile::tempdir()?,
             ca,
             issuer,
-            ours,
+            operator_identity,
         })
     }
 
@@ -64,7 +64,7 @@ impl Certificates {
     pub fn operator(&self) -> anyhow::Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.as_bytes())?)?;
-        let (certificate, key) = &self.ours;
+        let (certificate, key) = &self.operator_identity;
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -77,16 +77,17 @@ impl Certificates {
     }
 
     /// Client TLS settings for the node `name`, without a client certificate.
-    pub fn to(&self, name: &str) -> ClientTlsConfig {
+    pub fn client_config(&self, name: &str) -> ClientTlsConfig {
         ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(&self.ca))
             .domain_name(name)
     }
 
     /// Client TLS settings for the node `name`, with a client certificate.
-    pub fn known_to(&self, name: &str) -> ClientTlsConfig {
-        let (certificate, key) = &self.ours;
-        self.to(name).identity(Identity::from_pem(certificate, key))
+    pub fn mutual_client_config(&self, name: &str) -> ClientTlsConfig {
+        let (certificate, key) = &self.operator_identity;
+        self.client_config(name)
+            .identity(Identity::from_pem(certificate, key))
     }
 }
 

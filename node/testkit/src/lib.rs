@@ -8,6 +8,7 @@
 mod certificates;
 mod process;
 mod session;
+mod tmpfs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use standby_core::{ClusterId, Index, NodeId, View};
 pub use certificates::Certificates;
 pub use process::NodeProcess;
 pub use session::Session;
+pub use tmpfs::Tmpfs;
 
 /// Timeout for any condition that a test waits for.
 const WAIT_MS: u64 = 20_000;
@@ -53,7 +55,7 @@ pub struct LoopbackCluster {
     /// `None` if TLS is disabled.
     certificates: Option<Certificates>,
     /// Client URLs to advertise in place of the nodes' real ones.
-    said_urls: BTreeMap<usize, String>,
+    advertised_urls: BTreeMap<usize, String>,
 }
 
 impl LoopbackCluster {
@@ -112,7 +114,7 @@ impl LoopbackCluster {
             sessions: Vec::new(),
             view: None,
             certificates: None,
-            said_urls: BTreeMap::new(),
+            advertised_urls: BTreeMap::new(),
         })
     }
 
@@ -199,12 +201,16 @@ impl LoopbackCluster {
     }
 
     /// Waits until a launched process logs `text` or opens its control port.
-    pub async fn wait_said_or_open(&mut self, at: usize, text: &str) -> anyhow::Result<()> {
+    pub async fn wait_for_log_or_control_port(
+        &mut self,
+        at: usize,
+        text: &str,
+    ) -> anyhow::Result<()> {
         for _ in 0..WAIT_MS / POLL_MS {
             if self.nodes[at].log().contains(text) || self.session(at).await.is_ok() {
                 return Ok(());
             }
-            if !self.runs(at)? {
+            if !self.is_running(at)? {
                 bail!("node-{at} exited; its log: {}", self.nodes[at].log_tail());
             }
             tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
@@ -222,14 +228,14 @@ impl LoopbackCluster {
     }
 
     /// Opens a control session to a launched process and pushes the view.
-    pub async fn meet(&mut self, at: usize) -> anyhow::Result<()> {
+    pub async fn attach(&mut self, at: usize) -> anyhow::Result<()> {
         self.sessions[at] = Some(self.connect(at).await?);
         self.push(&[]).await
     }
 
     /// Whether a node's process is still running.
-    pub fn runs(&mut self, at: usize) -> anyhow::Result<bool> {
-        self.nodes[at].runs()
+    pub fn is_running(&mut self, at: usize) -> anyhow::Result<bool> {
+        self.nodes[at].is_running()
     }
 
     /// A node's client URL.
@@ -244,8 +250,8 @@ impl LoopbackCluster {
 
     /// Advertises `url` as a node's client URL from the next push on, whether or not it is
     /// reachable.
-    pub fn say_client_url(&mut self, at: usize, url: &str) {
-        self.said_urls.insert(at, url.to_owned());
+    pub fn advertise_client_url(&mut self, at: usize, url: &str) {
+        self.advertised_urls.insert(at, url.to_owned());
     }
 
     /// A client connected to one node.
@@ -255,8 +261,12 @@ impl LoopbackCluster {
     pub async fn client(&self, at: usize) -> Client {
         let node = &self.nodes[at];
         let tls = match (&self.certificates, node.client_tls()) {
-            (Some(certificates), Some("mutual")) => Some(certificates.known_to(node.name())),
-            (Some(certificates), Some("server-only")) => Some(certificates.to(node.name())),
+            (Some(certificates), Some("mutual")) => {
+                Some(certificates.mutual_client_config(node.name()))
+            }
+            (Some(certificates), Some("server-only")) => {
+                Some(certificates.client_config(node.name()))
+            }
             _ => None,
         };
         let options = tls.map(|tls| ConnectOptions::new().with_tls(tls));
@@ -300,7 +310,7 @@ impl LoopbackCluster {
     }
 
     /// Waits for a node's process to exit.
-    pub fn wait_ended(&mut self, at: usize) -> anyhow::Result<std::process::ExitStatus> {
+    pub fn wait_for_exit(&mut self, at: usize) -> anyhow::Result<std::process::ExitStatus> {
         self.sessions[at] = None;
         self.nodes[at].wait()
     }
@@ -313,7 +323,7 @@ impl LoopbackCluster {
             .as_ref()
             .context("the node is not running")?;
         session
-            .order(v1::order::Order::StepDown(v1::StepDown { epoch }))
+            .send_command(v1::order::Order::StepDown(v1::StepDown { epoch }))
             .await;
         self.wait(at, "a drained log", |report| report.drained)
             .await?;
@@ -428,7 +438,7 @@ impl LoopbackCluster {
             .map(|(at, node)| v1::PeerAddress {
                 name: node.name().to_owned(),
                 peer: node.peer_address(),
-                client_url: match self.said_urls.get(&at) {
+                client_url: match self.advertised_urls.get(&at) {
                     Some(url) => url.clone(),
                     None => self.client_url(at),
                 },
@@ -446,7 +456,7 @@ impl LoopbackCluster {
         };
         for session in self.sessions.iter().flatten() {
             session
-                .order(v1::order::Order::PushView(push.clone()))
+                .send_command(v1::order::Order::PushView(push.clone()))
                 .await;
         }
         Ok(())

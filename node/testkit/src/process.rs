@@ -29,12 +29,12 @@ const PORTS: std::ops::Range<u32> = 10_000..32_000;
 
 /// A port that is free and that this process has not handed out before.
 fn free_port() -> anyhow::Result<u16> {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
+    static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
     let count = PORTS.end - PORTS.start;
     // Concurrent test binaries start at different offsets.
     let first = std::process::id().wrapping_mul(97) % count;
     for _ in 0..count {
-        let offset = (first + GIVEN.fetch_add(1, Ordering::Relaxed)) % count;
+        let offset = (first + NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % count;
         let port = u16::try_from(PORTS.start + offset)?;
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return Ok(port);
@@ -202,7 +202,7 @@ impl NodeProcess {
     }
 
     /// Whether the process is still running.
-    pub fn runs(&mut self) -> anyhow::Result<bool> {
+    pub fn is_running(&mut self) -> anyhow::Result<bool> {
         let child = self.child.as_mut().context("the process was not started")?;
         Ok(child.try_wait()?.is_none())
     }

@@ -14,11 +14,11 @@ use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsConnector;
 
 /// Capacity of the command queue.
-const ORDERS_QUEUED_MAX: usize = 64;
+const COMMANDS_QUEUED_MAX: usize = 64;
 
 /// A control session, which sends commands and keeps the latest report.
 pub struct Session {
-    orders: mpsc::Sender<v1::Order>,
+    commands: mpsc::Sender<v1::Order>,
     reports: watch::Receiver<v1::Report>,
     sequence: AtomicU64,
 }
@@ -43,28 +43,28 @@ impl Session {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let (orders, mut waiting) = mpsc::channel(ORDERS_QUEUED_MAX);
+        let (commands, mut waiting) = mpsc::channel(COMMANDS_QUEUED_MAX);
         let first = node
-            .hear()
+            .recv()
             .await?
             .context("the session closed before the first report")?;
         let (sender, reports) = watch::channel(first);
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    report = node.hear() => match report {
+                    report = node.recv() => match report {
                         Ok(Some(report)) => _ = sender.send_replace(report),
                         _ => return,
                     },
                     order = waiting.recv() => match order {
-                        Some(order) if node.tell(&order).is_ok() => {}
+                        Some(order) if node.send(&order).is_ok() => {}
                         _ => return,
                     },
                 }
             }
         });
         Ok(Self {
-            orders,
+            commands,
             reports,
             sequence: AtomicU64::new(0),
         })
@@ -78,14 +78,14 @@ impl Session {
 
     /// Requests a report.
     pub async fn ping(&self) {
-        self.order(v1::order::Order::Ping(v1::Ping {})).await;
+        self.send_command(v1::order::Order::Ping(v1::Ping {})).await;
     }
 
     /// Sends a command. Send errors are ignored, because a dead node shows as missing reports.
-    pub async fn order(&self, order: v1::order::Order) {
+    pub async fn send_command(&self, order: v1::order::Order) {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         let _ = self
-            .orders
+            .commands
             .send(v1::Order {
                 sequence,
                 order: Some(order),

@@ -6,7 +6,7 @@ use crate::ids::{Epoch, NodeId};
 use crate::view::View;
 
 use super::follower::Follower;
-use super::{Fault, Output, RefusalReason, Replica, Role, SessionId};
+use super::{Mutant, Output, RefusalReason, Replica, Role, SessionId};
 
 impl Replica {
     pub(super) fn on_view(
@@ -16,7 +16,7 @@ impl Replica {
         previous_stopped: bool,
     ) {
         if view.cluster_id != self.cluster_id {
-            self.raise_doubt(RefusalReason::ForeignView {
+            self.set_refusal(RefusalReason::ForeignView {
                 cluster_id: view.cluster_id,
             });
             return;
@@ -30,7 +30,7 @@ impl Replica {
             .as_ref()
             .or(self.view.as_ref())
             .map_or(Epoch(0), |v| v.epoch);
-        self.forgive_foreigner();
+        self.clear_foreign_view_refusal();
         if view.epoch < known {
             return;
         }
@@ -50,7 +50,7 @@ impl Replica {
             self.await_nodes.extend(await_nodes);
         }
         if previous_stopped {
-            self.forget_grants_before(view.epoch);
+            self.drop_previous_epoch_grants(view.epoch);
         }
         if view.epoch == known && self.storing.is_none() {
             self.refresh_primary();
@@ -66,12 +66,12 @@ impl Replica {
             return;
         };
         if self.view.as_ref().map(|view| &view.primary) != Some(&next.primary) {
-            self.forgive_primary();
+            self.clear_primary_refusal();
         }
         // A primary from that long ago could not check the log against later acknowledgements
         // (V11).
         self.log_confirmed &= self.log.last().epoch.next() >= next.epoch;
-        self.standing = self.standing_in(&next);
+        self.eligibility = self.eligibility_for(&next);
         self.view = Some(next);
         self.view_stored_at = self.now;
         self.take_role();
@@ -100,7 +100,7 @@ impl Replica {
                 self.log_confirmed = true;
                 self.drop_connection();
                 self.open_epoch();
-                self.tell_view();
+                self.broadcast_view();
             }
             Role::Follower(_) => {
                 self.refuse_reads(reads);
@@ -121,15 +121,15 @@ impl Replica {
     /// Whether `view` differs from the view of the same epoch that is stored or being stored.
     fn contradicts(&self, view: &View) -> bool {
         let known = self.storing.as_ref().or(self.view.as_ref());
-        known.is_some_and(|known| !known.agrees_with(view)) && !self.has(Fault::ConflictIgnored)
+        known.is_some_and(|known| !known.agrees_with(view)) && !self.has(Mutant::ConflictIgnored)
     }
 
-    pub(super) fn heard_view(&mut self, session: SessionId, view: View) {
+    pub(super) fn on_peer_view(&mut self, session: SessionId, view: View) {
         let epoch = view.epoch;
         let known = self.epoch();
         self.on_view(view, BTreeSet::new(), false);
         if self.connected == Some(session) && epoch <= known {
-            self.primary_is_not_ready();
+            self.on_not_primary();
         }
     }
 }

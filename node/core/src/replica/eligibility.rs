@@ -7,15 +7,15 @@
 
 use crate::view::View;
 
-use super::{Fault, RefusalReason, Replica, Role};
+use super::{Mutant, RefusalReason, Replica, Role};
 
 /// Whether this process run may lead the stored view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Eligibility {
     /// An earlier run stored the view, or the view names another run.
-    AnotherRun,
+    OtherRun,
     /// This run stored the view, and may lead if the view names this node.
-    Own,
+    ThisRun,
     /// This run stored the view and is its primary, but did not lead the previous epoch. The view
     /// can acknowledge, so an earlier run may already have acknowledged writes in it.
     NotLedBefore,
@@ -23,34 +23,34 @@ pub(super) enum Standing {
 
 impl Replica {
     /// This run's eligibility for `next`, which it has just stored.
-    pub(super) fn standing_in(&self, next: &View) -> Standing {
+    pub(super) fn eligibility_for(&self, next: &View) -> Eligibility {
         if next.primary == self.node && !self.is_for_this_run(next) {
-            return Standing::AnotherRun;
+            return Eligibility::OtherRun;
         }
         let led = matches!(self.role, Role::Primary(_));
-        let comes_from_before = led && self.epoch().next() == next.epoch;
-        let risks = next.primary == self.node && next.can_acknowledge();
-        if risks && !comes_from_before && !self.has(Fault::LeadUnseenView) {
-            Standing::NotLedBefore
+        let led_previous_epoch = led && self.epoch().next() == next.epoch;
+        let acknowledges_here = next.primary == self.node && next.can_acknowledge();
+        if acknowledges_here && !led_previous_epoch && !self.has(Mutant::LeadUnseenView) {
+            Eligibility::NotLedBefore
         } else {
-            Standing::Own
+            Eligibility::ThisRun
         }
     }
 
     fn is_for_this_run(&self, view: &View) -> bool {
-        let overlooked = self.has(Fault::RunIgnored) || self.has(Fault::LeadUnseenView);
-        overlooked || view.run.is_empty() || view.run == self.run
+        let ignored = self.has(Mutant::RunIgnored) || self.has(Mutant::LeadUnseenView);
+        ignored || view.run.is_empty() || view.run == self.run
     }
 
     /// Whether this run may lead the stored view, provided that the view names this node.
     pub(super) fn may_lead(&self) -> bool {
-        self.standing == Standing::Own || self.has(Fault::ResumeInSameEpoch)
+        self.eligibility == Eligibility::ThisRun || self.has(Mutant::ResumeInSameEpoch)
     }
 
     /// Why this run does not lead a view that it stored. A later view clears the reason.
-    pub(super) fn doubt_of_standing(&self) -> Option<RefusalReason> {
+    pub(super) fn eligibility_refusal(&self) -> Option<RefusalReason> {
         let view = self.view.as_ref()?;
-        (self.standing == Standing::NotLedBefore)
+        (self.eligibility == Eligibility::NotLedBefore)
             .then_some(RefusalReason::NotLedBefore { epoch: view.epoch })
     }
 }

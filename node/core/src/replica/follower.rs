@@ -6,13 +6,13 @@ use crate::entry::{Entry, Position};
 use crate::ids::{Epoch, Index, Micros};
 use crate::message::{Hello, Message, RejectReason};
 
-use super::{Fault, LinkState, Output, RefusalReason, Replica, Role, SessionId};
+use super::{LinkState, Mutant, Output, RefusalReason, Replica, Role, SessionId};
 
 /// Maximum delay before an unanswered `Hello` is resent.
-const HELLO_PAUSE_MAX: Micros = Micros::from_millis(4_000);
+const HELLO_DELAY_MAX: Micros = Micros::from_millis(4_000);
 /// Maximum resend delay when replies do arrive, but late. A reply slower than this is never
 /// accepted.
-const HELLO_PAUSE_LATE_MAX: Micros = Micros::from_millis(64_000);
+const HELLO_DELAY_LATE_MAX: Micros = Micros::from_millis(64_000);
 
 /// A follower's state for one epoch.
 #[derive(Debug)]
@@ -24,17 +24,17 @@ pub(super) struct Follower {
     /// The primary has announced a snapshot.
     pub in_snapshot: bool,
     pub link: LinkState,
-    pub heard_at: Micros,
+    pub last_message_at: Micros,
     pub hello_at: Micros,
     /// Delay before the `Hello` is resent. It grows because only the reply to the latest `Hello`
     /// counts, and replies are slow on a high-latency link. A reconnect does not reset it: a
     /// snapshot that answers a stale `Hello` closes the connection, and would close the next one
     /// too.
-    pub hello_pause: Micros,
-    /// How long the primary says its writes have been waiting.
+    pub hello_delay: Micros,
+    /// How long the primary reports that its writes have been waiting.
     pub stuck: Micros,
     /// The commit index received from the primary.
-    pub told_commit: Index,
+    pub primary_commit: Index,
 }
 
 impl Follower {
@@ -44,11 +44,11 @@ impl Follower {
             matched: false,
             in_snapshot: false,
             link: LinkState::Silent,
-            heard_at: now,
+            last_message_at: now,
             hello_at: now,
-            hello_pause: heartbeat,
+            hello_delay: heartbeat,
             stuck: Micros(0),
-            told_commit: Index(0),
+            primary_commit: Index(0),
         }
     }
 }
@@ -59,17 +59,17 @@ impl Replica {
         let primary = self.view.as_ref().map(|view| view.primary.clone());
         self.outputs.push(Output::Follow(primary));
         if let Some(session) = self.connected {
-            self.say_hello(session);
+            self.send_hello(session);
         }
     }
 
     pub(super) fn on_connected(&mut self, session: SessionId) {
         self.connected = Some(session);
-        self.say_hello(session);
+        self.send_hello(session);
     }
 
     /// Sends a `Hello`. It is resent if no reply arrives in time.
-    fn say_hello(&mut self, session: SessionId) {
+    fn send_hello(&mut self, session: SessionId) {
         // There is no log to describe during a restore; a `Hello` is sent afterwards.
         if self.restoring || !matches!(self.role, Role::Follower(_)) {
             return;
@@ -94,7 +94,7 @@ impl Replica {
             .push(Output::Send(session, Message::Hello(hello)));
     }
 
-    pub(super) fn lost_primary(&mut self) {
+    pub(super) fn on_primary_disconnected(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = false;
             follower.in_snapshot = false;
@@ -109,11 +109,11 @@ impl Replica {
     }
 
     /// Records that the followed node replied that it is not primary.
-    pub(super) fn primary_is_not_ready(&mut self) {
+    pub(super) fn on_not_primary(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = false;
             follower.link = LinkState::NotPrimary;
-            follower.heard_at = self.now;
+            follower.last_message_at = self.now;
         }
     }
 
@@ -123,14 +123,14 @@ impl Replica {
                 epoch,
                 start,
                 attempt,
-            } if attempt == self.hello_attempt || self.has(Fault::StaleWelcomeAccepted) => {
+            } if attempt == self.hello_attempt || self.has(Mutant::StaleWelcomeAccepted) => {
                 self.on_welcome(session, epoch, start);
             }
             Message::SnapshotFollows { epoch, attempt } if attempt == self.hello_attempt => {
                 self.on_snapshot_follows(session, epoch);
             }
             // A reply to an earlier `Hello`: the log may have changed since.
-            Message::Welcome { .. } | Message::SnapshotFollows { .. } => self.answer_is_late(),
+            Message::Welcome { .. } | Message::SnapshotFollows { .. } => self.on_stale_reply(),
             Message::Append {
                 epoch,
                 previous,
@@ -148,13 +148,13 @@ impl Replica {
                 self.on_heartbeat(session, epoch, sequence, commit, stuck);
             }
             Message::Reject(RejectReason::ForeignCluster) => {
-                self.raise_doubt(RefusalReason::RejectedAsForeign);
+                self.set_refusal(RefusalReason::RejectedAsForeign);
             }
             Message::Reject(RejectReason::LacksCommitted) => {
                 self.primary_lacks_committed(session, Index(0));
             }
             Message::Reject(RejectReason::RolledBack) => {
-                self.raise_doubt(RefusalReason::RolledBack);
+                self.set_refusal(RefusalReason::RolledBack);
                 self.outputs.push(Output::Discard);
             }
             _ => self.outputs.push(Output::Close(session)),
@@ -164,11 +164,11 @@ impl Replica {
     /// Backs off after a reply that took longer than the resend delay. Each reply is followed by
     /// entries that are then ignored, so on a slow link, resending at the same rate would never
     /// converge.
-    fn answer_is_late(&mut self) {
+    fn on_stale_reply(&mut self) {
         if let Role::Follower(follower) = &mut self.role {
             follower.hello_at = self.now;
-            let twice = follower.hello_pause.plus(follower.hello_pause);
-            follower.hello_pause = twice.min(HELLO_PAUSE_LATE_MAX);
+            let doubled = follower.hello_delay.plus(follower.hello_delay);
+            follower.hello_delay = doubled.min(HELLO_DELAY_LATE_MAX);
         }
     }
 
@@ -182,7 +182,7 @@ impl Replica {
         if !self.follows(epoch) {
             return;
         }
-        if start.index < self.commit && !self.has(Fault::TruncateCommitted) {
+        if start.index < self.commit && !self.has(Mutant::TruncateCommitted) {
             self.primary_lacks_committed(session, start.index);
             return;
         }
@@ -201,9 +201,9 @@ impl Replica {
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = true;
             follower.link = LinkState::Up;
-            follower.heard_at = now;
+            follower.last_message_at = now;
             // Do not sample the preceding gap as a heartbeat interval.
-            follower.detector.heard(now, false);
+            follower.detector.record_arrival(now, false);
             follower.detector.reconnected();
         }
         self.acknowledge();
@@ -214,18 +214,18 @@ impl Replica {
     /// needed, and this volume is discarded.
     fn primary_lacks_committed(&mut self, session: SessionId, start: Index) {
         let commit = self.commit;
-        if let Some(epoch) = self.given_up() {
-            self.raise_doubt(RefusalReason::GivenUp { epoch });
+        if let Some(epoch) = self.abandoned_by_approval() {
+            self.set_refusal(RefusalReason::HistoryAbandoned { epoch });
             self.outputs.push(Output::Discard);
         } else {
-            self.raise_doubt(RefusalReason::PrimaryLacksCommitted { start, commit });
+            self.set_refusal(RefusalReason::PrimaryLacksCommitted { start, commit });
             self.outputs.push(Output::Close(session));
         }
     }
 
     /// The epoch of the data-loss approval that abandoned this log, if any: the whole log predates
     /// that epoch, and this node is not in the complete set.
-    fn given_up(&self) -> Option<Epoch> {
+    fn abandoned_by_approval(&self) -> Option<Epoch> {
         let view = self.view.as_ref()?;
         let loss = view.loss?;
         let before = self.log.last().epoch < loss.epoch && !view.complete.contains(&self.node);
@@ -246,7 +246,7 @@ impl Replica {
         if let Role::Follower(follower) = &mut self.role {
             follower.in_snapshot = true;
             follower.link = LinkState::Up;
-            follower.heard_at = now;
+            follower.last_message_at = now;
         }
     }
 
@@ -258,16 +258,16 @@ impl Replica {
     /// A process that cannot finish an accepted restore must exit.
     pub fn begin_snapshot(&mut self, session: SessionId) -> bool {
         let announced = matches!(&self.role, Role::Follower(follower) if follower.in_snapshot);
-        let takes = announced
+        let accepted = announced
             && !self.restoring
             && self.storing.is_none()
             && self.connected == Some(session);
-        if takes {
+        if accepted {
             self.restoring = true;
             // Replies still in flight refer to the old log.
             self.hello_attempt += 1;
         }
-        takes
+        accepted
     }
 
     /// Whether a snapshot restore is in progress.
@@ -281,7 +281,7 @@ impl Replica {
         self.commit = self.commit.max(position.index);
         self.outputs.push(Output::Commit(self.commit));
         if let Some(session) = self.connected {
-            self.say_hello(session);
+            self.send_hello(session);
         }
     }
 
@@ -293,7 +293,7 @@ impl Replica {
         entries: Vec<Entry>,
         commit: Index,
     ) {
-        if epoch < self.epoch() && self.has(Fault::AppendFromLowerEpoch) {
+        if epoch < self.epoch() && self.has(Mutant::AppendFromLowerEpoch) {
             self.append_of_lower_epoch(session, epoch, previous, entries);
             return;
         }
@@ -315,10 +315,10 @@ impl Replica {
             self.outputs.push(Output::Close(session));
             return;
         }
-        follower.heard_at = now;
-        follower.detector.heard(now, false);
+        follower.last_message_at = now;
+        follower.detector.record_arrival(now, false);
         follower.link = LinkState::Up;
-        follower.told_commit = follower.told_commit.max(commit);
+        follower.primary_commit = follower.primary_commit.max(commit);
         for entry in &entries {
             self.log.append(entry.position);
         }
@@ -328,7 +328,7 @@ impl Replica {
         self.advance_commit();
     }
 
-    /// The faulty behavior of [`Fault::AppendFromLowerEpoch`].
+    /// The faulty behavior of [`Mutant::AppendFromLowerEpoch`].
     fn append_of_lower_epoch(
         &mut self,
         session: SessionId,
@@ -366,9 +366,9 @@ impl Replica {
             }
             return;
         }
-        let overlooked =
-            self.storing.is_some() && epoch == self.epoch() && self.has(Fault::GrantWhileStoring);
-        if !self.follows(epoch) && !overlooked {
+        let ignored =
+            self.storing.is_some() && epoch == self.epoch() && self.has(Mutant::GrantWhileStoring);
+        if !self.follows(epoch) && !ignored {
             return;
         }
         let durable = self.log.durable();
@@ -376,8 +376,8 @@ impl Replica {
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
-        follower.heard_at = now;
-        follower.detector.heard(now, true);
+        follower.last_message_at = now;
+        follower.detector.record_arrival(now, true);
         follower.stuck = stuck;
         if !follower.matched {
             // Resyncing from a snapshot: the primary is alive, but an unmatched log grants no
@@ -385,12 +385,12 @@ impl Replica {
             return;
         }
         follower.link = LinkState::Up;
-        follower.told_commit = follower.told_commit.max(commit);
+        follower.primary_commit = follower.primary_commit.max(commit);
         if self.is_conflicted() {
             return;
         }
-        if !overlooked {
-            self.note_grant();
+        if !ignored {
+            self.record_grant();
         }
         let reply = Message::HeartbeatReply {
             epoch,
@@ -412,8 +412,8 @@ impl Replica {
             // Any data that the disk lost precedes this epoch's opening entry, or the primary would
             // have detected it (V11).
             self.log_confirmed |= self.log.last().epoch == epoch;
-            if !self.has(Fault::AcknowledgementGrantsNothing) {
-                self.note_grant();
+            if !self.has(Mutant::AcknowledgementGrantsNothing) {
+                self.record_grant();
             }
             self.outputs
                 .push(Output::Send(session, Message::Ack { epoch, durable }));
@@ -425,7 +425,7 @@ impl Replica {
         let Role::Follower(follower) = &self.role else {
             return;
         };
-        let commit = follower.told_commit.min(self.log.durable());
+        let commit = follower.primary_commit.min(self.log.durable());
         if follower.matched && commit > self.commit && !self.is_conflicted() {
             self.commit = commit;
             self.outputs.push(Output::Commit(commit));
@@ -434,36 +434,36 @@ impl Replica {
 
     /// Records whether this node has paused reading from its primary because its disk is
     /// backlogged.
-    pub fn set_reads_nothing(&mut self, reads_nothing: bool) {
-        self.reads_nothing = reads_nothing;
+    pub fn set_reading_paused(&mut self, reading_paused: bool) {
+        self.reading_paused = reading_paused;
     }
 
     /// Records that part of a message arrived from the primary at `now`. On a slow link, a large
     /// message delays everything behind it. Timing out would only restart the same transfer,
     /// indefinitely.
-    pub fn hears_part(&mut self, now: Micros) {
+    pub fn record_partial_message(&mut self, now: Micros) {
         if let Role::Follower(follower) = &mut self.role
             && follower.link == LinkState::Up
         {
-            follower.heard_at = follower.heard_at.max(now);
-            follower.detector.heard(now, false);
+            follower.last_message_at = follower.last_message_at.max(now);
+            follower.detector.record_arrival(now, false);
         }
     }
 
     /// Resets the silence timers. Silence that this node caused must neither close the connection
     /// nor mark the primary as lost.
-    fn overlook_silence(&mut self) {
+    fn reset_silence_timers(&mut self) {
         let now = self.now;
         if let Role::Follower(follower) = &mut self.role {
-            follower.heard_at = now;
-            follower.detector.heard(now, false);
+            follower.last_message_at = now;
+            follower.detector.record_arrival(now, false);
             follower.detector.reconnected();
         }
     }
 
-    pub(super) fn follower_time(&mut self) {
-        if self.reads_nothing && self.connected.is_some() {
-            self.overlook_silence();
+    pub(super) fn follower_tick(&mut self) {
+        if self.reading_paused && self.connected.is_some() {
+            self.reset_silence_timers();
             return;
         }
         let (now, timing) = (self.now, self.timing);
@@ -473,7 +473,9 @@ impl Replica {
         let Role::Follower(follower) = &mut self.role else {
             return;
         };
-        if follower.link == LinkState::Up && now.since(follower.heard_at) >= timing.silent_after {
+        if follower.link == LinkState::Up
+            && now.since(follower.last_message_at) >= timing.silent_after
+        {
             follower.link = LinkState::Silent;
             // Reconnect: after a long silence, TCP's own retransmission backoff is just as long.
             self.outputs.extend(session.map(Output::Close));
@@ -482,13 +484,13 @@ impl Replica {
             return;
         };
         // Resend the `Hello`: the reply may have been lost, or the peer may have become primary.
-        let again = now.since(follower.hello_at) >= follower.hello_pause;
+        let resend = now.since(follower.hello_at) >= follower.hello_delay;
         if let (Some(session), true, false, false) =
-            (session, again, follower.matched, follower.in_snapshot)
+            (session, resend, follower.matched, follower.in_snapshot)
         {
-            let twice = follower.hello_pause.plus(follower.hello_pause);
-            follower.hello_pause = follower.hello_pause.max(twice.min(HELLO_PAUSE_MAX));
-            self.say_hello(session);
+            let doubled = follower.hello_delay.plus(follower.hello_delay);
+            follower.hello_delay = follower.hello_delay.max(doubled.min(HELLO_DELAY_MAX));
+            self.send_hello(session);
         }
     }
 }

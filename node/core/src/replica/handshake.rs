@@ -9,7 +9,7 @@ use crate::ids::{Epoch, Index, NodeId};
 use crate::message::{Hello, Message, RejectReason};
 
 use super::primary::Peer;
-use super::{Fault, Output, RefusalReason, Replica, Role, SessionId};
+use super::{Mutant, Output, RefusalReason, Replica, Role, SessionId};
 
 impl Replica {
     pub(super) fn on_hello(&mut self, session: SessionId, hello: Hello) {
@@ -43,8 +43,8 @@ impl Replica {
         let Some(view) = &self.view else { return };
         let theirs = hello.view.as_ref().map_or(Epoch(0), |v| v.epoch);
         if !matches!(self.role, Role::Primary(_)) || theirs < view.epoch {
-            let told = Message::ViewIs(view.clone());
-            self.outputs.push(Output::Send(session, told));
+            let reply = Message::ViewIs(view.clone());
+            self.outputs.push(Output::Send(session, reply));
             return;
         }
         let hello = hello.clone();
@@ -56,7 +56,7 @@ impl Replica {
         let epoch = self.epoch();
         let start = self.log.outline().common(&hello.log);
         if self.lost_acknowledged(hello) || hello.damaged {
-            self.remember_rolled_back(&hello.node);
+            self.mark_rolled_back(&hello.node);
             self.reject(session, RejectReason::RolledBack);
             return;
         }
@@ -66,9 +66,9 @@ impl Replica {
             self.reject(session, RejectReason::LacksCommitted);
             return;
         }
-        if self.forgot_own_commits(hello) {
+        if self.lost_own_commits(hello) {
             self.outputs.push(Output::Close(session));
-            self.give_up_forked_log();
+            self.discard_forked_log();
             return;
         }
         let attempt = hello.attempt;
@@ -120,7 +120,7 @@ impl Replica {
     /// Whether the follower's log lacks entries that it must have acknowledged (V11). Compares
     /// epochs as well as indexes, because a divergent tail can have the same length.
     fn lost_acknowledged(&self, hello: &Hello) -> bool {
-        let lacks = |position: Position| {
+        let is_missing = |position: Position| {
             let released = hello.log.base.index > position.index;
             !released && hello.log.epoch_at(position.index) != Some(position.epoch)
         };
@@ -135,17 +135,17 @@ impl Replica {
         // A view that names the node may already be recorded but not yet received.
         let reported = matches!(&self.role, Role::Primary(it) if it.complete.contains(&hello.node));
         let complete = (recorded || reported)
-            && !self.has(Fault::CompleteNodeUnchecked)
-            && !self.has(Fault::AcknowledgedForgotten);
+            && !self.has(Mutant::CompleteNodeUnchecked)
+            && !self.has(Mutant::AcknowledgedForgotten);
         let committed = self.log.position_at(self.commit).filter(|_| complete);
-        seen.is_some_and(lacks) || committed.is_some_and(lacks)
+        seen.is_some_and(is_missing) || committed.is_some_and(is_missing)
     }
 
     /// Whether a follower has committed more in this epoch than its primary. That means the
     /// primary's machine was rolled back together with its memory (V11), and epoch and index cannot
     /// distinguish its new entries from the lost ones. A primary that runs alone is exempt: it may
     /// since have acknowledged writes that no other node has.
-    fn forgot_own_commits(&self, hello: &Hello) -> bool {
+    fn lost_own_commits(&self, hello: &Hello) -> bool {
         let view = self.view.as_ref().zip(hello.view.as_ref());
         view.is_some_and(|(view, theirs)| {
             view.agrees_with(theirs)
@@ -155,8 +155,8 @@ impl Replica {
         })
     }
 
-    fn give_up_forked_log(&mut self) {
-        self.raise_doubt(RefusalReason::RolledBack);
+    fn discard_forked_log(&mut self) {
+        self.set_refusal(RefusalReason::RolledBack);
         self.take_role();
         // Truncate first, so that a crash during the discard leaves no entries that only appear to
         // match.
@@ -167,7 +167,7 @@ impl Replica {
         self.outputs.push(Output::Discard);
     }
 
-    fn remember_rolled_back(&mut self, node: &NodeId) {
+    fn mark_rolled_back(&mut self, node: &NodeId) {
         if let Role::Primary(primary) = &mut self.role {
             primary.rolled_back.insert(node.clone());
         }
@@ -186,7 +186,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn forget_peer(&mut self, session: SessionId) {
+    pub(super) fn remove_peer(&mut self, session: SessionId) {
         if let Role::Primary(primary) = &mut self.role {
             primary.peers.remove(&session);
         }

@@ -26,9 +26,10 @@ use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
 use crate::view::View;
 
-use eligibility::Standing;
+use eligibility::Eligibility;
 use follower::Follower;
-use mutant::Mutant as Fault;
+#[cfg(not(feature = "mutants"))]
+use mutant::Mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 use primary::Primary;
@@ -72,7 +73,7 @@ impl Default for Timing {
 }
 
 /// How long a `ForeignView` refusal lasts after the last view from another cluster.
-const FOREIGN_VIEW_FORGIVEN_AFTER: Micros = Micros::from_millis(30_000);
+const FOREIGN_VIEW_REFUSAL_TTL: Micros = Micros::from_millis(30_000);
 
 /// A node's state at process start, mostly recovered from its volume.
 #[derive(Clone, Debug)]
@@ -217,7 +218,7 @@ pub struct Replica {
     /// The view being stored. Nothing is acknowledged or granted in the meantime.
     storing: Option<View>,
     /// Whether this process run may lead `view` (V3).
-    standing: Standing,
+    eligibility: Eligibility,
     view_stored_at: Micros,
     log: LogIndex,
     commit: Index,
@@ -237,19 +238,19 @@ pub struct Replica {
     /// and the log has not fallen more than one epoch behind since.
     log_confirmed: bool,
     /// The I/O layer has paused reading from the primary because this node's disk is backlogged.
-    reads_nothing: bool,
+    reading_paused: bool,
     /// The last committed position that each node acknowledged (V11).
     acknowledged: BTreeMap<NodeId, Position>,
     refusal: Option<RefusalReason>,
     /// When `refusal` was last set.
-    doubted_at: Micros,
+    refusal_set_at: Micros,
     /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
     role: Role,
     outputs: Vec<Output>,
     /// The rule that a mutation test breaks on purpose.
     #[cfg(feature = "mutants")]
-    mutant: Option<Fault>,
+    mutant: Option<Mutant>,
 }
 
 impl Replica {
@@ -265,7 +266,7 @@ impl Replica {
             started: now,
             view: start.view,
             storing: None,
-            standing: Standing::AnotherRun,
+            eligibility: Eligibility::OtherRun,
             view_stored_at: now,
             log: LogIndex::recovered(start.log),
             commit: start.applied,
@@ -276,10 +277,10 @@ impl Replica {
             connected: None,
             restoring: false,
             log_confirmed: false,
-            reads_nothing: false,
+            reading_paused: false,
             acknowledged: BTreeMap::new(),
             refusal: start.refusal,
-            doubted_at: now,
+            refusal_set_at: now,
             conflict: None,
             role: Role::Idle,
             outputs: Vec::new(),
@@ -316,7 +317,7 @@ impl Replica {
             Input::Read(ticket) => self.on_read(ticket),
             Input::Tick => {}
         }
-        self.on_time();
+        self.tick();
     }
 
     /// Appends commands to a primary's log and returns the index of the first. They commit later,
@@ -336,7 +337,7 @@ impl Replica {
         }
         self.outputs.push(Output::Append(entries));
         self.extend_limits();
-        self.on_time();
+        self.tick();
         Ok(first)
     }
 
@@ -398,16 +399,16 @@ impl Replica {
 
     fn on_closed(&mut self, session: SessionId) {
         if self.accepted.remove(&session).is_some() {
-            self.forget_peer(session);
+            self.remove_peer(session);
         } else if self.connected == Some(session) {
             self.connected = None;
-            self.lost_primary();
+            self.on_primary_disconnected();
         }
     }
 
     fn on_message(&mut self, session: SessionId, message: Message) {
         if let Message::ViewIs(view) = message {
-            self.heard_view(session, view);
+            self.on_peer_view(session, view);
             return;
         }
         if self.accepted.contains_key(&session) {
@@ -428,13 +429,13 @@ impl Replica {
         }
     }
 
-    fn on_time(&mut self) {
-        if self.now.since(self.doubted_at) >= FOREIGN_VIEW_FORGIVEN_AFTER {
-            self.forgive_foreigner();
+    fn tick(&mut self) {
+        if self.now.since(self.refusal_set_at) >= FOREIGN_VIEW_REFUSAL_TTL {
+            self.clear_foreign_view_refusal();
         }
         match &self.role {
-            Role::Primary(_) => self.primary_time(),
-            Role::Follower(_) => self.follower_time(),
+            Role::Primary(_) => self.primary_tick(),
+            Role::Follower(_) => self.follower_tick(),
             Role::Idle => {}
         }
     }

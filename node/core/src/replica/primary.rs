@@ -9,7 +9,7 @@ use crate::ids::{Epoch, Index, Micros, NodeId};
 use crate::message::Message;
 use crate::view::View;
 
-use super::{Fault, Output, ReadTicket, Replica, Role, RoleKind, SessionId, Timing};
+use super::{Mutant, Output, ReadTicket, Replica, Role, RoleKind, SessionId, Timing};
 
 /// A primary's state for one epoch. After stepping down, it only replicates the rest of its log.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Replica {
             rolled_back: BTreeSet::new(),
             peers: BTreeMap::new(),
             leases: BTreeMap::new(),
-            serve_after: self.leases_end(),
+            serve_after: self.previous_leases_expiry(),
             stepped_down: false,
             serving_since: None,
             reads: reads.into_iter().map(|ticket| (ticket, 0)).collect(),
@@ -91,8 +91,8 @@ impl Replica {
     /// none. But this node must have acknowledged to the intermediate primary to become complete,
     /// and that primary had stopped granting by then. So an acknowledgement counts as a grant.
     /// Process start counts too, because an earlier run's grants are unknown.
-    fn leases_end(&self) -> Micros {
-        if self.has(Fault::ServeBeforeLeaseExpiry) {
+    fn previous_leases_expiry(&self) -> Micros {
+        if self.has(Mutant::ServeBeforeLeaseExpiry) {
             return Micros(0);
         }
         let latest = self.grants.values().max().copied().unwrap_or_default();
@@ -101,24 +101,24 @@ impl Replica {
     }
 
     /// Records a lease grant or an acknowledgement in the current epoch.
-    pub(super) fn note_grant(&mut self) {
+    pub(super) fn record_grant(&mut self) {
         let (now, epoch) = (self.now, self.epoch());
-        let counts = self.timing.lease.plus(self.timing.drift);
-        self.grants.retain(|_, at| now.since(*at) < counts);
+        let validity = self.timing.lease.plus(self.timing.drift);
+        self.grants.retain(|_, at| now.since(*at) < validity);
         self.grants.insert(epoch, now);
     }
 
     /// Drops the grants of the epoch before `epoch`, whose primary is proven to have stopped
     /// serving (V5). Grants of earlier epochs remain, because other nodes may hold them.
-    pub(super) fn forget_grants_before(&mut self, epoch: Epoch) {
-        if self.has(Fault::StopProofClearsAllGrants) {
+    pub(super) fn drop_previous_epoch_grants(&mut self, epoch: Epoch) {
+        if self.has(Mutant::StopProofClearsAllGrants) {
             self.grants.clear();
         }
         self.grants.retain(|granted, _| granted.next() != epoch);
     }
 
     /// Sends the view to every connected peer that has no `Hello` pending.
-    pub(super) fn tell_view(&mut self) {
+    pub(super) fn broadcast_view(&mut self) {
         let Some(view) = &self.view else { return };
         for (session, hello) in &self.accepted {
             if hello.is_none() {
@@ -155,8 +155,8 @@ impl Replica {
     /// Applies the pending standbys and the stop proof that the operator sent with an already
     /// stored view.
     pub(super) fn refresh_primary(&mut self) {
-        let serve_after = self.leases_end();
-        let keeps_promises = !self.has(Fault::PendingStandbyIgnored);
+        let serve_after = self.previous_leases_expiry();
+        let awaits_pending = !self.has(Mutant::PendingStandbyIgnored);
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
@@ -164,7 +164,7 @@ impl Replica {
         primary.wait_for.extend(
             self.await_nodes
                 .iter()
-                .filter(|n| **n != self.node && keeps_promises)
+                .filter(|n| **n != self.node && awaits_pending)
                 .cloned(),
         );
         self.extend_limits();
@@ -208,7 +208,7 @@ impl Replica {
             self.outputs.push(Output::Close(session));
             return;
         }
-        peer.detector.heard(now, false);
+        peer.detector.record_arrival(now, false);
         peer.durable = peer.durable.max(durable);
     }
 
@@ -230,7 +230,7 @@ impl Replica {
         let Some(peer) = primary.peers.get_mut(&session) else {
             return;
         };
-        peer.detector.heard(now, true);
+        peer.detector.record_arrival(now, true);
         if sequence > primary.heartbeat_sequence {
             return;
         }
@@ -246,29 +246,29 @@ impl Replica {
 
     /// Commits what is durable on this node and on every node that is waited for (V1).
     fn try_commit(&mut self) {
-        let by_itself = self.has(Fault::AcknowledgeOnOwnDisk);
-        let bare_too = self.has(Fault::CommitInBareView);
-        let remembers = !self.has(Fault::AcknowledgedForgotten);
+        let own_disk_only = self.has(Mutant::AcknowledgeOnOwnDisk);
+        let commit_when_bare = self.has(Mutant::CommitInBareView);
+        let records_acks = !self.has(Mutant::AcknowledgedForgotten);
         let conflicted = self.is_conflicted();
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
         let Some(view) = &self.view else { return };
         // Requires a view that can acknowledge, no view being stored, and expired leases (V5).
-        let may = (view.can_acknowledge() || bare_too) && !conflicted;
-        if self.storing.is_some() || !may || self.now < primary.serve_after {
+        let can_commit = (view.can_acknowledge() || commit_when_bare) && !conflicted;
+        if self.storing.is_some() || !can_commit || self.now < primary.serve_after {
             return;
         }
-        let durable = if by_itself {
+        let durable = if own_disk_only {
             self.log.durable()
         } else {
-            primary.held_by_all(self.log.durable())
+            primary.durable_on_all(self.log.durable())
         };
         if durable <= self.commit || durable < primary.open_index {
             return;
         }
         assert!(
-            view.alone || !primary.wait_for.is_empty() || bare_too,
+            view.alone || !primary.wait_for.is_empty() || commit_when_bare,
             "a view that can acknowledge has nodes to wait for (V1)"
         );
         self.commit = durable;
@@ -278,7 +278,7 @@ impl Replica {
         for peer in primary.peers.values() {
             // A released entry's epoch is unknown, so the older record is kept in that case.
             let held = self.log.position_at(peer.durable.min(durable));
-            if let Some(held) = held.filter(|_| remembers) {
+            if let Some(held) = held.filter(|_| records_acks) {
                 let known = self.acknowledged.entry(peer.node.clone()).or_default();
                 *known = held.max(*known);
             }
@@ -287,14 +287,14 @@ impl Replica {
     }
 
     /// Adds the awaited nodes that are in sync to the complete set (V4).
-    fn note_complete(&mut self) {
-        let partly = self.has(Fault::CompleteWithPartialLog);
-        let unawaited = self.has(Fault::PendingStandbyIgnored);
+    fn update_complete_set(&mut self) {
+        let skip_opening = self.has(Mutant::CompleteWithPartialLog);
+        let unawaited = self.has(Mutant::PendingStandbyIgnored);
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
         let Some(view) = &self.view else { return };
-        let everything = if partly {
+        let required = if skip_opening {
             self.commit
         } else {
             primary.open_index.max(self.commit)
@@ -302,7 +302,7 @@ impl Replica {
         // A view that cannot acknowledge commits nothing new, so every follower counts as awaited.
         let bare = !view.can_acknowledge() || unawaited;
         for peer in primary.peers.values() {
-            if peer.durable >= everything && (bare || primary.wait_for.contains(&peer.node)) {
+            if peer.durable >= required && (bare || primary.wait_for.contains(&peer.node)) {
                 primary.complete.insert(peer.node.clone());
             }
         }
@@ -338,9 +338,9 @@ impl Replica {
 
     // === timers ===
 
-    pub(super) fn primary_time(&mut self) {
+    pub(super) fn primary_tick(&mut self) {
         self.try_commit();
-        self.note_complete();
+        self.update_complete_set();
         self.answer_reads();
         let last = self.log.last().index;
         let Timing {
@@ -397,17 +397,13 @@ impl Primary {
     }
 
     /// The highest index that is durable on this node and on every awaited node.
-    pub fn held_by_all(&self, own: Index) -> Index {
-        let theirs = self
-            .wait_for
-            .iter()
-            .map(|node| self.held_by_node(node))
-            .min();
+    pub fn durable_on_all(&self, own: Index) -> Index {
+        let theirs = self.wait_for.iter().map(|node| self.durable_on(node)).min();
         theirs.map_or(own, |theirs| theirs.min(own))
     }
 
     /// The durable index that `node` reported on its current connection.
-    pub fn held_by_node(&self, node: &NodeId) -> Index {
+    pub fn durable_on(&self, node: &NodeId) -> Index {
         self.peers
             .values()
             .find(|peer| peer.node == *node)
@@ -421,6 +417,6 @@ impl Primary {
             && view
                 .synchronous
                 .iter()
-                .all(|node| self.held_by_node(node) >= last)
+                .all(|node| self.durable_on(node) >= last)
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::ids::{Micros, NodeId};
 
-use super::{Fault, Output, ReadTicket, Replica, Role};
+use super::{Mutant, Output, ReadTicket, Replica, Role};
 
 /// Minimum interval between heartbeats triggered by reads, regardless of the read rate.
-const ASKED_AGAIN_AFTER: Micros = Micros::from_millis(5);
+const READ_HEARTBEAT_INTERVAL_MIN: Micros = Micros::from_millis(5);
 
 impl Replica {
     /// Until when linearizable reads may be answered at the commit index without a round trip; zero
@@ -15,14 +15,14 @@ impl Replica {
     #[must_use]
     pub fn read_lease(&self) -> Micros {
         let none = Micros(0);
-        let (Role::Primary(primary), Some(granters)) = (&self.role, self.granters()) else {
+        let (Role::Primary(primary), Some(grantors)) = (&self.role, self.grantors()) else {
             return none;
         };
         if !self.timing.leased_reads {
             return none;
         }
         let granted = |node| primary.leases.get(node).copied().unwrap_or(none);
-        granters
+        grantors
             .iter()
             .map(granted)
             .min()
@@ -31,7 +31,7 @@ impl Replica {
 
     /// The nodes whose replies prove that this node is still primary; `None` if it may not serve
     /// reads.
-    fn granters(&self) -> Option<&BTreeSet<NodeId>> {
+    fn grantors(&self) -> Option<&BTreeSet<NodeId>> {
         let (Role::Primary(primary), Some(view)) = (&self.role, &self.view) else {
             return None;
         };
@@ -40,7 +40,7 @@ impl Replica {
             && !self.is_conflicted()
             && view.can_acknowledge()
             && primary.serving_since.is_some();
-        serves.then_some(if self.has(Fault::LeaseBySynchronousOnly) {
+        serves.then_some(if self.has(Mutant::LeaseBySynchronousOnly) {
             &view.synchronous
         } else {
             &primary.wait_for
@@ -54,7 +54,7 @@ impl Replica {
             Role::Primary(primary) if !primary.stepped_down => {
                 if now >= lease {
                     // Send the next heartbeat early.
-                    let soon = primary.heartbeat_sent.plus(ASKED_AGAIN_AFTER);
+                    let soon = primary.heartbeat_sent.plus(READ_HEARTBEAT_INTERVAL_MIN);
                     primary.heartbeat_due = primary.heartbeat_due.min(soon);
                 }
                 primary.reads.insert(ticket, primary.heartbeat_sequence);
@@ -67,14 +67,14 @@ impl Replica {
     /// later view, so the reply covers every read that arrived before the heartbeat was sent,
     /// however long it took. This matters on links where the round trip exceeds the lease.
     pub(super) fn answer_reads(&mut self) {
-        let Some(granters) = self.granters() else {
+        let Some(grantors) = self.grantors() else {
             return;
         };
         let Role::Primary(primary) = &self.role else {
             return;
         };
         let answered = |node| primary.answered.get(node).copied().unwrap_or(0);
-        let proven = granters.iter().map(answered).min();
+        let proven = grantors.iter().map(answered).min();
         let proven = proven.filter(|_| self.now >= self.read_lease());
         let commit = self.commit;
         let Role::Primary(primary) = &mut self.role else {

@@ -1,10 +1,10 @@
 //! Reasons for refusing to participate fully: their precedence, and what clears each.
 
-use super::{Fault, RefusalReason, Replica};
+use super::{Mutant, RefusalReason, Replica};
 
 impl Replica {
     pub(super) fn bars_primacy(&self) -> bool {
-        !self.has(Fault::DamagedMayLead)
+        !self.has(Mutant::DamagedMayLead)
             && self
                 .refusal
                 .as_ref()
@@ -18,19 +18,19 @@ impl Replica {
     }
 
     /// The most severe current refusal reason.
-    pub(super) fn reported_doubt(&self) -> Option<RefusalReason> {
+    pub(super) fn reported_refusal(&self) -> Option<RefusalReason> {
         let conflict = self.conflict.filter(|_| self.is_conflicted());
         let conflict = conflict.map(|epoch| RefusalReason::ConflictingView { epoch });
         let barring = self.refusal.clone().filter(RefusalReason::bars_primacy);
         barring
             .or(conflict)
-            .or_else(|| self.doubt_of_standing())
+            .or_else(|| self.eligibility_refusal())
             .or_else(|| self.refusal.clone())
     }
 
     /// Clears a `ForeignView` refusal. Called when this cluster's view arrives, or when no foreign
     /// view has arrived for a while: the sender had the wrong node.
-    pub(super) fn forgive_foreigner(&mut self) {
+    pub(super) fn clear_foreign_view_refusal(&mut self) {
         if matches!(self.refusal, Some(RefusalReason::ForeignView { .. })) {
             self.refusal = None;
         }
@@ -38,19 +38,19 @@ impl Replica {
 
     /// Sets the refusal reason. One that bars primacy is never replaced; it lasts until the volume
     /// is discarded.
-    pub(super) fn raise_doubt(&mut self, refusal: RefusalReason) {
-        let stands = self
+    pub(super) fn set_refusal(&mut self, refusal: RefusalReason) {
+        let barred = self
             .refusal
             .as_ref()
             .is_some_and(RefusalReason::bars_primacy);
-        if !stands {
+        if !barred {
             self.refusal = Some(refusal);
-            self.doubted_at = self.now;
+            self.refusal_set_at = self.now;
         }
     }
 
     /// Clears a refusal that concerned only the previous primary.
-    pub(super) fn forgive_primary(&mut self) {
+    pub(super) fn clear_primary_refusal(&mut self) {
         if matches!(
             self.refusal,
             Some(RefusalReason::PrimaryLacksCommitted { .. })

@@ -47,7 +47,7 @@ pub enum RefusalReason {
         commit: Index,
     },
     /// The node holds committed entries of a history that a data-loss approval abandoned.
-    GivenUp {
+    HistoryAbandoned {
         /// The epoch of the view that carries the approval.
         epoch: Epoch,
     },
@@ -83,7 +83,7 @@ impl RefusalReason {
     pub fn bars_primacy(&self) -> bool {
         match self {
             Self::RolledBack
-            | Self::GivenUp { .. }
+            | Self::HistoryAbandoned { .. }
             | Self::DamagedLog { .. }
             | Self::LostState { .. } => true,
             Self::ForeignView { .. }
@@ -131,7 +131,7 @@ impl fmt::Display for RefusalReason {
                 "the primary's log diverges from this one after index {start}, before commit \
                  index {commit}: the primary's volume was rolled back (V6, V11)"
             ),
-            Self::GivenUp { epoch } => write!(
+            Self::HistoryAbandoned { epoch } => write!(
                 f,
                 "this volume holds committed writes that were abandoned by the data-loss \
                  approval in epoch {epoch}"
@@ -181,7 +181,7 @@ pub struct PrimaryLink {
     pub phi_milli: u64,
     /// The failure detector considers the primary lost.
     pub lost: bool,
-    /// How long the primary says its writes have been waiting.
+    /// How long the primary reports that its writes have been waiting.
     pub stuck: Micros,
 }
 
@@ -276,15 +276,15 @@ impl Replica {
     /// [`Status::serving`].
     #[must_use]
     pub fn serves(&self) -> bool {
-        let can = self.view.as_ref().is_some_and(View::can_acknowledge);
+        let can_serve = self.view.as_ref().is_some_and(View::can_acknowledge);
         matches!(&self.role, Role::Primary(primary)
-            if can && !primary.stepped_down && primary.serving_since.is_some())
+            if can_serve && !primary.stepped_down && primary.serving_since.is_some())
     }
 
     /// Whether this node is still primary while it stores a view that names another. No write
     /// accepted from now on will be acknowledged, however long the store takes.
     #[must_use]
-    pub fn gives_way(&self) -> bool {
+    pub fn is_being_replaced(&self) -> bool {
         let led = matches!(self.role, Role::Primary(_));
         led && self
             .storing
@@ -294,6 +294,7 @@ impl Replica {
 
     /// Whether any acknowledgement may change what the operator sees: an awaited node is not in
     /// sync yet, or the primary has stepped down. The simulator paces its reports by this.
+    #[cfg(feature = "mutants")]
     #[must_use]
     pub fn has_pending_progress(&self) -> bool {
         matches!(&self.role, Role::Primary(primary)
@@ -318,16 +319,16 @@ impl Replica {
             peers: Vec::new(),
             primary_link: None,
             write_stall: None,
-            refusal: self.reported_doubt(),
+            refusal: self.reported_refusal(),
             log_unconfirmed: !self.log_confirmed,
         };
         match &self.role {
             Role::Primary(primary) => {
-                let can =
+                let can_serve =
                     self.view.as_ref().is_some_and(View::can_acknowledge) && !self.is_conflicted();
                 let since = primary
                     .serving_since
-                    .filter(|_| can && !primary.stepped_down);
+                    .filter(|_| can_serve && !primary.stepped_down);
                 status.serving = since.is_some();
                 status.serving_for = since.map_or(Micros(0), |since| now.since(since));
                 let last = self.log.last().index;
@@ -343,7 +344,7 @@ impl Replica {
             Role::Follower(follower) => {
                 status.primary_link = Some(PrimaryLink {
                     state: follower.link,
-                    silent: now.since(follower.heard_at),
+                    silent: now.since(follower.last_message_at),
                     phi_milli: phi_milli(&follower.detector, now),
                     lost: follower
                         .detector
@@ -392,11 +393,16 @@ impl Replica {
         }
         // Nothing is committed before the entry that opened the epoch (V6).
         let next = self.commit.next().max(primary.open_index);
-        let lacks = |node: &&NodeId| primary.held_by_node(node) < next;
+        let is_missing = |node: &&NodeId| primary.durable_on(node) < next;
         Some(WriteStall {
             waiting: now.since(primary.progress_at),
             local_disk: self.log.durable() < next,
-            nodes: primary.wait_for.iter().filter(lacks).cloned().collect(),
+            nodes: primary
+                .wait_for
+                .iter()
+                .filter(is_missing)
+                .cloned()
+                .collect(),
         })
     }
 }

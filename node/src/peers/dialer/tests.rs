@@ -22,12 +22,12 @@ async fn listener() -> TcpListener {
 }
 
 #[tokio::test]
-async fn a_connection_is_left_only_when_its_own_end_moves() {
+async fn reconnects_only_when_the_primary_address_changes() {
     let (first, second, other) = (listener().await, listener().await, listener().await);
-    let (context, mut told) = context();
-    let (_follow, following) = watch::channel(Some(NodeId::new("p", "1")));
-    let (known, knowing) = watch::channel(addresses(&[("p", &first)]));
-    let dialing = tokio::spawn(run(Arc::new(context), Tcp, following, knowing));
+    let (context, mut inbox) = context();
+    let (_follow, follow_rx) = watch::channel(Some(NodeId::new("p", "1")));
+    let (known, addresses_rx) = watch::channel(addresses(&[("p", &first)]));
+    let dialing = tokio::spawn(run(Arc::new(context), Tcp, follow_rx, addresses_rx));
     let _kept = first.accept().await.expect("the dialer connects");
     for _ in 0..ROUNDS {
         tokio::task::yield_now().await;
@@ -39,9 +39,9 @@ async fn a_connection_is_left_only_when_its_own_end_moves() {
     known.send_replace(addresses(&[("o", &other), ("p", &second)]));
     let _moved = second.accept().await.expect("the dialer reconnects");
     dialing.abort();
-    let _ended = dialing.await;
-    let connections = std::iter::from_fn(|| told.try_recv().ok())
-        .filter(|command| matches!(command, Command::Peer { dialled: true, .. }))
+    let _aborted = dialing.await;
+    let connections = std::iter::from_fn(|| inbox.try_recv().ok())
+        .filter(|command| matches!(command, Command::Peer { dialed: true, .. }))
         .count();
     assert!(
         connections <= 2,

@@ -24,7 +24,7 @@ fn view(epoch: u64, primary: &str) -> View {
 }
 
 /// Answers the status query as a node that stored `view`.
-async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
+async fn answer_status(inbox: &mut UnboundedReceiver<Command>, view: View) {
     let replica = Replica::new(
         Start {
             cluster_id: ClusterId("c".into()),
@@ -38,7 +38,7 @@ async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
         },
         Micros(0),
     );
-    match told.recv().await.expect("a status query") {
+    match inbox.recv().await.expect("a status query") {
         Command::Status(reply) => reply
             .send(replica.status(Micros(0)))
             .expect("the caller is waiting"),
@@ -47,20 +47,20 @@ async fn answer_status(told: &mut UnboundedReceiver<Command>, view: View) {
 }
 
 #[test]
-fn neither_this_node_nor_the_primary_is_asked() {
+fn queries_skip_this_node_and_the_primary() {
     let known = ["a", "b", "me", "p"].map(|name| peer(name, ""));
     let asked: Vec<_> = (0..3)
-        .map(|turn| whom(&known, "me", Some("p"), turn).map(|peer| peer.name))
+        .map(|round| next_peer(&known, "me", Some("p"), round).map(|peer| peer.name))
         .collect();
     assert_eq!(
         asked,
         [Some("a".into()), Some("b".into()), Some("a".into())]
     );
-    assert_eq!(whom(&known[2..], "me", Some("p"), 0), None);
+    assert_eq!(next_peer(&known[2..], "me", Some("p"), 0), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_later_view_that_another_node_knows_is_taken_up() {
+async fn later_view_from_a_peer_is_adopted() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
     let address = listener.local_addr().expect("local address").to_string();
     let other = tokio::spawn(async move {
@@ -74,17 +74,17 @@ async fn a_later_view_that_another_node_knows_is_taken_up() {
             .expect("send the view");
         wire::decode(asked.freeze()).expect("decode the query")
     });
-    let (context, mut told) = context();
+    let (context, mut inbox) = context();
     let status = tokio::spawn(async move {
-        answer_status(&mut told, view(4, "p")).await;
-        told
+        answer_status(&mut inbox, view(4, "p")).await;
+        inbox
     });
-    let asker = Asker {
+    let querier = Querier {
         cluster_id: ClusterId("c".into()),
         node: NodeId::new("me", "1"),
     };
     let known = [peer("p", "127.0.0.1:1"), peer("b", &address)];
-    let answered = asker.ask_next(&context, &Tcp, (&known, 0), false).await;
+    let answered = querier.query_next(&context, &Tcp, (&known, 0), false).await;
     answered.expect("the query succeeds");
     match other.await.expect("the peer task finishes") {
         Packet::Core(Message::Hello(hello)) => {
@@ -96,26 +96,26 @@ async fn a_later_view_that_another_node_knows_is_taken_up() {
         }
         other => panic!("expected a Hello: {other:?}"),
     }
-    let mut told = status.await.expect("the status task finishes");
-    match told.recv().await.expect("news") {
-        Command::Input(Input::View { view: told, .. }) => assert_eq!(told, view(7, "b")),
+    let mut inbox = status.await.expect("the status task finishes");
+    match inbox.recv().await.expect("news") {
+        Command::Input(Input::View { view: inbox, .. }) => assert_eq!(inbox, view(7, "b")),
         _ => panic!("unexpected command"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_primary_that_nobody_contradicts_asks_only_if_it_acknowledges_alone() {
-    for (mine, asks) in [(view(4, "me"), false), (view(4, "me").go_alone(), true)] {
-        let (context, mut told) = context();
-        let status = tokio::spawn(async move { answer_status(&mut told, mine).await });
-        let asker = Asker {
+async fn live_primary_queries_only_when_running_alone() {
+    for (own, queries) in [(view(4, "me"), false), (view(4, "me").go_alone(), true)] {
+        let (context, mut inbox) = context();
+        let status = tokio::spawn(async move { answer_status(&mut inbox, own).await });
+        let querier = Querier {
             cluster_id: ClusterId("c".into()),
             node: NodeId::new("me", "1"),
         };
         // Nothing listens on this port.
         let known = [peer("b", "127.0.0.1:1")];
-        let outcome = asker.ask_next(&context, &Tcp, (&known, 0), true).await;
-        assert_eq!(outcome.is_err(), asks);
+        let outcome = querier.query_next(&context, &Tcp, (&known, 0), true).await;
+        assert_eq!(outcome.is_err(), queries);
         status.await.expect("the status task finishes");
     }
 }

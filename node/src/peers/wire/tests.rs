@@ -15,7 +15,7 @@ fn round_trip(message: &Message) {
 }
 
 #[test]
-fn every_message_survives_the_wire() {
+fn every_message_round_trips() {
     let view = View::first(ClusterId("c".into()), NodeId::new("a", "1"))
         .with_synchronous(BTreeSet::from([NodeId::new("b", "2")]));
     let log = LogOutline {
@@ -79,7 +79,7 @@ fn every_message_survives_the_wire() {
 }
 
 #[test]
-fn a_damaged_frame_is_refused() {
+fn damaged_frame_is_rejected() {
     let entries = vec![Entry::data(
         at(3, 10),
         Bytes::from("a value of some length"),
@@ -100,7 +100,7 @@ fn a_damaged_frame_is_refused() {
 }
 
 #[test]
-fn entries_with_a_hole_are_refused() {
+fn entries_with_a_gap_are_rejected() {
     let entries = vec![Entry::open(at(3, 11))];
     let append = Message::Append {
         epoch: Epoch(3),
@@ -112,6 +112,6 @@ fn entries_with_a_hole_are_refused() {
 }
 
 #[test]
-fn nothing_is_no_message() {
+fn empty_input_is_rejected() {
     assert!(decode(Bytes::new()).is_err());
 }

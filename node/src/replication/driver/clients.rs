@@ -9,7 +9,7 @@ use standby_interface::ReplicationError;
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::limits::{FORGET_EVERY_MS, GROUPS_UNDER_WAY};
+use crate::limits::{BATCHES_IN_FLIGHT_MAX, PRUNE_EVERY_MS};
 use crate::replication::Proposal;
 
 impl<O: Send + 'static> Driver<O> {
@@ -17,10 +17,10 @@ impl<O: Send + 'static> Driver<O> {
     /// accumulate into a larger batch.
     pub(super) fn propose(&mut self) {
         let durable = self.parts.replica.log().durable();
-        while self.under_way.pop_front_if(|end| *end <= durable).is_some() {}
+        while self.in_flight.pop_front_if(|end| *end <= durable).is_some() {}
         let replica = &self.parts.replica;
-        let accepted = replica.accepts_proposals() && !replica.gives_way();
-        if !accepted || self.under_way.len() < GROUPS_UNDER_WAY {
+        let accepted = replica.accepts_proposals() && !replica.is_being_replaced();
+        if !accepted || self.in_flight.len() < BATCHES_IN_FLIGHT_MAX {
             self.propose_all();
         }
     }
@@ -32,11 +32,11 @@ impl<O: Send + 'static> Driver<O> {
         if proposals.is_empty() {
             return;
         }
-        if self.parts.replica.gives_way() {
+        if self.parts.replica.is_being_replaced() {
             return refuse(proposals, &ReplicationError::NotPrimary);
         }
         let disk_bytes = self.parts.shared.disk_total.load(Ordering::Relaxed);
-        if !self.pending.has_room(disk_bytes) {
+        if !self.pending.has_capacity(disk_bytes) {
             return refuse(proposals, &ReplicationError::Overloaded);
         }
         let now = self.parts.clock.now();
@@ -48,7 +48,7 @@ impl<O: Send + 'static> Driver<O> {
                     self.pending.push(index, payload.len(), reply);
                     index = index.next();
                 }
-                self.under_way
+                self.in_flight
                     .push_back(self.parts.replica.log().last().index);
             }
             Err(_) => refuse(proposals, &ReplicationError::NotPrimary),
@@ -67,7 +67,7 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Fails all waiting requests so that clients can retry on the new primary. This node has yet
     /// to store the view that names it, which can take indefinitely on a hung disk.
-    pub(super) fn let_clients_go(&mut self) {
+    pub(super) fn fail_waiting_requests(&mut self) {
         self.pending.refuse_all(&ReplicationError::RoleLost);
         for reply in std::mem::take(&mut self.reads).into_values() {
             // The client may have disconnected.
@@ -87,14 +87,14 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Drops the requests whose clients are gone. The in-flight limits count only waiting clients,
     /// so with a hung disk, abandoned requests would otherwise accumulate without bound.
-    pub(super) fn forget_who_gave_up(&mut self) {
+    pub(super) fn prune_abandoned(&mut self) {
         let now = self.parts.clock.now();
-        if now < self.forget_due {
+        if now < self.prune_due {
             return;
         }
-        self.forget_due = now.plus(Micros::from_millis(FORGET_EVERY_MS));
+        self.prune_due = now.plus(Micros::from_millis(PRUNE_EVERY_MS));
         self.reads.retain(|_, reply| !reply.is_closed());
-        self.parts.proposals.forget_who_gave_up();
+        self.parts.proposals.prune_abandoned();
     }
 }
 

@@ -3,23 +3,23 @@
 
 use standby_core::Index;
 
-use super::{Driver, Told};
-use crate::replication::{Fatal, LogJob, end_process};
+use super::{Driver, Notification};
+use crate::replication::{Fatal, LogJob, exit_fatally};
 
 impl<O: Send + 'static> Driver<O> {
-    pub(super) fn told(&mut self, told: Told) {
-        match told {
-            Told::News => {
+    pub(super) fn notification(&mut self, notification: Notification) {
+        match notification {
+            Notification::ReportNow => {
                 self.parts.changed.send_modify(|count| *count += 1);
                 let shared = &self.parts.shared;
-                if shared.wants_room() {
+                if shared.needs_space() {
                     // Release the retained log now, because another checkpoint may never come.
                     self.release(shared.checkpoint());
                 }
             }
-            Told::SnapshotBroken => {
+            Notification::SnapshotInterrupted => {
                 if self.parts.replica.is_restoring() {
-                    end_process(&Fatal {
+                    exit_fatally(&Fatal {
                         what: "a snapshot restore was interrupted",
                         error:
                             "the next start resumes from the previous state and requests another \
@@ -28,24 +28,24 @@ impl<O: Send + 'static> Driver<O> {
                     });
                 }
             }
-            Told::Checkpoint(checkpoint) => self.release(checkpoint),
+            Notification::Checkpoint(checkpoint) => self.release(checkpoint),
             // Ignore stale addresses from an operator that missed a leader election.
-            Told::Addresses {
+            Notification::Addresses {
                 epoch: Some(epoch), ..
             } if epoch < self.parts.replica.epoch() => {}
-            Told::Addresses {
+            Notification::Addresses {
                 peers, client_url, ..
             } => {
-                let news = (peers, client_url);
+                let addresses_now = (peers, client_url);
                 let changed = self.parts.addresses.send_if_modified(|old| {
-                    let differs = *old != news;
+                    let differs = *old != addresses_now;
                     if differs {
-                        old.clone_from(&news);
+                        old.clone_from(&addresses_now);
                     }
                     differs
                 });
                 if changed {
-                    let (peers, client_url) = news;
+                    let (peers, client_url) = addresses_now;
                     self.log_job(LogJob::StoreAddresses { peers, client_url });
                 }
             }
@@ -57,8 +57,8 @@ impl<O: Send + 'static> Driver<O> {
         let status = self.parts.replica.status(self.parts.clock.now());
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
         // A follower that is restoring a snapshot needs every entry after it.
-        let filled = self.filling.first().map(|_| Index(0));
-        let peers = connected.map(|peer| peer.durable).chain(filled).min();
+        let resyncing = self.resyncing.first().map(|_| Index(0));
+        let peers = connected.map(|peer| peer.durable).chain(resyncing).min();
         self.log_job(LogJob::Release {
             checkpoint,
             peers: peers.unwrap_or(checkpoint),

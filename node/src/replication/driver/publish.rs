@@ -8,7 +8,7 @@ use standby_core::replica::{LinkState, PeerStatus, RoleKind, Status};
 use standby_interface::{Role, RoleInfo};
 
 use super::Driver;
-use crate::limits::{OPERATOR_HEARD_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS};
+use crate::limits::{OPERATOR_CONTACT_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS};
 use crate::replication::digest::Digest;
 
 impl<O: Send + 'static> Driver<O> {
@@ -21,14 +21,14 @@ impl<O: Send + 'static> Driver<O> {
             || replica.role_kind() == RoleKind::SteppedDown
             // Held requests check the role when they resume.
             || (replica.serves() && self.parts.role.borrow().role == Role::PrimaryWaiting);
-        self.publish_owed = now < self.digest_due && !awaited;
-        if self.publish_owed {
+        self.publish_pending = now < self.digest_due && !awaited;
+        if self.publish_pending {
             return;
         }
         self.digest_due = now.plus(Micros::from_millis(REPORT_PACE_MS));
         let status = replica.status(now);
-        self.note_answers(&status, now);
-        let another = another_has_all(&status);
+        self.update_answered_at(&status, now);
+        let another = has_reachable_complete_peer(&status);
         self.parts.shared.rebuildable.set_from_peer(another);
         self.publish_role(&status, now);
         let full = self.parts.shared.disk_full.load(Ordering::Relaxed);
@@ -41,11 +41,11 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Updates the time by which every awaited node had replied. A disconnected node leaves it
     /// unchanged.
-    fn note_answers(&mut self, status: &Status, now: Micros) {
+    fn update_answered_at(&mut self, status: &Status, now: Micros) {
         let awaited = |peer: &&PeerStatus| peer.awaited;
         let silent = status.peers.iter().filter(awaited).map(|peer| peer.silent);
-        let heard_at = Micros(now.0.saturating_sub(silent.max().unwrap_or_default().0));
-        self.answered_at = self.answered_at.max(heard_at);
+        let last_message_at = Micros(now.0.saturating_sub(silent.max().unwrap_or_default().0));
+        self.answered_at = self.answered_at.max(last_message_at);
     }
 
     /// Whether to report a live primary to clients. A primary that has no contact with its awaited
@@ -56,9 +56,12 @@ impl<O: Send + 'static> Driver<O> {
             return link.state == LinkState::Up;
         }
         let within = |at, limit_ms| now.since(at) < Micros::from_millis(limit_ms);
-        let heard = within(self.answered_at, PRIMARY_UNANSWERED_MS)
-            || within(self.parts.shared.operator_heard(), OPERATOR_HEARD_MS);
-        status.serving && heard
+        let reachable = within(self.answered_at, PRIMARY_UNANSWERED_MS)
+            || within(
+                self.parts.shared.last_operator_contact(),
+                OPERATOR_CONTACT_MS,
+            );
+        status.serving && reachable
     }
 
     /// The role of a replaced primary that has not stored the new view yet.
@@ -86,7 +89,7 @@ impl<O: Send + 'static> Driver<O> {
             RoleKind::Primary => Role::PrimaryWaiting,
             RoleKind::SteppedDown => Role::SteppedDown,
         };
-        let info = if self.parts.replica.gives_way() {
+        let info = if self.parts.replica.is_being_replaced() {
             self.deposed()
         } else {
             RoleInfo {
@@ -106,15 +109,15 @@ impl<O: Send + 'static> Driver<O> {
 
 /// Whether another node is reachable, in sync and in the view's complete set, so that it could lead
 /// and resync this one.
-fn another_has_all(status: &Status) -> bool {
+fn has_reachable_complete_peer(status: &Status) -> bool {
     let link = status.primary_link.as_ref();
     let limit = Micros::from_millis(PRIMARY_UNANSWERED_MS);
-    let heard = |peer: &PeerStatus| peer.session.is_some() && peer.silent < limit;
+    let reachable = |peer: &PeerStatus| peer.session.is_some() && peer.silent < limit;
     let named = |peer: &PeerStatus| {
         let view = status.view.as_ref();
         view.is_some_and(|view| view.complete.contains(&peer.node))
     };
     let mut peers = status.peers.iter();
     link.is_some_and(|link| link.state == LinkState::Up)
-        || peers.any(|peer| peer.complete && heard(peer) && named(peer))
+        || peers.any(|peer| peer.complete && reachable(peer) && named(peer))
 }

@@ -50,17 +50,17 @@ fn driver(dir: &std::path::Path) -> Driver<()> {
 }
 
 impl Driver<()> {
-    fn is_told(&mut self, view: &View) {
+    fn adopt(&mut self, view: &View) {
         self.take(Command::Input(Input::View {
             view: view.clone(),
             await_nodes: BTreeSet::new(),
             previous_stopped: true,
         }));
         self.take(Command::Input(Input::ViewStored(view.epoch)));
-        self.settle();
+        self.process_outputs();
     }
 
-    fn has_written(&mut self) {
+    fn sync_log(&mut self) {
         let last = self.parts.replica.log().last();
         self.take(Command::Input(Input::Durable(last)));
     }
@@ -71,18 +71,18 @@ impl Driver<()> {
 }
 
 #[test]
-fn a_report_grants_no_read_lease_before_the_commit_index_is_published() {
+fn status_query_grants_no_lease_before_the_commit_index_is_published() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut driver = driver(dir.path());
     let first = View::first(ClusterId("c".into()), NodeId::new("a", "1"));
-    driver.is_told(&first);
-    driver.has_written();
-    driver.settle();
+    driver.adopt(&first);
+    driver.sync_log();
+    driver.process_outputs();
     let alone = first.go_alone();
     assert_eq!(first.check_successor(&alone), Ok(ViewChange::WentAlone));
-    driver.is_told(&alone);
+    driver.adopt(&alone);
     assert_eq!(driver.leased_read(), None);
-    driver.has_written();
+    driver.sync_log();
     let (reply, _status) = oneshot::channel();
     driver.take(Command::Status(reply));
     assert_eq!(
@@ -90,7 +90,7 @@ fn a_report_grants_no_read_lease_before_the_commit_index_is_published() {
         None,
         "the commit index is not published yet"
     );
-    driver.settle();
+    driver.process_outputs();
     let last = driver.parts.replica.log().last().index;
     assert_eq!(driver.leased_read(), Some(last));
 }

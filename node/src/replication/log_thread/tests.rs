@@ -9,9 +9,9 @@ use standby_core::{ClusterId, Epoch, NodeId, View};
 use standby_store::disk::{DirectoryDisk, Disk, DiskFile};
 use standby_store::log::{Log, LogOptions};
 
-struct Bench {
+struct Fixture {
     thread: LogThread,
-    told: Jobs<Command>,
+    inbox: Jobs<Command>,
     dir: tempfile::TempDir,
     full: Arc<AtomicBool>,
 }
@@ -51,7 +51,7 @@ impl Disk for SmallDisk {
     }
 }
 
-fn bench() -> Bench {
+fn fixture() -> Fixture {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = Volume::open(dir.path(), "a").expect("open a new volume");
     let options = LogOptions {
@@ -65,7 +65,7 @@ fn bench() -> Bench {
         full: Arc::clone(&full),
     };
     let (log, _, _) = Log::open_on(Arc::new(disk), options).expect("open a new log");
-    let (driver, told) = crate::replication::jobs().expect("create a queue");
+    let (driver, inbox) = crate::replication::jobs().expect("create a queue");
     let (_, jobs) = crate::replication::jobs().expect("create a queue");
     let thread = LogThread {
         log,
@@ -75,9 +75,9 @@ fn bench() -> Bench {
         driver,
         shared: Arc::new(Shared::new(Index(0))),
     };
-    Bench {
+    Fixture {
         thread,
-        told,
+        inbox,
         dir,
         full,
     }
@@ -99,22 +99,25 @@ fn stored(epoch: u64) -> StoredView {
 }
 
 #[test]
-fn new_addresses_never_bring_back_an_earlier_view() {
-    let Bench {
+fn storing_addresses_keeps_the_latest_view() {
+    let Fixture {
         mut thread,
-        mut told,
+        mut inbox,
         dir,
         ..
-    } = bench();
-    thread.one(LogJob::StoreView(stored(1)));
+    } = fixture();
+    thread.run_job(LogJob::StoreView(stored(1)));
     // The addresses arrived while the driver was in epoch 1 and epoch 2 was being stored.
-    thread.one(LogJob::StoreView(stored(2)));
-    thread.one(LogJob::StoreAddresses {
+    thread.run_job(LogJob::StoreView(stored(2)));
+    thread.run_job(LogJob::StoreAddresses {
         peers: Vec::new(),
         client_url: "http://after".into(),
     });
-    let news = std::iter::from_fn(|| told.take()).count();
-    assert_eq!(news, 2, "storing addresses does not notify the driver");
+    let notification = std::iter::from_fn(|| inbox.take()).count();
+    assert_eq!(
+        notification, 2,
+        "storing addresses does not notify the driver"
+    );
     drop(thread);
     let volume = Volume::open(dir.path(), "a").expect("reopen the volume");
     let found = volume
@@ -127,10 +130,10 @@ fn new_addresses_never_bring_back_an_earlier_view() {
 
 #[test]
 #[should_panic(expected = "V2")]
-fn an_earlier_view_is_never_stored() {
-    let mut bench = bench();
-    bench.thread.one(LogJob::StoreView(stored(2)));
-    bench.thread.one(LogJob::StoreView(stored(1)));
+fn storing_an_earlier_view_panics() {
+    let mut fixture = fixture();
+    fixture.thread.run_job(LogJob::StoreView(stored(2)));
+    fixture.thread.run_job(LogJob::StoreView(stored(1)));
 }
 
 fn entry(index: u64, bytes: usize) -> Vec<Entry> {
@@ -138,22 +141,22 @@ fn entry(index: u64, bytes: usize) -> Vec<Entry> {
     vec![Entry::data(position, Bytes::from(vec![7; bytes]))]
 }
 
-fn durable(told: &mut Jobs<Command>) -> Index {
+fn durable(inbox: &mut Jobs<Command>) -> Index {
     let limit = Duration::from_mins(1);
-    match told.next_within(limit).expect("the thread is running") {
+    match inbox.next_within(limit).expect("the thread is running") {
         Some(Command::Input(Input::Durable(position))) => position.index,
         _ => panic!("expected Input::Durable"),
     }
 }
 
 #[test]
-fn entries_without_room_wait_for_it_and_the_node_says_so() {
-    let Bench {
+fn append_waits_for_disk_space_and_reports_a_full_disk() {
+    let Fixture {
         mut thread,
-        mut told,
+        mut inbox,
         full,
         dir,
-    } = bench();
+    } = fixture();
     let shared = Arc::clone(&thread.shared);
     full.store(true, Ordering::Relaxed);
     let working = std::thread::spawn(move || {
@@ -161,37 +164,40 @@ fn entries_without_room_wait_for_it_and_the_node_says_so() {
         thread.append(entry(2, 5_000));
         thread
     });
-    assert_eq!(durable(&mut told), Index(1));
+    assert_eq!(durable(&mut inbox), Index(1));
     // The operator is notified, and the earlier append is reported again when the wait starts.
-    let news = told.next_within(Duration::from_mins(1));
-    let news = news.expect("the thread is running");
-    assert!(matches!(news, Some(Command::Told(Told::News))));
-    assert_eq!(durable(&mut told), Index(1));
-    assert!(shared.log_waits_for_room.load(Ordering::Relaxed));
+    let notification = inbox.next_within(Duration::from_mins(1));
+    let notification = notification.expect("the thread is running");
+    assert!(matches!(
+        notification,
+        Some(Command::Notification(Notification::ReportNow))
+    ));
+    assert_eq!(durable(&mut inbox), Index(1));
+    assert!(shared.log_awaits_space.load(Ordering::Relaxed));
     assert!(shared.disk_full.load(Ordering::Relaxed));
     full.store(false, Ordering::Relaxed);
-    assert_eq!(durable(&mut told), Index(2));
+    assert_eq!(durable(&mut inbox), Index(2));
     drop(working.join().expect("the thread resumes"));
-    assert!(!shared.log_waits_for_room.load(Ordering::Relaxed));
+    assert!(!shared.log_awaits_space.load(Ordering::Relaxed));
     drop(dir);
 }
 
 /// A log of three entries, one per segment, all checkpointed.
-fn checkpointed() -> Bench {
-    let mut bench = bench();
+fn checkpointed() -> Fixture {
+    let mut fixture = fixture();
     for index in 1..=3 {
-        bench.thread.append(entry(index, 5_000));
-        assert_eq!(durable(&mut bench.told), Index(index));
+        fixture.thread.append(entry(index, 5_000));
+        assert_eq!(durable(&mut fixture.inbox), Index(index));
     }
-    bench.thread.shared.set_checkpoint(Index(3));
-    bench
+    fixture.thread.shared.set_checkpoint(Index(3));
+    fixture
 }
 
 #[test]
-fn a_log_without_room_gives_up_what_the_state_has_before_it_waits() {
-    let Bench {
+fn full_log_releases_checkpointed_entries_before_waiting() {
+    let Fixture {
         mut thread,
-        mut told,
+        mut inbox,
         full,
         dir,
     } = checkpointed();
@@ -200,20 +206,20 @@ fn a_log_without_room_gives_up_what_the_state_has_before_it_waits() {
         thread.append(entry(4, 5_000));
         thread
     });
-    let released = told.next_within(Duration::from_mins(1));
+    let released = inbox.next_within(Duration::from_mins(1));
     let released = released.expect("the thread is running");
     assert!(
         matches!(released, Some(Command::Input(Input::Released(Index(2))))),
         "the log waited although it could release a segment"
     );
-    assert_eq!(durable(&mut told), Index(4));
+    assert_eq!(durable(&mut inbox), Index(4));
     drop(working.join().expect("the thread resumes"));
     drop(dir);
 }
 
 #[test]
-fn nothing_is_kept_for_nodes_that_come_back_while_the_disk_is_full() {
-    let Bench {
+fn no_log_is_retained_while_the_disk_is_full() {
+    let Fixture {
         mut thread, dir, ..
     } = checkpointed();
     let plenty = 1 << 30;
@@ -226,8 +232,8 @@ fn nothing_is_kept_for_nodes_that_come_back_while_the_disk_is_full() {
 }
 
 #[test]
-fn no_more_of_the_log_goes_than_it_is_too_large_by() {
-    let Bench {
+fn only_the_excess_over_the_retention_is_released() {
+    let Fixture {
         mut thread, dir, ..
     } = checkpointed();
     let all = thread.log.disk_bytes();
@@ -239,8 +245,8 @@ fn no_more_of_the_log_goes_than_it_is_too_large_by() {
 }
 
 #[test]
-fn what_a_connected_node_lacks_is_kept_while_there_is_room() {
-    let Bench {
+fn log_is_kept_for_a_lagging_follower_while_space_allows() {
+    let Fixture {
         mut thread, dir, ..
     } = checkpointed();
     thread.shared.disk_free.store(100, Ordering::Relaxed);
@@ -254,10 +260,10 @@ fn what_a_connected_node_lacks_is_kept_while_there_is_room() {
 }
 
 #[test]
-fn a_damaged_log_is_left_as_it_is_found() {
-    let Bench {
+fn marking_and_releasing_a_damaged_log_is_not_fatal() {
+    let Fixture {
         mut thread, dir, ..
-    } = bench();
+    } = fixture();
     thread.append(entry(1, 100));
     thread.append(entry(2, 100));
     thread.mark();

@@ -3,8 +3,8 @@
 use super::*;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_interface::StateMachine as _;
+use standby_testkit::Tmpfs;
 use std::path::Path;
-use std::process::Command;
 
 /// Number of epoch-opening entries to apply, so that the state is not empty.
 const ENTRIES: u64 = 40;
@@ -32,7 +32,7 @@ fn used_volume(dir: &Path) -> Volume {
 }
 
 fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool)> {
-    open(volume, can_rebuild, &Signs::default())
+    open(volume, can_rebuild, &EngineFlags::default())
 }
 
 /// Flips a bit at the start and in the middle of every file under `dir` whose path contains `path`.
@@ -52,19 +52,22 @@ fn damage(dir: &Path, path: &str) {
 }
 
 #[test]
-fn a_damaged_state_is_put_aside_and_begins_empty() {
+fn damaged_state_is_quarantined_and_starts_empty() {
     for path in ["/current", "/tables/"] {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let volume = used_volume(dir.path());
-        let (whole, put_aside) = opened(&volume, true).expect("open the state");
-        assert_eq!((whole.applied().index, put_aside), (Index(ENTRIES), false));
-        drop(whole);
+        let (intact, quarantined) = opened(&volume, true).expect("open the state");
+        assert_eq!(
+            (intact.applied().index, quarantined),
+            (Index(ENTRIES), false)
+        );
+        drop(intact);
         let first = volume.damaged_engine_dir().join("first");
         for again in [false, true] {
             damage(&volume.engine_dir(), path);
-            let (state, put_aside) = opened(&volume, true).expect("start with an empty state");
+            let (state, quarantined) = opened(&volume, true).expect("start with an empty state");
             assert_eq!(
-                (state.applied(), put_aside),
+                (state.applied(), quarantined),
                 (Position::START, true),
                 "{path}"
             );
@@ -75,7 +78,7 @@ fn a_damaged_state_is_put_aside_and_begins_empty() {
 }
 
 #[test]
-fn the_only_copy_of_a_state_is_left_as_it_is() {
+fn damaged_only_copy_is_left_in_place() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
@@ -84,25 +87,25 @@ fn the_only_copy_of_a_state_is_left_as_it_is() {
 }
 
 #[test]
-fn a_damaged_state_that_was_put_aside_stays_until_it_is_forgotten() {
+fn quarantined_state_is_kept_until_removed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
     drop(opened(&volume, true).expect("start with an empty state"));
-    let (_state, put_aside) = opened(&volume, true).expect("open the state");
-    assert!(!put_aside && volume.damaged_engine_dir().exists());
-    forget_damaged(&volume).expect("disk I/O");
+    let (_state, quarantined) = opened(&volume, true).expect("open the state");
+    assert!(!quarantined && volume.damaged_engine_dir().exists());
+    remove_quarantined(&volume).expect("disk I/O");
     assert!(!volume.damaged_engine_dir().exists());
 }
 
 #[test]
-fn the_state_gives_back_space_through_what_watches_over_it() {
+fn checked_engine_reclaims_space() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let engine = Checked {
         engine: FjallEngine::open(dir.path(), &small()).expect("open a new engine"),
         rebuildable: Arc::default(),
-        log_room: Arc::default(),
-        aside: dir.path().join("aside"),
+        log_space: Arc::default(),
+        quarantine: dir.path().join("quarantine"),
     };
     assert_ne!(engine.free_bytes(), u64::MAX);
     let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![7; 1 << 20]));
@@ -118,28 +121,9 @@ fn the_state_gives_back_space_through_what_watches_over_it() {
     assert!(engine.disk_bytes() < before / 2);
 }
 
-/// Unmounts when dropped.
-struct Mounted<'a>(&'a Path);
-
-impl Drop for Mounted<'_> {
-    fn drop(&mut self) {
-        // Nothing can be done if it fails.
-        let _ = Command::new("umount").arg("--lazy").arg(self.0).status();
-    }
-}
-
 #[test]
-fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mount = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=300m", "none"])
-        .arg(dir.path())
-        .status();
-    if !mount.is_ok_and(|status| status.success()) {
-        eprintln!("skipped: no file system can be mounted here (needs root)");
-        return;
-    }
-    let _mounted = Mounted(dir.path());
+fn log_releases_retained_space_when_the_state_needs_it() {
+    let dir = Tmpfs::mount(300);
     let options = FjallOptions {
         memtable_bytes: 1 << 20,
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
@@ -148,8 +132,8 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     let engine = Checked {
         engine: opened.expect("open a new engine"),
         rebuildable: Arc::default(),
-        log_room: Arc::default(),
-        aside: dir.path().join("aside"),
+        log_space: Arc::default(),
+        quarantine: dir.path().join("quarantine"),
     };
     for key in 0..64_u8 {
         let value = Bytes::from(vec![key; 1 << 20]);
@@ -163,16 +147,16 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
         "{refused:?}"
     );
-    let room = Arc::clone(&engine.log_room);
-    room.hold(1 << 20);
+    let space = Arc::clone(&engine.log_space);
+    space.hold(1 << 20);
     let refused = engine.reclaim().expect("disk I/O");
     assert!(
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
         "the log holds too little to help"
     );
-    room.hold(140 << 20);
+    space.hold(140 << 20);
     let log = std::thread::spawn(move || {
-        while !room.is_wanted() {
+        while !space.is_wanted() {
             std::thread::yield_now();
         }
         std::fs::remove_file(kept)
@@ -181,11 +165,11 @@ fn the_log_gives_up_what_it_keeps_for_others_when_the_state_needs_the_room() {
     log.join()
         .expect("the thread finishes")
         .expect("remove the stand-in log");
-    assert!(!engine.log_room.is_wanted());
+    assert!(!engine.log_space.is_wanted());
 }
 
 #[test]
-fn a_state_of_a_newer_version_is_left_as_it_is() {
+fn state_of_a_newer_version_is_left_in_place() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     let version = volume.engine_dir().join("1/version");
@@ -196,22 +180,22 @@ fn a_state_of_a_newer_version_is_left_as_it_is() {
 
 #[test]
 #[should_panic(expected = "fatal error, exiting: reading the state")]
-fn damage_that_a_running_node_meets_ends_it() {
+fn damage_at_run_time_is_fatal_if_rebuildable() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
-    let met = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
+    let read = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
     let rebuildable = Rebuildable::default();
     rebuildable.set_from_peer(true);
     // Any damage error will do.
-    let _never = checked(&rebuildable, met);
+    let _never = checked(&rebuildable, read);
 }
 
 #[test]
-fn damage_that_nobody_could_mend_now_is_told_and_ends_nothing() {
+fn damage_at_run_time_is_an_error_if_not_rebuildable() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
-    let met = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
-    assert!(checked(&Rebuildable::default(), met).is_err());
+    let read = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
+    assert!(checked(&Rebuildable::default(), read).is_err());
 }

@@ -3,9 +3,9 @@
 use super::*;
 
 #[test]
-fn v1_a_write_is_committed_only_when_primary_and_synchronous_node_have_it() {
+fn v1_commit_needs_primary_and_synchronous_node() {
     let mut node = serving_primary();
-    assert_eq!(node.proposes("w"), Index(3));
+    assert_eq!(node.propose("w"), Index(3));
     assert_eq!(
         node.replica.drain(),
         [
@@ -21,9 +21,9 @@ fn v1_a_write_is_committed_only_when_primary_and_synchronous_node_have_it() {
 }
 
 #[test]
-fn v1_the_synchronous_node_alone_is_not_enough() {
+fn v1_commit_waits_for_the_primary_disk() {
     let mut node = serving_primary();
-    node.proposes("w");
+    node.propose("w");
     node.replica.drain();
     assert_eq!(node.acked(1, 2, 3), []);
     assert_eq!(
@@ -33,12 +33,12 @@ fn v1_the_synchronous_node_alone_is_not_enough() {
 }
 
 #[test]
-fn v1_in_a_view_with_nobody_nothing_commits_not_even_the_opening() {
+fn v1_nothing_commits_in_a_view_that_cannot_acknowledge() {
     let view = bare(2, "a", &["a", "b"]);
-    let mut node = found("a").log(&[(1, 1)]).settled();
-    node.adopts(&view);
+    let mut node = recovered_node("a").log(&[(1, 1)]).settled();
+    node.adopt(&view);
     node.durable(2, 2);
-    node.meets(1, hello("b", &view, &[(1, 1)]));
+    node.accept_follower(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 2, 2);
     node.after(5_000);
     assert_eq!(node.replica.commit(), Index(0));
@@ -46,13 +46,13 @@ fn v1_in_a_view_with_nobody_nothing_commits_not_even_the_opening() {
 }
 
 #[test]
-fn v1_every_synchronous_node_is_waited_for() {
+fn v1_commit_waits_for_every_synchronous_node() {
     let view = paired(2, "a", &["b", "c"]);
-    let mut node = found("a").settled();
-    node.comes_to_lead(&view);
+    let mut node = recovered_node("a").settled();
+    node.become_primary(&view);
     node.durable(2, 2);
-    node.meets(1, hello("b", &view, &[]));
-    node.meets(2, hello("c", &view, &[]));
+    node.accept_follower(1, hello("b", &view, &[]));
+    node.accept_follower(2, hello("c", &view, &[]));
     node.acked(1, 2, 2);
     assert_eq!(node.replica.commit(), Index(0));
     node.acked(2, 2, 2);
@@ -60,12 +60,12 @@ fn v1_every_synchronous_node_is_waited_for() {
 }
 
 #[test]
-fn v1_what_came_before_the_epoch_commits_only_with_its_opening() {
+fn v1_earlier_entries_commit_only_with_the_opening_entry() {
     let view = paired(3, "a", &["b"]);
-    let mut node = found("a").log(&[(1, 1), (1, 2)]).settled();
-    node.comes_to_lead(&view);
+    let mut node = recovered_node("a").log(&[(1, 1), (1, 2)]).settled();
+    node.become_primary(&view);
     node.durable(3, 4);
-    node.meets(1, hello("b", &view, &[(1, 1)]));
+    node.accept_follower(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 3, 3);
     assert_eq!(node.replica.commit(), Index(0));
     node.acked(1, 3, 4);
@@ -73,19 +73,19 @@ fn v1_what_came_before_the_epoch_commits_only_with_its_opening() {
 }
 
 #[test]
-fn a_node_outside_the_view_is_sent_only_what_is_committed() {
+fn replica_receives_only_committed_entries() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    let answers = node.meets(2, hello("c", &view, &[]));
+    let answers = node.accept_follower(2, hello("c", &view, &[]));
     assert_eq!(answers.last(), Some(&limit(2, 2, 2)));
-    node.proposes("w");
+    node.propose("w");
     assert!(!node.replica.drain().contains(&limit(2, 3, 2)));
 }
 
 #[test]
-fn an_acknowledgement_of_another_epoch_counts_for_nothing() {
+fn ack_from_another_epoch_is_ignored() {
     let mut node = serving_primary();
-    node.proposes("w");
+    node.propose("w");
     node.durable(2, 3);
     node.acked(1, 1, 3);
     node.acked(1, 3, 3);
@@ -93,17 +93,17 @@ fn an_acknowledgement_of_another_epoch_counts_for_nothing() {
 }
 
 #[test]
-fn v7_a_view_alone_commits_by_itself() {
-    let mut node = found("a").settled();
-    node.comes_to_lead(&alone(2, "a"));
+fn v7_primary_running_alone_commits_by_itself() {
+    let mut node = recovered_node("a").settled();
+    node.become_primary(&alone(2, "a"));
     assert_eq!(node.durable(2, 2), [Output::Commit(Index(2))]);
     assert_eq!(node.replica.read_lease(), Micros(u64::MAX));
 }
 
 #[test]
-fn writes_that_wait_are_reported_with_those_they_wait_for() {
+fn write_stall_names_the_awaited_nodes() {
     let mut node = serving_primary();
-    node.proposes("w");
+    node.propose("w");
     node.after(300);
     let stall = node
         .replica
@@ -116,11 +116,11 @@ fn writes_that_wait_are_reported_with_those_they_wait_for() {
 }
 
 #[test]
-fn a_disk_that_hangs_before_the_entry_that_opens_the_epoch_is_named() {
+fn write_stall_reports_a_disk_hung_on_the_opening_entry() {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("a").settled();
-    node.comes_to_lead(&view);
-    node.meets(1, hello("b", &view, &[(1, 1)]));
+    let mut node = recovered_node("a").settled();
+    node.become_primary(&view);
+    node.accept_follower(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 2, 1);
     let stall = node
         .replica
@@ -134,21 +134,21 @@ fn a_disk_that_hangs_before_the_entry_that_opens_the_epoch_is_named() {
 /// Lets `b` reply to the next `heartbeats` heartbeats of [`serving_primary`].
 fn answered(node: &mut Node, heartbeats: u64) {
     for _ in 0..heartbeats {
-        let said = node.after(100);
-        let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = said.last() else {
-            panic!("expected a heartbeat: {said:?}");
+        let outputs = node.after(100);
+        let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = outputs.last() else {
+            panic!("expected a heartbeat: {outputs:?}");
         };
         let reply = Message::HeartbeatReply {
             epoch: Epoch(2),
             sequence: *sequence,
             durable: Index(2),
         };
-        node.hears(1, reply);
+        node.receive(1, reply);
     }
 }
 
 #[test]
-fn the_silence_of_a_follower_is_reported_with_how_surprising_it_is() {
+fn follower_silence_is_reported_with_its_phi() {
     let mut node = serving_primary();
     answered(&mut node, 20);
     let mut phi_after = |millis| {

@@ -4,7 +4,7 @@ use super::*;
 
 fn reply(node: &mut Node, session: u64, epoch: u64, sequence: u64) {
     let index = node.replica.log().last().index;
-    node.hears(
+    node.receive(
         session,
         Message::HeartbeatReply {
             epoch: Epoch(epoch),
@@ -15,7 +15,7 @@ fn reply(node: &mut Node, session: u64, epoch: u64, sequence: u64) {
 }
 
 /// The sequence number of the heartbeat among `outputs`.
-fn beat(outputs: &[Output]) -> u64 {
+fn heartbeat_sequence(outputs: &[Output]) -> u64 {
     outputs
         .iter()
         .find_map(|output| match output {
@@ -26,9 +26,9 @@ fn beat(outputs: &[Output]) -> u64 {
 }
 
 #[test]
-fn v5_a_lease_counts_from_when_the_heartbeat_was_sent() {
+fn v5_lease_counts_from_when_the_heartbeat_was_sent() {
     let mut node = serving_primary();
-    let sequence = beat(&node.after(100));
+    let sequence = heartbeat_sequence(&node.after(100));
     let sent = node.now;
     node.after(50);
     reply(&mut node, 1, 2, sequence);
@@ -39,74 +39,74 @@ fn v5_a_lease_counts_from_when_the_heartbeat_was_sent() {
 }
 
 #[test]
-fn v5_a_promised_node_must_grant_too() {
+fn v5_pending_standby_must_also_grant_the_lease() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    let sequence = beat(&node.after(100));
+    let sequence = heartbeat_sequence(&node.after(100));
     reply(&mut node, 1, 2, sequence);
     assert!(node.replica.read_lease() > node.now);
-    node.told(&view, &["c"], false);
+    node.push_view(&view, &["c"], false);
     assert_eq!(node.replica.read_lease(), Micros(0));
 }
 
 #[test]
-fn v5_an_answer_later_than_the_lease_grants_nothing() {
+fn v5_reply_later_than_the_lease_grants_nothing() {
     let mut node = serving_primary();
-    let sequence = beat(&node.after(100));
+    let sequence = heartbeat_sequence(&node.after(100));
     node.after(450);
     reply(&mut node, 1, 2, sequence);
     assert!(node.replica.read_lease() <= node.now);
 }
 
 #[test]
-fn v5_a_promoted_node_serves_nothing_before_its_own_grants_ran_out() {
+fn v5_promoted_node_waits_for_its_grants_to_expire() {
     let mut node = matched_follower();
     node.heartbeat(9, 2, 1);
     let granted = node.now;
     let view = bare(3, "b", &["a", "b"]);
-    node.adopts(&view);
+    node.adopt(&view);
     let next = paired(4, "b", &["c"]);
-    node.adopts(&next);
+    node.adopt(&next);
     node.durable(4, 4);
-    node.meets(1, hello("c", &next, &[(1, 1), (2, 2)]));
+    node.accept_follower(1, hello("c", &next, &[(1, 1), (2, 2)]));
     node.acked(1, 4, 4);
     assert_eq!(node.replica.commit(), Index(0));
     let timing = Timing::default();
-    let free = granted.plus(timing.lease).plus(timing.drift);
-    node.after(free.since(node.now).as_millis() - 1);
+    let expiry = granted.plus(timing.lease).plus(timing.drift);
+    node.after(expiry.since(node.now).as_millis() - 1);
     assert_eq!(node.replica.commit(), Index(0));
     node.after(1);
     assert_eq!(node.replica.commit(), Index(4));
 }
 
 #[test]
-fn v5_the_proof_that_the_former_primary_ended_frees_the_promoted_node_for_good() {
+fn v5_stop_proof_skips_the_lease_wait_in_later_epochs_too() {
     let mut node = matched_follower();
     node.heartbeat(9, 2, 1);
-    node.told(&bare(3, "b", &["a", "b"]), &[], true);
+    node.push_view(&bare(3, "b", &["a", "b"]), &[], true);
     node.step(Input::ViewStored(Epoch(3)));
     let next = paired(4, "b", &["c"]);
-    node.adopts(&next);
+    node.adopt(&next);
     node.durable(4, 4);
-    node.meets(1, hello("c", &next, &[(1, 1), (2, 2)]));
+    node.accept_follower(1, hello("c", &next, &[(1, 1), (2, 2)]));
     node.acked(1, 4, 4);
     assert_eq!(node.replica.commit(), Index(4));
 }
 
 #[test]
-fn v5_a_proof_frees_from_the_epoch_it_is_about_and_no_other() {
+fn v5_stop_proof_covers_only_its_own_epoch() {
     let mut node = matched_follower();
     node.heartbeat(9, 2, 1);
     // c, the primary of epoch 3, is proven dead; a, the primary of epoch 2, may still hold b's
     // lease.
-    node.adopts(&bare(3, "c", &["b", "c"]));
-    node.told(&bare(4, "b", &["b", "c"]), &[], true);
+    node.adopt(&bare(3, "c", &["b", "c"]));
+    node.push_view(&bare(4, "b", &["b", "c"]), &[], true);
     node.step(Input::ViewStored(Epoch(4)));
     let next = paired(5, "b", &["d"]);
-    node.adopts(&next);
+    node.adopt(&next);
     let last = node.replica.log().last();
     node.step(Input::Durable(last));
-    node.meets(1, hello("d", &next, &[(1, 1), (2, 2)]));
+    node.accept_follower(1, hello("d", &next, &[(1, 1), (2, 2)]));
     node.acked(1, 5, last.index.0);
     assert_eq!(node.replica.commit(), Index(0));
     node.after(440);
@@ -117,37 +117,37 @@ fn v5_a_proof_frees_from_the_epoch_it_is_about_and_no_other() {
 /// its synchronous node in 4, and c is promoted in 5. a still serves reads under b's lease,
 /// although c never granted one.
 #[test]
-fn v5_a_lease_that_another_node_granted_two_epochs_ago_is_waited_for_too() {
-    let mut node = found("c").log(&[(1, 1), (2, 2)]).settled();
-    node.adopts(&bare(3, "b", &["a", "b"]));
+fn v5_promoted_node_waits_for_a_lease_granted_two_epochs_ago() {
+    let mut node = recovered_node("c").log(&[(1, 1), (2, 2)]).settled();
+    node.adopt(&bare(3, "b", &["a", "b"]));
     node.welcomed(9, 3, at(2, 2));
     node.appended(9, 3, at(2, 2), 3, 0);
     node.durable(3, 3);
     let acknowledged = node.now;
-    node.adopts(&paired(4, "b", &["c"]));
-    node.adopts(&bare(5, "c", &["b", "c"]));
+    node.adopt(&paired(4, "b", &["c"]));
+    node.adopt(&bare(5, "c", &["b", "c"]));
     let next = paired(6, "c", &["d"]);
-    node.adopts(&next);
+    node.adopt(&next);
     let last = node.replica.log().last();
     node.step(Input::Durable(last));
-    node.meets(1, hello("d", &next, &[(1, 1), (2, 2)]));
+    node.accept_follower(1, hello("d", &next, &[(1, 1), (2, 2)]));
     node.acked(1, 6, last.index.0);
     assert_eq!(node.replica.commit(), Index(0), "a may still answer reads");
     let timing = Timing::default();
-    let free = acknowledged.plus(timing.lease).plus(timing.drift);
-    node.after(free.since(node.now).as_millis());
+    let expiry = acknowledged.plus(timing.lease).plus(timing.drift);
+    node.after(expiry.since(node.now).as_millis());
     assert_eq!(node.replica.commit(), last.index);
 }
 
 #[test]
-fn v5_a_node_that_has_just_started_may_have_granted_before() {
-    let mut node = found("b").log(&[(1, 1)]).started();
+fn v5_process_start_counts_as_a_grant() {
+    let mut node = recovered_node("b").log(&[(1, 1)]).started();
     let view = bare(2, "b", &["b"]);
-    node.adopts(&view);
+    node.adopt(&view);
     let next = paired(3, "b", &["c"]);
-    node.adopts(&next);
+    node.adopt(&next);
     node.durable(3, 3);
-    node.meets(1, hello("c", &next, &[(1, 1)]));
+    node.accept_follower(1, hello("c", &next, &[(1, 1)]));
     node.acked(1, 3, 3);
     assert_eq!(node.replica.commit(), Index(0));
     node.after(440);
@@ -158,20 +158,20 @@ fn v5_a_node_that_has_just_started_may_have_granted_before() {
 fn v2_no_lease_is_granted_while_a_higher_view_is_being_stored() {
     let mut node = matched_follower();
     assert_eq!(node.heartbeat(9, 2, 1).len(), 1);
-    node.told(&bare(3, "b", &["a", "b"]), &[], false);
+    node.push_view(&bare(3, "b", &["a", "b"]), &[], false);
     assert_eq!(node.heartbeat(9, 2, 2), []);
 }
 
 #[test]
-fn v2_a_heartbeat_of_a_lower_epoch_is_answered_with_the_view() {
+fn v2_heartbeat_from_a_lower_epoch_is_answered_with_the_view() {
     let mut node = matched_follower();
     let next = paired(3, "c", &["b"]);
-    node.adopts(&next);
+    node.adopt(&next);
     assert_eq!(node.heartbeat(9, 2, 2), [send(9, Message::ViewIs(next))]);
 }
 
 #[test]
-fn a_follower_learns_how_regularly_heartbeats_come() {
+fn follower_detects_a_lost_primary_from_heartbeat_intervals() {
     let mut node = matched_follower();
     let link = |node: &Node| {
         let status = node.replica.status(node.now);

@@ -3,12 +3,12 @@
 use super::*;
 
 #[test]
-fn v6_a_follower_cuts_its_tail_at_the_last_common_entry() {
-    let mut node = found("b")
+fn v6_follower_truncates_after_the_last_common_entry() {
+    let mut node = recovered_node("b")
         .log(&[(1, 1), (1, 2), (1, 3)])
         .applied(1)
         .settled();
-    node.adopts(&paired(2, "a", &["b"]));
+    node.adopt(&paired(2, "a", &["b"]));
     assert_eq!(
         node.welcomed(9, 2, at(1, 1)),
         [Output::Truncate(Index(1)), ack(9, 2, 1)]
@@ -17,12 +17,12 @@ fn v6_a_follower_cuts_its_tail_at_the_last_common_entry() {
 }
 
 #[test]
-fn v6_what_is_committed_is_never_cut() {
-    let mut node = found("b")
+fn v6_committed_entries_are_never_truncated() {
+    let mut node = recovered_node("b")
         .log(&[(1, 1), (1, 2), (1, 3)])
         .applied(2)
         .settled();
-    node.adopts(&paired(2, "a", &["b"]));
+    node.adopt(&paired(2, "a", &["b"]));
     assert_eq!(node.welcomed(9, 2, at(1, 1)), [Output::Close(SessionId(9))]);
     assert_eq!(node.replica.log().last(), at(1, 3));
     assert!(matches!(
@@ -32,64 +32,64 @@ fn v6_what_is_committed_is_never_cut() {
 }
 
 #[test]
-fn v11_a_doubt_about_a_primary_ends_when_another_leads() {
+fn v11_refusal_about_a_primary_clears_when_another_leads() {
     for next in [bare(3, "b", &["a", "b"]), paired(3, "c", &["b"])] {
-        let mut node = found("b")
+        let mut node = recovered_node("b")
             .log(&[(1, 1), (1, 2), (1, 3)])
             .applied(2)
             .settled();
-        node.adopts(&paired(2, "a", &["b"]));
+        node.adopt(&paired(2, "a", &["b"]));
         node.welcomed(9, 2, at(1, 1));
-        node.adopts(&next);
+        node.adopt(&next);
         assert_eq!(node.refusal(), None, "{next}");
     }
-    let mut node = found("b")
+    let mut node = recovered_node("b")
         .log(&[(1, 1), (1, 2), (1, 3)])
         .applied(2)
         .settled();
-    node.adopts(&paired(2, "a", &["b"]));
+    node.adopt(&paired(2, "a", &["b"]));
     node.welcomed(9, 2, at(1, 1));
-    node.adopts(&paired(3, "a", &["b"]));
+    node.adopt(&paired(3, "a", &["b"]));
     assert!(node.refusal().is_some(), "the primary is unchanged");
 }
 
 #[test]
-fn v6_an_answer_to_an_earlier_presentation_is_not_acted_on() {
-    let mut node = found("b").log(&[(1, 1), (1, 2)]).settled();
-    node.adopts(&paired(2, "a", &["b"]));
-    let said = node.step(Input::Connected(SessionId(9)));
-    let early = attempt_of(&said);
-    let again = node.after(100);
-    assert_ne!(attempt_of(&again), early);
+fn v6_reply_to_a_stale_hello_is_ignored() {
+    let mut node = recovered_node("b").log(&[(1, 1), (1, 2)]).settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let early = attempt_of(&outputs);
+    let outputs_after_delay = node.after(100);
+    assert_ne!(attempt_of(&outputs_after_delay), early);
     let welcome = Message::Welcome {
         epoch: Epoch(2),
         start: at(1, 1),
         attempt: early,
     };
-    assert_eq!(node.hears(9, welcome), []);
+    assert_eq!(node.receive(9, welcome), []);
     assert_eq!(node.replica.log().last(), at(1, 2));
 }
 
-/// The attempt number of the `Hello` among `said`, if there is one.
-fn presented(said: &[Output]) -> Option<u64> {
+/// The attempt number of the `Hello` among `outputs`, if there is one.
+fn hello_attempt(outputs: &[Output]) -> Option<u64> {
     let hello = |output: &Output| matches!(output, Output::Send(_, Message::Hello(_)));
-    said.iter().any(hello).then(|| attempt_of(said))
+    outputs.iter().any(hello).then(|| attempt_of(outputs))
 }
 
 #[test]
-fn between_far_places_the_answer_to_a_presentation_is_waited_for() {
+fn handshake_succeeds_on_high_latency_links() {
     const STEP_MS: u64 = 10;
     for round_trip_ms in [120, 450, 1_500, 3_900] {
-        let mut node = found("b").log(&[(1, 1), (2, 2)]).settled();
-        node.adopts(&paired(2, "a", &["b"]));
-        let said = node.step(Input::Connected(SessionId(9)));
-        let mut on_their_way = vec![(round_trip_ms, attempt_of(&said))];
+        let mut node = recovered_node("b").log(&[(1, 1), (2, 2)]).settled();
+        node.adopt(&paired(2, "a", &["b"]));
+        let outputs = node.step(Input::Connected(SessionId(9)));
+        let mut in_flight = vec![(round_trip_ms, attempt_of(&outputs))];
         let mut matched = None;
         for now_ms in (0..20_000).step_by(10) {
-            let said = node.after(STEP_MS);
-            on_their_way.extend(presented(&said).map(|n| (now_ms + round_trip_ms, n)));
-            let (arrived, rest) = on_their_way.iter().partition(|(at, _)| *at <= now_ms);
-            on_their_way = rest;
+            let outputs = node.after(STEP_MS);
+            in_flight.extend(hello_attempt(&outputs).map(|n| (now_ms + round_trip_ms, n)));
+            let (arrived, rest) = in_flight.iter().partition(|(at, _)| *at <= now_ms);
+            in_flight = rest;
             let arrived: Vec<(u64, u64)> = arrived;
             for (_, attempt) in arrived {
                 let (epoch, start) = (Epoch(2), at(2, 2));
@@ -98,7 +98,7 @@ fn between_far_places_the_answer_to_a_presentation_is_waited_for() {
                     start,
                     attempt,
                 };
-                if !node.hears(9, welcome).is_empty() {
+                if !node.receive(9, welcome).is_empty() {
                     matched.get_or_insert(now_ms);
                 }
             }
@@ -112,27 +112,31 @@ fn between_far_places_the_answer_to_a_presentation_is_waited_for() {
 }
 
 #[test]
-fn a_new_connection_does_not_make_a_far_node_impatient_again() {
-    let mut node = found("b").log(&[(1, 1)]).settled();
-    node.adopts(&paired(2, "a", &["b"]));
+fn reconnect_does_not_reset_the_hello_delay() {
+    let mut node = recovered_node("b").log(&[(1, 1)]).settled();
+    node.adopt(&paired(2, "a", &["b"]));
     // A snapshot that answers a stale `Hello` closes the connection. Each reply takes 350 ms.
-    let taken_on = (9..20).find(|session| {
+    let accepted_on = (9..20).find(|session| {
         let session = SessionId(*session);
         let attempt = attempt_of(&node.step(Input::Connected(session)));
         node.after(350);
         let epoch = Epoch(2);
-        node.hears(session.0, Message::SnapshotFollows { epoch, attempt });
+        node.receive(session.0, Message::SnapshotFollows { epoch, attempt });
         let taken = node.replica.begin_snapshot(session);
         if !taken {
             node.step(Input::Closed(session));
         }
         taken
     });
-    assert_eq!(taken_on, Some(10), "the resend delay then exceeds 350 ms");
+    assert_eq!(
+        accepted_on,
+        Some(10),
+        "the resend delay then exceeds 350 ms"
+    );
 }
 
 #[test]
-fn entries_are_appended_and_acknowledged_when_they_are_on_disk() {
+fn entries_are_acknowledged_once_durable() {
     let mut node = matched_follower();
     assert_eq!(
         node.appended(9, 2, at(2, 2), 4, 2),
@@ -145,7 +149,7 @@ fn entries_are_appended_and_acknowledged_when_they_are_on_disk() {
 }
 
 #[test]
-fn v1_a_follower_applies_nothing_that_is_not_committed() {
+fn v1_follower_applies_only_committed_entries() {
     let mut node = matched_follower();
     node.appended(9, 2, at(2, 2), 4, 0);
     node.durable(2, 4);
@@ -157,9 +161,9 @@ fn v1_a_follower_applies_nothing_that_is_not_committed() {
 }
 
 #[test]
-fn v2_entries_of_a_lower_epoch_are_not_taken() {
+fn v2_entries_from_a_lower_epoch_are_ignored() {
     let mut node = matched_follower();
-    node.adopts(&paired(3, "c", &["b"]));
+    node.adopt(&paired(3, "c", &["b"]));
     node.welcomed(8, 3, at(2, 2));
     assert_eq!(node.appended(8, 2, at(2, 2), 3, 3), []);
     assert_eq!(node.replica.log().last(), at(2, 2));
@@ -169,12 +173,12 @@ fn v2_entries_of_a_lower_epoch_are_not_taken() {
 fn v2_nothing_is_acknowledged_while_a_higher_view_is_being_stored() {
     let mut node = matched_follower();
     node.appended(9, 2, at(2, 2), 3, 0);
-    node.told(&bare(3, "b", &["a", "b"]), &[], false);
+    node.push_view(&bare(3, "b", &["a", "b"]), &[], false);
     assert_eq!(node.durable(2, 3), []);
 }
 
 #[test]
-fn a_stream_with_a_hole_is_begun_again() {
+fn gap_in_the_stream_closes_the_connection() {
     let mut node = matched_follower();
     assert_eq!(
         node.appended(9, 2, at(2, 3), 4, 0),
@@ -183,10 +187,10 @@ fn a_stream_with_a_hole_is_begun_again() {
 }
 
 #[test]
-fn a_completion_for_entries_that_were_cut_acknowledges_nothing() {
+fn completion_for_truncated_entries_is_not_acknowledged() {
     let mut node = matched_follower();
     node.appended(9, 2, at(2, 2), 5, 0);
-    node.adopts(&paired(3, "c", &["b"]));
+    node.adopt(&paired(3, "c", &["b"]));
     node.welcomed(8, 3, at(2, 2));
     node.appended(8, 3, at(2, 2), 5, 0);
     assert_eq!(node.durable(2, 5), [ack(8, 3, 2)]);
@@ -194,12 +198,12 @@ fn a_completion_for_entries_that_were_cut_acknowledges_nothing() {
 }
 
 #[test]
-fn a_follower_behind_what_is_kept_gets_a_snapshot() {
+fn follower_behind_the_retained_log_gets_a_snapshot() {
     let mut node = serving_primary();
     node.step(Input::Released(Index(2)));
     let view = paired(2, "a", &["b"]);
     assert_eq!(
-        node.meets(2, hello("c", &view, &[])),
+        node.accept_follower(2, hello("c", &view, &[])),
         [
             send(
                 2,
@@ -217,52 +221,52 @@ fn a_follower_behind_what_is_kept_gets_a_snapshot() {
 }
 
 #[test]
-fn after_a_snapshot_a_follower_presents_itself_again() {
-    let mut node = found("c").settled();
-    node.adopts(&paired(2, "a", &["b"]));
-    let said = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&said));
+fn follower_resends_hello_after_a_snapshot() {
+    let mut node = recovered_node("c").settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
     assert_eq!(
-        node.hears(9, Message::SnapshotFollows { epoch, attempt }),
+        node.receive(9, Message::SnapshotFollows { epoch, attempt }),
         []
     );
-    let said = node.step(Input::SnapshotInstalled(at(2, 40)));
-    assert_eq!(said.first(), Some(&Output::Commit(Index(40))));
-    assert_eq!(attempt_of(&said), attempt + 1);
+    let outputs = node.step(Input::SnapshotInstalled(at(2, 40)));
+    assert_eq!(outputs.first(), Some(&Output::Commit(Index(40))));
+    assert_eq!(attempt_of(&outputs), attempt + 1);
     assert_eq!(node.replica.log().base(), at(2, 40));
 }
 
 #[test]
-fn nothing_is_granted_while_a_snapshot_comes() {
-    let mut node = found("c").settled();
-    node.adopts(&paired(2, "a", &["b"]));
-    let said = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&said));
-    node.hears(9, Message::SnapshotFollows { epoch, attempt });
+fn no_lease_is_granted_during_a_snapshot() {
+    let mut node = recovered_node("c").settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert_eq!(node.heartbeat(9, 2, 1), []);
 }
 
 /// The primary changes while a received snapshot is being installed. The new primary must not match
 /// the old log, because entries appended and acknowledged there would be dropped with it.
 #[test]
-fn v1_nothing_is_acknowledged_while_a_snapshot_is_taken_in() {
-    let mut node = found("c").log(&[(1, 1)]).settled();
-    node.adopts(&paired(2, "a", &["b"]));
-    let said = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&said));
-    node.hears(9, Message::SnapshotFollows { epoch, attempt });
+fn v1_nothing_is_acknowledged_during_a_restore() {
+    let mut node = recovered_node("c").log(&[(1, 1)]).settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert!(node.replica.begin_snapshot(SessionId(9)));
     assert!(!node.replica.begin_snapshot(SessionId(9)), "one at a time");
-    let said = node.adopts(&bare(3, "b", &["a", "b"]));
-    assert_eq!(said, [Output::Follow(Some(id("b")))]);
+    let outputs = node.adopt(&bare(3, "b", &["a", "b"]));
+    assert_eq!(outputs, [Output::Follow(Some(id("b")))]);
     node.step(Input::Closed(SessionId(9)));
     assert_eq!(node.step(Input::Connected(SessionId(10))), []);
-    let said = node.step(Input::SnapshotInstalled(at(2, 40)));
-    assert_eq!(attempt_of(&said), attempt + 2);
+    let outputs = node.step(Input::SnapshotInstalled(at(2, 40)));
+    assert_eq!(attempt_of(&outputs), attempt + 2);
 }
 
 #[test]
-fn a_snapshot_that_was_not_announced_is_not_taken_in() {
+fn unexpected_snapshot_is_refused() {
     let mut node = matched_follower();
     assert!(!node.replica.begin_snapshot(SessionId(9)));
     let mut primary = serving_primary();
@@ -270,27 +274,27 @@ fn a_snapshot_that_was_not_announced_is_not_taken_in() {
 }
 
 #[test]
-fn a_connection_over_which_a_snapshot_is_taken_in_is_not_given_up_for_silence() {
+fn connection_does_not_time_out_during_a_restore() {
     // During a restore the node reads nothing, not even heartbeats.
-    let mut node = found("c").settled();
-    node.adopts(&paired(2, "a", &["b"]));
-    let said = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&said));
-    node.hears(9, Message::SnapshotFollows { epoch, attempt });
+    let mut node = recovered_node("c").settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert!(node.replica.begin_snapshot(SessionId(9)));
     assert_eq!(node.after(5_000), []);
 }
 
 /// The node's disk is backlogged, so it reads nothing, not even heartbeats.
 #[test]
-fn a_node_that_reads_nothing_does_not_call_its_primary_silent() {
+fn paused_reading_does_not_mark_the_primary_silent() {
     let mut node = matched_follower();
-    node.replica.set_reads_nothing(true);
+    node.replica.set_reading_paused(true);
     assert_eq!(node.after(5_000), []);
     let link = node.replica.status(node.now).primary_link;
     let link = link.expect("a follower has a primary link");
     assert_eq!((link.state, link.lost), (LinkState::Up, false));
-    node.replica.set_reads_nothing(false);
+    node.replica.set_reading_paused(false);
     assert_eq!(node.after(900), [], "reading has only just resumed");
     assert_eq!(node.after(100), [Output::Close(SessionId(9))]);
 }

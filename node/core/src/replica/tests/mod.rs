@@ -79,12 +79,12 @@ pub fn outline(positions: &[(u64, u64)]) -> LogOutline {
 }
 
 /// Builds the state that a node recovers at process start.
-pub struct Found {
+pub struct NodeBuilder {
     start: Start,
 }
 
-pub fn found(name: &str) -> Found {
-    Found {
+pub fn recovered_node(name: &str) -> NodeBuilder {
+    NodeBuilder {
         start: Start {
             cluster_id: cluster(),
             node: id(name),
@@ -98,7 +98,7 @@ pub fn found(name: &str) -> Found {
     }
 }
 
-impl Found {
+impl NodeBuilder {
     pub fn view(mut self, view: View) -> Self {
         self.start.view = Some(view);
         self
@@ -155,7 +155,7 @@ impl Node {
         self.step(Input::Tick)
     }
 
-    pub fn told(&mut self, view: &View, await_nodes: &[&str], stopped: bool) -> Vec<Output> {
+    pub fn push_view(&mut self, view: &View, await_nodes: &[&str], stopped: bool) -> Vec<Output> {
         self.step(Input::View {
             view: view.clone(),
             await_nodes: ids(await_nodes),
@@ -164,25 +164,25 @@ impl Node {
     }
 
     /// Pushes `view` and completes storing it.
-    pub fn adopts(&mut self, view: &View) -> Vec<Output> {
-        self.told(view, &[], false);
+    pub fn adopt(&mut self, view: &View) -> Vec<Output> {
+        self.push_view(view, &[], false);
         self.step(Input::ViewStored(view.epoch))
     }
 
     /// Makes the node primary of `view` as V3 requires: it first leads the previous epoch with no
     /// synchronous node, and syncs that epoch's opening entry.
-    pub fn comes_to_lead(&mut self, view: &View) -> Vec<Output> {
+    pub fn become_primary(&mut self, view: &View) -> Vec<Output> {
         let first = View {
             epoch: Epoch(view.epoch.0 - 1),
             ..bare(0, &view.primary.name, &[view.primary.name.as_str()])
         };
-        self.adopts(&first);
+        self.adopt(&first);
         let last = self.replica.log().last();
         self.step(Input::Durable(last));
-        self.adopts(view)
+        self.adopt(view)
     }
 
-    pub fn hears(&mut self, session: u64, message: Message) -> Vec<Output> {
+    pub fn receive(&mut self, session: u64, message: Message) -> Vec<Output> {
         self.step(Input::Message(SessionId(session), message))
     }
 
@@ -192,10 +192,10 @@ impl Node {
 
     pub fn acked(&mut self, session: u64, epoch: u64, index: u64) -> Vec<Output> {
         let (epoch, durable) = (Epoch(epoch), Index(index));
-        self.hears(session, Message::Ack { epoch, durable })
+        self.receive(session, Message::Ack { epoch, durable })
     }
 
-    pub fn proposes(&mut self, payload: &'static str) -> Index {
+    pub fn propose(&mut self, payload: &'static str) -> Index {
         self.replica
             .propose(self.now, vec![Bytes::from_static(payload.as_bytes())])
             .expect("the node accepts proposals")
@@ -206,22 +206,22 @@ impl Node {
     }
 
     /// Accepts a follower's connection and delivers its `Hello`.
-    pub fn meets(&mut self, session: u64, hello: Hello) -> Vec<Output> {
+    pub fn accept_follower(&mut self, session: u64, hello: Hello) -> Vec<Output> {
         self.step(Input::Accepted(SessionId(session)));
-        self.hears(session, Message::Hello(hello))
+        self.receive(session, Message::Hello(hello))
     }
 
     /// Connects on `session` and receives a `Welcome` for `epoch` that continues after `start`.
     pub fn welcomed(&mut self, session: u64, epoch: u64, start: Position) -> Vec<Output> {
-        let said = self.step(Input::Connected(SessionId(session)));
-        let attempt = attempt_of(&said);
+        let outputs = self.step(Input::Connected(SessionId(session)));
+        let attempt = attempt_of(&outputs);
         let epoch = Epoch(epoch);
         let welcome = Message::Welcome {
             epoch,
             start,
             attempt,
         };
-        self.hears(session, welcome)
+        self.receive(session, welcome)
     }
 
     pub fn appended(
@@ -233,7 +233,7 @@ impl Node {
         commit: u64,
     ) -> Vec<Output> {
         let message = append(epoch, after, to, commit);
-        self.hears(session, message)
+        self.receive(session, message)
     }
 
     pub fn heartbeat(&mut self, session: u64, epoch: u64, sequence: u64) -> Vec<Output> {
@@ -243,7 +243,7 @@ impl Node {
             commit: Index(0),
             stuck: Micros(0),
         };
-        self.hears(session, heartbeat)
+        self.receive(session, heartbeat)
     }
 }
 
@@ -308,10 +308,10 @@ pub fn ack(session: u64, epoch: u64, index: u64) -> Output {
 /// connection 1.
 pub fn serving_primary() -> Node {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("a").settled();
-    node.comes_to_lead(&view);
+    let mut node = recovered_node("a").settled();
+    node.become_primary(&view);
     node.durable(2, 2);
-    node.meets(1, hello("b", &view, &[(1, 1)]));
+    node.accept_follower(1, hello("b", &view, &[(1, 1)]));
     node.acked(1, 2, 2);
     assert_eq!(node.replica.commit(), Index(2));
     node
@@ -320,8 +320,8 @@ pub fn serving_primary() -> Node {
 /// `b` follows `a` in epoch 2 over connection 9; its log is `1@1 2@2`, on disk.
 pub fn matched_follower() -> Node {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("b").log(&[(1, 1), (2, 2)]).settled();
-    node.adopts(&view);
+    let mut node = recovered_node("b").log(&[(1, 1), (2, 2)]).settled();
+    node.adopt(&view);
     node.welcomed(9, 2, at(2, 2));
     node
 }

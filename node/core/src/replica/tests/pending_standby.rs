@@ -11,37 +11,37 @@ fn complete(node: &Node, name: &str) -> bool {
 }
 
 #[test]
-fn v4_a_node_is_complete_only_while_it_is_waited_for() {
+fn v4_node_becomes_complete_only_once_awaited() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.meets(2, hello("c", &view, &[(1, 1)]));
+    node.accept_follower(2, hello("c", &view, &[(1, 1)]));
     node.acked(2, 2, 2);
     assert!(!complete(&node, "c"), "c is not a pending standby");
-    node.told(&view, &["c"], false);
+    node.push_view(&view, &["c"], false);
     assert!(complete(&node, "c"));
 }
 
 #[test]
-fn v4_a_promised_node_holds_up_every_commit() {
+fn v4_every_commit_waits_for_a_pending_standby() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.told(&view, &["c"], false);
-    node.proposes("w");
+    node.push_view(&view, &["c"], false);
+    node.propose("w");
     node.durable(2, 3);
     node.acked(1, 2, 3);
     assert_eq!(node.replica.commit(), Index(2));
-    node.meets(2, hello("c", &view, &[]));
+    node.accept_follower(2, hello("c", &view, &[]));
     node.acked(2, 2, 3);
     assert_eq!(node.replica.commit(), Index(3));
 }
 
 #[test]
-fn v4_a_promise_ends_only_with_the_epoch() {
+fn v4_pending_standby_lasts_until_the_epoch_ends() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.told(&view, &["c"], false);
-    node.told(&view, &[], false);
-    node.proposes("w");
+    node.push_view(&view, &["c"], false);
+    node.push_view(&view, &[], false);
+    node.propose("w");
     node.durable(2, 3);
     node.acked(1, 2, 3);
     assert_eq!(
@@ -50,9 +50,9 @@ fn v4_a_promise_ends_only_with_the_epoch() {
         "the primary still waits for c"
     );
     let next = paired(3, "a", &["b"]);
-    node.adopts(&next);
+    node.adopt(&next);
     node.durable(3, 4);
-    node.hears(
+    node.receive(
         1,
         Message::Hello(hello("b", &next, &[(1, 1), (2, 2), (2, 3)])),
     );
@@ -61,11 +61,11 @@ fn v4_a_promise_ends_only_with_the_epoch() {
 }
 
 #[test]
-fn v4_complete_is_never_taken_back_within_an_epoch() {
+fn v4_complete_never_reverts_within_an_epoch() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.told(&view, &["c"], false);
-    node.meets(2, hello("c", &view, &[(1, 1)]));
+    node.push_view(&view, &["c"], false);
+    node.accept_follower(2, hello("c", &view, &[(1, 1)]));
     node.acked(2, 2, 2);
     assert!(complete(&node, "c"));
     node.step(Input::Closed(SessionId(2)));
@@ -73,12 +73,12 @@ fn v4_complete_is_never_taken_back_within_an_epoch() {
 }
 
 #[test]
-fn v4_a_node_has_everything_only_with_the_entry_that_opened_the_epoch() {
+fn v4_complete_requires_the_opening_entry() {
     let view = bare(2, "a", &["a", "b"]);
-    let mut node = found("a").log(&[(1, 1), (1, 2)]).settled();
-    node.adopts(&view);
+    let mut node = recovered_node("a").log(&[(1, 1), (1, 2)]).settled();
+    node.adopt(&view);
     node.durable(2, 3);
-    node.meets(1, hello("b", &view, &[(1, 1), (1, 2)]));
+    node.accept_follower(1, hello("b", &view, &[(1, 1), (1, 2)]));
     node.acked(1, 2, 2);
     assert!(!complete(&node, "b"));
     node.acked(1, 2, 3);
@@ -86,12 +86,12 @@ fn v4_a_node_has_everything_only_with_the_entry_that_opened_the_epoch() {
 }
 
 #[test]
-fn v4_a_new_connection_must_acknowledge_anew() {
+fn v4_new_connection_must_acknowledge_again() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.proposes("w");
+    node.propose("w");
     node.durable(2, 3);
-    node.meets(2, hello("b", &view, &[(1, 1), (2, 2)]));
+    node.accept_follower(2, hello("b", &view, &[(1, 1), (2, 2)]));
     node.acked(1, 2, 3);
     assert_eq!(
         node.replica.commit(),
@@ -103,16 +103,16 @@ fn v4_a_new_connection_must_acknowledge_anew() {
 }
 
 #[test]
-fn a_newer_connection_closes_the_one_it_replaces() {
+fn newer_connection_closes_the_one_it_replaces() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    let answers = node.meets(2, hello("b", &view, &[(1, 1), (2, 2)]));
+    let answers = node.accept_follower(2, hello("b", &view, &[(1, 1), (2, 2)]));
     assert!(
         answers.contains(&Output::Close(SessionId(1))),
         "{answers:?}"
     );
     // A late `Hello` on the old connection must not leave the new one open without a stream.
-    let answers = node.hears(1, Message::Hello(hello("b", &view, &[(1, 1), (2, 2)])));
+    let answers = node.receive(1, Message::Hello(hello("b", &view, &[(1, 1), (2, 2)])));
     assert!(
         answers.contains(&Output::Close(SessionId(2))),
         "{answers:?}"
@@ -120,15 +120,15 @@ fn a_newer_connection_closes_the_one_it_replaces() {
 }
 
 #[test]
-fn v11_a_node_that_was_reported_complete_is_held_to_it_before_a_view_names_it() {
+fn v11_node_reported_complete_is_checked_before_a_view_names_it() {
     let mut node = serving_primary();
     let view = paired(2, "a", &["b"]);
-    node.told(&view, &["c"], false);
-    node.meets(2, hello("c", &view, &[(1, 1)]));
+    node.push_view(&view, &["c"], false);
+    node.accept_follower(2, hello("c", &view, &[(1, 1)]));
     node.acked(2, 2, 2);
     let rejected = send(3, Message::Reject(crate::message::RejectReason::RolledBack));
     assert!(
-        node.meets(3, hello("c", &view, &[(1, 1)]))
+        node.accept_follower(3, hello("c", &view, &[(1, 1)]))
             .contains(&rejected)
     );
 }

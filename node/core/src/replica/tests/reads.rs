@@ -5,21 +5,21 @@ use super::*;
 /// A serving primary that holds a fresh lease from `b`.
 fn with_lease() -> Node {
     let mut node = serving_primary();
-    let said = node.after(100);
-    let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = said.last() else {
-        panic!("expected a heartbeat: {said:?}");
+    let outputs = node.after(100);
+    let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = outputs.last() else {
+        panic!("expected a heartbeat: {outputs:?}");
     };
     let reply = Message::HeartbeatReply {
         epoch: Epoch(2),
         sequence: *sequence,
         durable: Index(2),
     };
-    assert_eq!(node.hears(1, reply), []);
+    assert_eq!(node.receive(1, reply), []);
     node
 }
 
 #[test]
-fn v5_a_read_under_a_lease_is_ready_at_the_commit_index() {
+fn v5_leased_read_is_ready_at_the_commit_index() {
     let mut node = with_lease();
     let ticket = ReadTicket(1);
     assert_eq!(
@@ -29,42 +29,46 @@ fn v5_a_read_under_a_lease_is_ready_at_the_commit_index() {
 }
 
 #[test]
-fn v5_without_leases_every_read_asks() {
+fn v5_without_leases_every_read_needs_a_round_trip() {
     let mut node = with_lease();
     assert!(node.replica.read_lease() > node.now);
     node.replica.timing.leased_reads = false;
     assert_eq!(node.replica.read_lease(), Micros(0));
-    let said = node.step(Input::Read(ReadTicket(1)));
+    let outputs = node.step(Input::Read(ReadTicket(1)));
     let answered = |output: &Output| matches!(output, Output::ReadReady(..));
-    assert!(!said.iter().any(answered), "{said:?}");
+    assert!(!outputs.iter().any(answered), "{outputs:?}");
 }
 
 #[test]
-fn v5_a_read_without_a_lease_asks_at_once_and_waits_for_the_answer() {
+fn v5_unleased_read_sends_a_heartbeat_and_awaits_the_reply() {
     let mut node = serving_primary();
     let ticket = ReadTicket(1);
-    let said = node.step(Input::Read(ticket));
-    let [Output::Send(SessionId(1), Message::Heartbeat { sequence, .. })] = said.as_slice() else {
-        panic!("expected a heartbeat to the synchronous node: {said:?}");
+    let outputs = node.step(Input::Read(ticket));
+    let [Output::Send(SessionId(1), Message::Heartbeat { sequence, .. })] = outputs.as_slice()
+    else {
+        panic!("expected a heartbeat to the synchronous node: {outputs:?}");
     };
     let reply = Message::HeartbeatReply {
         epoch: Epoch(2),
         sequence: *sequence,
         durable: Index(2),
     };
-    assert_eq!(node.hears(1, reply), [Output::ReadReady(ticket, Index(2))]);
+    assert_eq!(
+        node.receive(1, reply),
+        [Output::ReadReady(ticket, Index(2))]
+    );
 }
 
 /// The round trip to the standby is longer than a lease.
 #[test]
-fn v5_a_read_between_far_places_is_answered_by_a_round_trip() {
+fn v5_read_succeeds_when_the_round_trip_exceeds_the_lease() {
     let mut node = serving_primary();
-    let heartbeats = |said: &[Output]| -> Vec<u64> {
+    let heartbeats = |outputs: &[Output]| -> Vec<u64> {
         let sequence = |output: &Output| match output {
             Output::Send(_, Message::Heartbeat { sequence, .. }) => Some(*sequence),
             _ => None,
         };
-        said.iter().filter_map(sequence).collect()
+        outputs.iter().filter_map(sequence).collect()
     };
     let before = heartbeats(&node.after(100));
     node.after(50);
@@ -72,7 +76,7 @@ fn v5_a_read_between_far_places_is_answered_by_a_round_trip() {
     let asked = heartbeats(&node.step(Input::Read(ticket)));
     node.after(500);
     let mut answers = |sequence: u64| {
-        node.hears(
+        node.receive(
             1,
             Message::HeartbeatReply {
                 epoch: Epoch(2),
@@ -86,7 +90,7 @@ fn v5_a_read_between_far_places_is_answered_by_a_round_trip() {
 }
 
 #[test]
-fn v5_a_read_does_not_outlive_the_lease() {
+fn v5_expired_lease_answers_no_read() {
     let mut node = with_lease();
     node.after(400);
     assert!(
@@ -98,9 +102,9 @@ fn v5_a_read_does_not_outlive_the_lease() {
 }
 
 #[test]
-fn v5_a_primary_that_has_not_opened_its_epoch_answers_no_read() {
-    let mut node = found("a").settled();
-    node.comes_to_lead(&alone(2, "a"));
+fn v5_reads_wait_for_the_opening_entry_to_commit() {
+    let mut node = recovered_node("a").settled();
+    node.become_primary(&alone(2, "a"));
     assert_eq!(node.step(Input::Read(ReadTicket(1))), []);
     assert_eq!(
         node.durable(2, 2),
@@ -112,7 +116,7 @@ fn v5_a_primary_that_has_not_opened_its_epoch_answers_no_read() {
 }
 
 #[test]
-fn a_read_on_a_follower_is_refused() {
+fn read_on_a_follower_is_refused() {
     let mut node = matched_follower();
     assert_eq!(
         node.step(Input::Read(ReadTicket(1))),
@@ -121,17 +125,17 @@ fn a_read_on_a_follower_is_refused() {
 }
 
 #[test]
-fn reads_that_wait_are_refused_when_primacy_is_lost() {
+fn pending_reads_are_refused_when_primacy_is_lost() {
     let mut node = serving_primary();
     node.step(Input::Read(ReadTicket(1)));
-    let said = node.adopts(&bare(3, "b", &["a", "b"]));
-    assert!(said.contains(&Output::ReadRefused(ReadTicket(1))));
+    let outputs = node.adopt(&bare(3, "b", &["a", "b"]));
+    assert!(outputs.contains(&Output::ReadRefused(ReadTicket(1))));
 }
 
 #[test]
-fn reads_that_wait_go_on_waiting_when_the_same_node_leads_the_next_epoch() {
+fn pending_reads_survive_an_epoch_change_with_the_same_primary() {
     let mut node = serving_primary();
     node.step(Input::Read(ReadTicket(1)));
-    let said = node.adopts(&paired(3, "a", &["c"]));
-    assert!(!said.contains(&Output::ReadRefused(ReadTicket(1))));
+    let outputs = node.adopt(&paired(3, "a", &["c"]));
+    assert!(!outputs.contains(&Output::ReadRefused(ReadTicket(1))));
 }

@@ -3,14 +3,14 @@
 use super::*;
 
 #[test]
-fn v3_a_restarted_primary_does_not_go_on_in_its_epoch() {
+fn v3_restarted_primary_does_not_resume_its_epoch() {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("a")
+    let mut node = recovered_node("a")
         .view(view.clone())
         .log(&[(1, 1), (2, 2)])
         .settled();
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
-    assert_eq!(node.told(&view, &[], false), []);
+    assert_eq!(node.push_view(&view, &[], false), []);
     assert!(
         node.replica
             .propose(node.now, vec![Bytes::from_static(b"w")])
@@ -23,11 +23,14 @@ fn v3_a_restarted_primary_does_not_go_on_in_its_epoch() {
 }
 
 #[test]
-fn v3_a_restarted_primary_leads_in_a_later_epoch() {
+fn v3_restarted_primary_leads_in_a_later_epoch() {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("a").view(view).log(&[(1, 1), (2, 2)]).settled();
+    let mut node = recovered_node("a")
+        .view(view)
+        .log(&[(1, 1), (2, 2)])
+        .settled();
     assert_eq!(
-        node.adopts(&bare(3, "a", &["a", "b"])),
+        node.adopt(&bare(3, "a", &["a", "b"])),
         [
             Output::Follow(None),
             Output::Append(vec![Entry::open(at(3, 3))]),
@@ -39,14 +42,14 @@ fn v3_a_restarted_primary_leads_in_a_later_epoch() {
 /// `a` is primary of epoch 3, and its volume is rolled back to epoch 2, so it has no record of
 /// leading epoch 3.
 #[test]
-fn v3_a_node_does_not_begin_to_lead_in_a_view_that_can_acknowledge() {
+fn v3_node_does_not_start_leading_in_a_view_that_can_acknowledge() {
     for view in [paired(3, "a", &["b"]), alone(3, "a")] {
-        let mut node = found("a")
+        let mut node = recovered_node("a")
             .view(bare(2, "a", &["a", "b"]))
             .log(&[(1, 1), (2, 2)])
             .settled();
         assert_eq!(
-            node.adopts(&view),
+            node.adopt(&view),
             [Output::Follow(None)],
             "nothing is written"
         );
@@ -64,16 +67,16 @@ fn v3_a_node_does_not_begin_to_lead_in_a_view_that_can_acknowledge() {
 }
 
 #[test]
-fn v3_a_volume_that_knows_of_no_view_does_not_begin_to_lead_in_one_that_can_acknowledge() {
-    let mut node = found("a").settled();
-    node.adopts(&alone(2, "a"));
+fn v3_empty_node_does_not_start_leading_in_a_view_that_can_acknowledge() {
+    let mut node = recovered_node("a").settled();
+    node.adopt(&alone(2, "a"));
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
 }
 
 #[test]
-fn v3_a_node_that_missed_the_epoch_before_does_not_lead() {
+fn v3_node_that_missed_the_previous_epoch_does_not_lead() {
     let mut node = serving_primary();
-    node.adopts(&paired(4, "a", &["c"]));
+    node.adopt(&paired(4, "a", &["c"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
 }
 
@@ -81,52 +84,52 @@ fn v3_a_node_that_missed_the_epoch_before_does_not_lead() {
 /// is rolled back. Leading epoch 3 again could put different entries at the same position in two
 /// logs.
 #[test]
-fn v3_a_view_with_nobody_is_led_by_one_run_only() {
-    let mut node = found("a")
+fn v3_view_is_led_only_by_the_run_it_names() {
+    let mut node = recovered_node("a")
         .view(paired(2, "b", &["a"]))
         .log(&[(1, 1), (2, 2)])
         .settled();
     let before = bare(3, "a", &["a", "b"]).led_by("earlier run");
-    node.adopts(&before);
+    node.adopt(&before);
     assert_eq!(node.replica.role_kind(), RoleKind::Restarted);
     assert_eq!(node.replica.log().last(), at(2, 2), "nothing is written");
-    node.adopts(&bare(4, "a", &["a", "b"]).led_by("run"));
+    node.adopt(&bare(4, "a", &["a", "b"]).led_by("run"));
     assert_eq!(node.replica.role_kind(), RoleKind::Primary);
 }
 
 #[test]
-fn v3_the_doubt_ends_with_a_view_that_cannot_acknowledge() {
-    let mut node = found("a").log(&[(1, 1), (2, 2)]).settled();
-    node.adopts(&paired(3, "a", &["b"]));
-    node.adopts(&bare(4, "a", &["a", "b"]));
+fn v3_refusal_clears_with_a_view_that_cannot_acknowledge() {
+    let mut node = recovered_node("a").log(&[(1, 1), (2, 2)]).settled();
+    node.adopt(&paired(3, "a", &["b"]));
+    node.adopt(&bare(4, "a", &["a", "b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Primary);
     assert_eq!(node.refusal(), None);
-    node.adopts(&paired(5, "a", &["b"]));
+    node.adopt(&paired(5, "a", &["b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Primary);
 }
 
 #[test]
-fn v3_the_doubt_ends_when_another_leads() {
-    let mut node = found("a").log(&[(1, 1), (2, 2)]).settled();
-    node.adopts(&paired(3, "a", &["b"]));
-    node.adopts(&bare(4, "b", &["a", "b"]));
+fn v3_refusal_clears_when_another_node_leads() {
+    let mut node = recovered_node("a").log(&[(1, 1), (2, 2)]).settled();
+    node.adopt(&paired(3, "a", &["b"]));
+    node.adopt(&bare(4, "b", &["a", "b"]));
     assert_eq!(node.replica.role_kind(), RoleKind::Follower);
     assert_eq!(node.refusal(), None);
 }
 
 #[test]
-fn v3_a_restarted_primary_answers_presentations_with_its_view() {
+fn v3_restarted_primary_answers_hello_with_its_view() {
     let view = paired(2, "a", &["b"]);
-    let mut node = found("a").view(view.clone()).settled();
+    let mut node = recovered_node("a").view(view.clone()).settled();
     assert_eq!(
-        node.meets(1, hello("b", &view, &[])),
+        node.accept_follower(1, hello("b", &view, &[])),
         [send(1, Message::ViewIs(view))]
     );
 }
 
 #[test]
-fn a_restarted_follower_follows_at_once() {
-    let mut node = found("b")
+fn restarted_follower_follows_immediately() {
+    let mut node = recovered_node("b")
         .view(paired(2, "a", &["b"]))
         .log(&[(1, 1)])
         .started();
@@ -135,7 +138,10 @@ fn a_restarted_follower_follows_at_once() {
 }
 
 #[test]
-fn what_is_applied_is_known_to_be_committed() {
-    let node = found("b").log(&[(1, 1), (1, 2)]).applied(2).started();
+fn commit_index_starts_at_the_applied_index() {
+    let node = recovered_node("b")
+        .log(&[(1, 1), (1, 2)])
+        .applied(2)
+        .started();
     assert_eq!(node.replica.commit(), Index(2));
 }

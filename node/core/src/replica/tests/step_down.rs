@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn v8_a_primary_that_steps_down_takes_no_more_writes_and_reads() {
+fn v8_stepped_down_primary_refuses_writes_and_reads() {
     let mut node = serving_primary();
     node.step(Input::Read(ReadTicket(1)));
     assert_eq!(
@@ -22,9 +22,9 @@ fn v8_a_primary_that_steps_down_takes_no_more_writes_and_reads() {
 }
 
 #[test]
-fn v8_what_was_accepted_before_is_still_committed() {
+fn v8_writes_accepted_before_step_down_still_commit() {
     let mut node = serving_primary();
-    node.proposes("w");
+    node.propose("w");
     node.durable(2, 3);
     node.step(Input::StepDown(Epoch(2)));
     assert!(!node.replica.status(node.now).drained);
@@ -34,9 +34,9 @@ fn v8_what_was_accepted_before_is_still_committed() {
 }
 
 #[test]
-fn v8_a_primary_is_not_drained_before_it_can_answer_those_who_wrote() {
+fn v8_primary_is_drained_only_once_its_own_log_is_durable() {
     let mut node = serving_primary();
-    node.proposes("w");
+    node.propose("w");
     node.step(Input::StepDown(Epoch(2)));
     node.acked(1, 2, 3);
     assert!(!node.replica.status(node.now).drained);
@@ -46,16 +46,16 @@ fn v8_a_primary_is_not_drained_before_it_can_answer_those_who_wrote() {
 }
 
 #[test]
-fn stepping_down_is_meant_for_one_epoch() {
+fn step_down_for_another_epoch_is_ignored() {
     let mut node = serving_primary();
     assert_eq!(node.step(Input::StepDown(Epoch(1))), []);
     assert!(node.replica.accepts_proposals());
 }
 
 #[test]
-fn a_node_that_stepped_down_may_lead_again_in_the_next_epoch() {
+fn stepped_down_node_may_lead_the_next_epoch() {
     let mut node = serving_primary();
     node.step(Input::StepDown(Epoch(2)));
-    let said = node.adopts(&bare(3, "a", &["a", "b"]));
-    assert!(said.contains(&Output::Role(RoleKind::Primary)));
+    let outputs = node.adopt(&bare(3, "a", &["a", "b"]));
+    assert!(outputs.contains(&Output::Role(RoleKind::Primary)));
 }

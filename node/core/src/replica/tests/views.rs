@@ -3,11 +3,11 @@
 use super::*;
 
 #[test]
-fn a_view_is_stored_before_anything_is_done_by_it() {
-    let mut node = found("a").settled();
+fn view_is_stored_before_it_takes_effect() {
+    let mut node = recovered_node("a").settled();
     let view = bare(1, "a", &["a"]);
     assert_eq!(
-        node.told(&view, &[], false),
+        node.push_view(&view, &[], false),
         [Output::StoreView(view.clone())]
     );
     assert_eq!(node.replica.role_kind(), RoleKind::Unassigned);
@@ -22,10 +22,10 @@ fn a_view_is_stored_before_anything_is_done_by_it() {
 }
 
 #[test]
-fn a_follower_turns_to_the_primary_of_its_view() {
-    let mut node = found("b").settled();
+fn follower_connects_to_the_primary_of_its_view() {
+    let mut node = recovered_node("b").settled();
     assert_eq!(
-        node.adopts(&paired(2, "a", &["b"])),
+        node.adopt(&paired(2, "a", &["b"])),
         [
             Output::Follow(Some(id("a"))),
             Output::Role(RoleKind::Follower)
@@ -34,27 +34,27 @@ fn a_follower_turns_to_the_primary_of_its_view() {
 }
 
 #[test]
-fn a_view_of_a_lower_epoch_changes_nothing() {
+fn view_of_a_lower_epoch_is_ignored() {
     let mut node = matched_follower();
-    assert_eq!(node.told(&bare(1, "b", &["b"]), &[], false), []);
+    assert_eq!(node.push_view(&bare(1, "b", &["b"]), &[], false), []);
     assert_eq!(node.replica.epoch(), Epoch(2));
 }
 
 #[test]
-fn a_view_that_breaks_its_own_rules_is_not_adopted() {
+fn invalid_view_is_ignored() {
     let mut node = matched_follower();
     let mut broken = paired(3, "b", &["a"]);
     broken.complete = ids(&["a"]);
-    assert_eq!(node.told(&broken, &[], false), []);
+    assert_eq!(node.push_view(&broken, &[], false), []);
     assert_eq!(node.replica.epoch(), Epoch(2));
 }
 
 #[test]
-fn the_view_of_another_cluster_is_refused_and_doubted() {
+fn view_of_another_cluster_is_refused_and_reported() {
     let mut node = matched_follower();
     let mut foreign = paired(9, "b", &["a"]);
     foreign.cluster_id = ClusterId("other".into());
-    assert_eq!(node.told(&foreign, &[], false), []);
+    assert_eq!(node.push_view(&foreign, &[], false), []);
     assert_eq!(node.replica.epoch(), Epoch(2));
     assert!(matches!(
         node.refusal(),
@@ -63,10 +63,10 @@ fn the_view_of_another_cluster_is_refused_and_doubted() {
 }
 
 #[test]
-fn a_view_overtaken_while_it_was_stored_is_passed_over() {
-    let mut node = found("a").settled();
-    node.told(&bare(1, "a", &["a"]), &[], false);
-    node.told(&paired(2, "b", &["a"]), &[], false);
+fn view_superseded_while_being_stored_is_skipped() {
+    let mut node = recovered_node("a").settled();
+    node.push_view(&bare(1, "a", &["a"]), &[], false);
+    node.push_view(&paired(2, "b", &["a"]), &[], false);
     assert_eq!(node.step(Input::ViewStored(Epoch(1))), []);
     assert_eq!(
         node.step(Input::ViewStored(Epoch(2))),
@@ -78,11 +78,11 @@ fn a_view_overtaken_while_it_was_stored_is_passed_over() {
 }
 
 #[test]
-fn a_primary_learns_of_a_later_view_from_a_peer_and_gives_up() {
+fn primary_becomes_follower_on_a_later_view_from_a_peer() {
     let mut node = serving_primary();
     let next = bare(3, "b", &["a", "b"]);
     assert_eq!(
-        node.hears(1, Message::ViewIs(next.clone())),
+        node.receive(1, Message::ViewIs(next.clone())),
         [Output::StoreView(next)]
     );
     assert_eq!(
@@ -96,30 +96,30 @@ fn a_primary_learns_of_a_later_view_from_a_peer_and_gives_up() {
 }
 
 #[test]
-fn a_node_that_does_not_lead_answers_a_presentation_with_its_view() {
+fn follower_answers_hello_with_its_view() {
     let mut node = matched_follower();
     let view = paired(2, "a", &["b"]);
     assert_eq!(
-        node.meets(1, hello("c", &view, &[])),
+        node.accept_follower(1, hello("c", &view, &[])),
         [send(1, Message::ViewIs(view))]
     );
 }
 
 #[test]
-fn a_follower_with_an_older_view_is_told_the_view_first() {
+fn follower_with_an_older_view_is_sent_the_view_first() {
     let mut node = serving_primary();
     let old = bare(1, "a", &["a"]);
     assert_eq!(
-        node.meets(2, hello("c", &old, &[])),
+        node.accept_follower(2, hello("c", &old, &[])),
         [send(2, Message::ViewIs(paired(2, "a", &["b"])))]
     );
 }
 
 #[test]
-fn v2_a_primary_acts_on_nothing_while_a_higher_view_is_being_stored() {
+fn v2_primary_commits_nothing_while_storing_a_higher_view() {
     let mut node = serving_primary();
-    node.proposes("w");
-    node.told(&bare(3, "b", &["a", "b"]), &[], false);
+    node.propose("w");
+    node.push_view(&bare(3, "b", &["a", "b"]), &[], false);
     node.durable(2, 3);
     assert_eq!(node.acked(1, 2, 3), []);
     assert_eq!(node.replica.commit(), Index(2));
@@ -127,10 +127,13 @@ fn v2_a_primary_acts_on_nothing_while_a_higher_view_is_being_stored() {
 }
 
 #[test]
-fn a_view_with_a_loss_opens_its_epoch_with_a_new_history() {
-    let mut node = found("c").log(&[(1, 1), (2, 2)]).applied(1).settled();
+fn view_with_data_loss_opens_a_new_history() {
+    let mut node = recovered_node("c")
+        .log(&[(1, 1), (2, 2)])
+        .applied(1)
+        .settled();
     let view = paired(2, "a", &["b"]).promote_with_loss(id("c"), Index(9));
-    node.told(&view, &[], false);
+    node.push_view(&view, &[], false);
     let opening = Entry::open_history(
         at(3, 3),
         NewHistory {
@@ -145,18 +148,18 @@ fn a_view_with_a_loss_opens_its_epoch_with_a_new_history() {
 }
 
 #[test]
-fn what_was_given_up_stays_so_in_later_views_whoever_tells_them() {
-    let mut node = found("c").log(&[(1, 1)]).settled();
+fn loss_record_is_kept_when_a_later_view_omits_it() {
+    let mut node = recovered_node("c").log(&[(1, 1)]).settled();
     let view = paired(2, "a", &["b"]).promote_with_loss(id("c"), Index(9));
-    node.adopts(&view);
-    let forgets = paired(4, "c", &["d"]);
-    let remembers = View {
+    node.adopt(&view);
+    let without_loss = paired(4, "c", &["d"]);
+    let with_loss = View {
         loss: view.loss,
-        ..forgets.clone()
+        ..without_loss.clone()
     };
     assert_eq!(
-        node.told(&forgets, &[], false),
-        [Output::StoreView(remembers)]
+        node.push_view(&without_loss, &[], false),
+        [Output::StoreView(with_loss)]
     );
 }
 
@@ -173,13 +176,13 @@ fn losses_add_up() {
 }
 
 #[test]
-fn a_primary_gives_way_before_the_view_that_names_another_is_on_its_disk() {
+fn primary_knows_it_is_replaced_before_the_view_is_stored() {
     let mut node = serving_primary();
-    assert!(!node.replica.gives_way());
-    node.told(&paired(3, "a", &["b"]), &[], false);
-    assert!(!node.replica.gives_way(), "it remains primary");
-    node.told(&bare(4, "b", &["a", "b"]), &[], false);
-    assert!(node.replica.gives_way());
+    assert!(!node.replica.is_being_replaced());
+    node.push_view(&paired(3, "a", &["b"]), &[], false);
+    assert!(!node.replica.is_being_replaced(), "it remains primary");
+    node.push_view(&bare(4, "b", &["a", "b"]), &[], false);
+    assert!(node.replica.is_being_replaced());
     node.step(Input::ViewStored(Epoch(4)));
-    assert!(!node.replica.gives_way(), "it is a follower now");
+    assert!(!node.replica.is_being_replaced(), "it is a follower now");
 }
