@@ -27,7 +27,7 @@ const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
 pub struct ReportOptions {
     /// Number of lines to collect from each log.
     pub log_lines: i64,
-    /// The operator's namespace, used if pods cannot be listed across all namespaces.
+    /// The operator's namespace, used if pods cannot be list_path across all namespaces.
     pub operator_namespace: String,
 }
 
@@ -138,11 +138,11 @@ impl Collector<'_> {
 
     /// Redacts an object and adds it.
     fn object(&mut self, file: &str, what: &str, object: Value) {
-        let Some(clean) = redact::object(object) else {
+        let Some(redacted) = redact::object(object) else {
             self.omit(what, &"the whole object is sensitive");
             return;
         };
-        match serde_yaml::to_string(&clean) {
+        match serde_yaml::to_string(&redacted) {
             Ok(text) => self.add(file, what, text),
             Err(error) => self.omit(what, &error),
         }
@@ -165,54 +165,54 @@ impl Collector<'_> {
     async fn rendered(&mut self, cluster: &StandbyCluster, now: Timestamp) {
         let operators = self.client.operators(now).await;
         let status = StatusDocument::new(cluster, operators).render(now);
-        self.add("status.txt", "what `status` shows", redact::text(&status));
+        self.add("status.txt", "output of `status`", redact::text(&status));
         let plan = PlanDocument::new(cluster).render(now);
-        self.add("plan.txt", "what `plan` shows", redact::text(&plan));
+        self.add("plan.txt", "output of `plan`", redact::text(&plan));
         let why = WhyDocument::new(cluster).render(now);
-        self.add("why.txt", "what `why` shows", redact::text(&why));
+        self.add("why.txt", "output of `why`", redact::text(&why));
     }
 
     async fn objects(&mut self) {
         let (namespace, cluster) = (self.namespace.clone(), self.cluster.clone());
-        let own = format!(
+        let api_prefix = format!(
             "/apis/{}/{}/namespaces/{namespace}",
             names::GROUP,
             names::VERSION
         );
         let label = label(names::LABEL_CLUSTER, &cluster);
-        let listed = |api: &str, kind: &str| {
+        let list_path = |api: &str, kind: &str| {
             format!("/{api}/namespaces/{namespace}/{kind}?labelSelector={label}")
         };
         let resources = [
             (
                 "standbyclusters.standby.dev",
-                format!("{own}/standbyclusters/{cluster}"),
+                format!("{api_prefix}/standbyclusters/{cluster}"),
                 "cluster.yaml",
             ),
             (
                 "standbyviews.standby.dev",
-                format!("{own}/standbyviews/{cluster}"),
+                format!("{api_prefix}/standbyviews/{cluster}"),
                 "view.yaml",
             ),
             (
                 "persistentvolumeclaims",
-                listed("api/v1", "persistentvolumeclaims"),
+                list_path("api/v1", "persistentvolumeclaims"),
                 "claims.yaml",
             ),
-            ("services", listed("api/v1", "services"), "services.yaml"),
+            ("services", list_path("api/v1", "services"), "services.yaml"),
             (
                 "endpointslices.discovery.k8s.io",
-                listed("apis/discovery.k8s.io/v1", "endpointslices"),
+                list_path("apis/discovery.k8s.io/v1", "endpointslices"),
                 "endpointslices.yaml",
             ),
             (
                 "poddisruptionbudgets.policy",
-                listed("apis/policy/v1", "poddisruptionbudgets"),
+                list_path("apis/policy/v1", "poddisruptionbudgets"),
                 "poddisruptionbudgets.yaml",
             ),
             (
                 "networkpolicies.networking.k8s.io",
-                listed("apis/networking.k8s.io/v1", "networkpolicies"),
+                list_path("apis/networking.k8s.io/v1", "networkpolicies"),
                 "networkpolicies.yaml",
             ),
         ];

@@ -53,7 +53,7 @@ fn label(verdict: Failover) -> &'static str {
         Failover::Suspected => "suspected, not confirmed",
         Failover::Blocked => "blocked",
         Failover::AwaitingManualPromotion => "waiting for manual promotion",
-        Failover::Impossible => "not possible",
+        Failover::Impossible => "at risk",
         Failover::Off => "off",
         Failover::Unknown => "unknown",
     }

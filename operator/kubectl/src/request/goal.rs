@@ -82,7 +82,7 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
                         None => done("the new pods are healthy"),
                     }
                 }
-                Some(recorded) => recorded,
+                Some(progress) => progress,
                 None => Progress::Pending(phase(status)),
             }
         }

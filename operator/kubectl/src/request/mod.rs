@@ -485,7 +485,7 @@ fn node_status<'a>(
     })
 }
 
-/// Formats nodes as a sentence's subject and verb: `db-1 is`, or `db-1 and db-2 subject`.
+/// Formats nodes as a sentence's subject and verb: `db-1 is`, or `db-1 and db-2 are`.
 fn subject(nodes: &[String]) -> String {
     match nodes {
         [one] => format!("{one} is"),

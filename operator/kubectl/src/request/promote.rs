@@ -20,6 +20,9 @@ const ACTION_UNFENCE: &str = "unfence";
 /// The option to recover a lost view.
 const ACTION_RECOVERY: &str = "acceptRecovery";
 
+/// The hint for a request that the operator does not offer.
+const SEE_OPTIONS: &str = "`kubectl standby status` lists the available options";
+
 /// The value of `standby.dev/accept-data-loss`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -66,10 +69,7 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
             )),
         });
     }
-    let epoch = match offered.and_then(|option| option.epoch) {
-        Some(epoch) => epoch,
-        None => epoch(cluster, status)?,
-    };
+    let epoch = request_epoch(cluster, status, offered)?;
     let value = format!("{node}@{epoch}");
     let message = format!("promoting {node} without data loss (requested in epoch {epoch})");
     let goal = Goal::outcome(names::ANNOTATION_PROMOTE, &value);
@@ -97,7 +97,7 @@ fn refusal(
                  take over"
                     .into()
             } else {
-                "`kubectl standby status` lists the available options".into()
+                SEE_OPTIONS.into()
             }),
         };
     };
@@ -162,14 +162,11 @@ pub(super) fn promote_with_loss(
                 "the operator does not offer a forced promotion of {node} now ({})",
                 row.promotable_reason
             ),
-            suggestion: Some("`kubectl standby status` lists the available options".into()),
+            suggestion: Some(SEE_OPTIONS.into()),
         });
     };
     check_accepted_index(option, Some(loss.loses_up_to))?;
-    let epoch = match option.epoch {
-        Some(epoch) => epoch,
-        None => epoch(cluster, status)?,
-    };
+    let epoch = request_epoch(cluster, status, Some(option))?;
     let value = serde_json::to_string(&DataLossAnnotation {
         cluster: &full_name(cluster),
         epoch,
@@ -224,14 +221,11 @@ pub(super) fn recover(
     let Some(option) = option(status, ACTION_RECOVERY, None) else {
         return Err(Error::Refused {
             why: "no lost view is waiting for approval".into(),
-            suggestion: Some("`kubectl standby status` lists the available options".into()),
+            suggestion: Some(SEE_OPTIONS.into()),
         });
     };
     check_accepted_index(option, loses_up_to)?;
-    let epoch = match option.epoch {
-        Some(epoch) => epoch,
-        None => epoch(cluster, status)?,
-    };
+    let epoch = request_epoch(cluster, status, Some(option))?;
     let value = serde_json::to_string(&RecoveryAnnotation {
         cluster: &full_name(cluster),
         epoch,
@@ -269,6 +263,17 @@ fn check_approval(cluster: &StandbyCluster, approval: &Approval) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+/// The epoch that a request must name: that of the operator's option, or else the recorded one.
+fn request_epoch(
+    cluster: &StandbyCluster,
+    status: &StandbyClusterStatus,
+    option: Option<&OptionStatus>,
+) -> Result<i64> {
+    option
+        .and_then(|option| option.epoch)
+        .map_or_else(|| epoch(cluster, status), Ok)
 }
 
 fn option<'a>(

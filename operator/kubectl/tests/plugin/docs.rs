@@ -1,68 +1,72 @@
-//! The examples in docs/kubectl.md are the golden files: each stands after a line
-//! `<!-- golden: NAME -->`, in a fenced block whose first line may be the command.
+//! Checks docs/reference/kubectl.md against the plugin.
+//!
+//! A sample on the page is a code block after a line `<!-- snapshot: NAME -->`. Apart from command
+//! lines, it must equal that snapshot. `INSTA_UPDATE=always` rewrites the samples; if the snapshots
+//! change too, run it twice.
 
-use crate::output::{directory, rewrites};
+use clap::CommandFactory;
+use standby_kubectl::cli::Arguments;
 
 const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../docs/reference/kubectl.md"
 );
+const SNAPSHOTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugin/snapshots");
 
-/// The page with every example replaced by its golden file.
-fn with_examples(page: &str) -> String {
-    let mut out = String::new();
+/// The content of a snapshot file without its header.
+fn snapshot(name: &str) -> String {
+    let path = format!("{SNAPSHOTS}/{name}.snap");
+    let file = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let (_, content) = file.split_once("\n---\n").expect("a snapshot has a header");
+    content.trim_end().to_owned()
+}
+
+/// The page with each sample replaced by its snapshot.
+fn with_current_samples(page: &str) -> String {
+    let mut updated = Vec::new();
     let mut lines = page.lines();
     while let Some(line) = lines.next() {
-        out += line;
-        out.push('\n');
-        let Some(name) = line
-            .strip_prefix("<!-- golden: ")
-            .and_then(|rest| rest.strip_suffix(" -->"))
-        else {
+        updated.push(line.to_owned());
+        let marker = line.strip_prefix("<!-- snapshot: ");
+        let Some(name) = marker.and_then(|rest| rest.strip_suffix(" -->")) else {
             continue;
         };
-        let fence = lines.next().expect("a code block follows the marker");
-        assert!(
-            fence.starts_with("```"),
-            "expected a code block after {line}, found {fence:?}"
+        let fence = lines.next().unwrap_or_default();
+        assert!(fence.starts_with("```"), "no code block follows {line}");
+        updated.push(fence.to_owned());
+        let block = lines.by_ref().take_while(|line| *line != "```");
+        updated.extend(
+            block
+                .filter(|line| line.starts_with("$ "))
+                .map(String::from),
         );
-        out += fence;
-        out.push('\n');
-        for line in lines.by_ref().take_while(|line| *line != "```") {
-            if line.starts_with("$ ") {
-                out += line;
-                out.push('\n');
-            }
-        }
-        out += &std::fs::read_to_string(directory().join(name)).unwrap_or_default();
-        out += "```\n";
+        updated.extend([snapshot(name), "```".to_owned()]);
     }
-    out
+    updated.join("\n") + "\n"
 }
 
 #[test]
-fn the_examples_of_the_page_are_what_the_plugin_prints() {
-    let page = std::fs::read_to_string(PAGE).expect("the page");
-    let right = with_examples(&page);
-    if rewrites() {
-        std::fs::write(PAGE, right).expect("the page is written");
+fn samples_match_the_snapshots() {
+    let page = std::fs::read_to_string(PAGE).expect("the page exists");
+    let updated = with_current_samples(&page);
+    if std::env::var("INSTA_UPDATE").is_ok_and(|mode| mode == "always") {
+        std::fs::write(PAGE, updated).expect("the page is writable");
     } else {
         assert_eq!(
-            page, right,
-            "docs/kubectl.md is stale: run with STANDBY_REWRITE_GOLDEN=1, twice"
+            page, updated,
+            "{PAGE} is stale: run with INSTA_UPDATE=always"
         );
     }
 }
 
 #[test]
-fn every_verb_stands_on_the_page() {
-    use clap::CommandFactory;
-    let page = std::fs::read_to_string(PAGE).expect("the page");
-    for verb in standby_kubectl::cli::Arguments::command().get_subcommands() {
+fn every_verb_is_documented() {
+    let page = std::fs::read_to_string(PAGE).expect("the page exists");
+    for verb in Arguments::command().get_subcommands() {
         let name = verb.get_name();
         assert!(
-            page.contains(&format!("`{name}")) || page.contains(&format!("standby {name}")),
-            "the page does not mention {name}"
+            page.contains(&format!("| `{name} ")),
+            "the verb table is missing {name}"
         );
     }
 }

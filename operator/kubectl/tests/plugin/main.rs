@@ -2,6 +2,7 @@
 
 mod docs;
 mod fixtures;
+mod operator;
 mod output;
 mod report;
 mod server;

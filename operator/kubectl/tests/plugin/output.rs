@@ -1,176 +1,147 @@
-//! Every document as text and as JSON, against files under `golden/`: a change of what people and
-//! programs see shows up as a change of a file. Run with `STANDBY_REWRITE_GOLDEN=1` to write them.
-
-use std::path::PathBuf;
+//! Snapshots of every document, as text and as JSON. Run with `INSTA_UPDATE=always` to accept
+//! changes.
 
 use clap::CommandFactory;
-use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::document::{
-    ChangeDocument, Header, ListDocument, Omission, OperatorDocument, OutcomeDocument,
-    PlanDocument, StatusDocument, WhyDocument,
+    ChangeDocument, Header, ListDocument, Omission, OperatorDocument, PlanDocument, StatusDocument,
+    WhyDocument,
 };
 use standby_kubectl::render::{Render, manifest};
 use standby_kubectl::report::{Entry, pack, standard_omissions};
-use standby_kubectl::request::{self, Approval, DataLossApproval, Request};
+use standby_kubectl::request::{self, Approval, DataLossApproval, PodIdentity, Progress, Request};
 
-use crate::fixtures::{awaiting_person, failing_over, healthy, new, now, paused, typed};
+use crate::fixtures::{
+    blocked, failing_over, healthy, hibernated, manual, new, now, paused, standby_down,
+    switched_over, switchover_refused, time, typed,
+};
 
-/// The folder of the files.
-pub fn directory() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
+/// Compares `text` with `snapshots/<name>.snap`.
+fn assert_snapshot(name: &str, text: &str) {
+    insta::with_settings!({ prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!(name, text);
+    });
 }
 
-/// Whether files are to be written instead of compared.
-pub fn rewrites() -> bool {
-    std::env::var_os("STANDBY_REWRITE_GOLDEN").is_some()
+fn assert_json(name: &str, document: &impl Serialize) {
+    let json = serde_json::to_string_pretty(document).expect("a document serializes");
+    assert_snapshot(&format!("{name}.json"), &json);
 }
 
-/// Compares a text with its file.
-pub fn compare(file: &str, text: &str) {
-    let path = directory().join(file);
-    if rewrites() {
-        std::fs::write(&path, text).expect("the golden file is written");
-        return;
-    }
-    let expected = std::fs::read_to_string(&path).unwrap_or_default();
-    assert_eq!(
-        text, expected,
-        "{file} differs: run with STANDBY_REWRITE_GOLDEN=1 and look at the change"
-    );
+fn assert_text_and_json(name: &str, document: &(impl Serialize + Render)) {
+    assert_snapshot(&format!("{name}.txt"), &document.render(now()));
+    assert_json(name, document);
 }
 
-/// Compares both forms of a document.
-fn both<D: Serialize + Render>(name: &str, document: &D) {
-    compare(&format!("{name}.txt"), &document.render(now()));
-    let json = serde_json::to_string_pretty(document).expect("JSON") + "\n";
-    compare(&format!("{name}.json"), &json);
-}
-
-fn leader(renewed: &str, is_leader: bool) -> Vec<OperatorDocument> {
+fn operator(renewed: &str, is_leader: bool) -> Vec<OperatorDocument> {
     vec![OperatorDocument {
         namespace: "standby-system".into(),
         holder: Some("standby-6d5f7c9b8-x2x4q".into()),
-        renewed: Some(renewed.parse::<Timestamp>().expect("a time")),
+        renewed: Some(time(renewed)),
         is_leader,
     }]
 }
 
 fn status(cluster: &Value) -> StatusDocument {
-    StatusDocument::new(&typed(cluster), Some(leader("2026-11-21T11:59:59Z", true)))
+    StatusDocument::new(
+        &typed(cluster),
+        Some(operator("2026-11-21T11:59:59Z", true)),
+    )
+}
+
+fn header(kind: &'static str) -> Header {
+    Header {
+        kind,
+        ..status(&healthy()).header
+    }
 }
 
 #[test]
-fn the_status_of_a_healthy_cluster() {
-    both("status_healthy", &status(&healthy()));
+fn status_of_a_healthy_cluster() {
+    assert_text_and_json("status_healthy", &status(&healthy()));
 }
 
 #[test]
-fn the_status_while_a_person_is_awaited() {
-    both("status_awaiting_person", &status(&awaiting_person()));
+fn status_lists_the_options_for_manual_intervention() {
+    assert_text_and_json("status_manual", &status(&manual()));
+    assert_text_and_json("status_blocked", &status(&blocked()));
 }
 
 #[test]
-fn the_status_during_a_failover_without_a_right_to_see_the_operator() {
-    both(
-        "status_failing_over",
-        &StatusDocument::new(&typed(&failing_over()), None),
-    );
+fn status_during_a_failover_without_permission_to_list_leases() {
+    let document = StatusDocument::new(&typed(&failing_over()), None);
+    assert_text_and_json("status_failing_over", &document);
 }
 
 #[test]
-fn the_status_of_a_paused_cluster_without_an_operator() {
-    let operators = leader("2026-11-21T11:50:00Z", false);
-    both(
-        "status_paused",
-        &StatusDocument::new(&typed(&paused()), Some(operators)),
-    );
+fn status_of_a_paused_cluster_with_an_expired_operator_lease() {
+    let operators = operator("2026-11-21T11:50:00Z", false);
+    let document = StatusDocument::new(&typed(&paused()), Some(operators));
+    assert_text_and_json("status_paused", &document);
 }
 
 #[test]
-fn the_status_of_a_cluster_nobody_has_looked_at() {
-    both(
-        "status_new",
-        &StatusDocument::new(&typed(&new()), Some(Vec::new())),
-    );
+fn status_of_an_unreconciled_cluster() {
+    let document = StatusDocument::new(&typed(&new()), Some(Vec::new()));
+    assert_text_and_json("status_new", &document);
 }
 
 #[test]
-fn the_status_of_a_sleeping_cluster() {
-    let mut cluster = healthy();
-    cluster["spec"]["hibernated"] = true.into();
-    let text = StatusDocument::new(&typed(&cluster), None).render(now());
-    compare("status_hibernated.txt", &text);
+fn status_of_a_hibernated_cluster() {
+    let document = StatusDocument::new(&typed(&hibernated()), None);
+    assert_snapshot("status_hibernated.txt", &document.render(now()));
 }
 
 #[test]
-fn the_status_of_all_clusters() {
-    let items = vec![
-        status(&new()),
-        status(&healthy()),
-        status(&awaiting_person()),
-    ];
-    both("status_all", &ListDocument::new("Status", items));
-    let nothing = ListDocument::<StatusDocument>::new("Status", Vec::new());
-    compare("status_none.txt", &nothing.render(now()));
+fn status_of_all_clusters() {
+    let items = [new(), healthy(), manual()].iter().map(status).collect();
+    assert_text_and_json("status_all", &ListDocument::new("Status", items));
+    let empty = ListDocument::<StatusDocument>::new("Status", Vec::new());
+    assert_snapshot("status_none.txt", &empty.render(now()));
 }
 
 #[test]
-fn the_plan_in_each_state() {
-    both("plan_healthy", &PlanDocument::new(&typed(&healthy())));
-    both(
-        "plan_failing_over",
-        &PlanDocument::new(&typed(&failing_over())),
-    );
-    both("plan_paused", &PlanDocument::new(&typed(&paused())));
-    both(
-        "plan_awaiting_person",
-        &PlanDocument::new(&typed(&awaiting_person())),
-    );
-    let items = vec![
-        PlanDocument::new(&typed(&new())),
-        PlanDocument::new(&typed(&failing_over())),
-    ];
-    both("plan_all", &ListDocument::new("Plan", items));
+fn plan_in_each_state() {
+    let plan = |cluster: Value| PlanDocument::new(&typed(&cluster));
+    assert_text_and_json("plan_healthy", &plan(healthy()));
+    assert_text_and_json("plan_failing_over", &plan(failing_over()));
+    assert_text_and_json("plan_paused", &plan(paused()));
+    assert_text_and_json("plan_manual", &plan(manual()));
+    let items = vec![plan(new()), plan(failing_over())];
+    assert_text_and_json("plan_all", &ListDocument::new("Plan", items));
 }
 
 #[test]
-fn why_nobody_is_promoted_in_each_state() {
-    both("why_healthy", &WhyDocument::new(&typed(&healthy())));
-    both(
-        "why_awaiting_person",
-        &WhyDocument::new(&typed(&awaiting_person())),
-    );
-    both(
-        "why_failing_over",
-        &WhyDocument::new(&typed(&failing_over())),
-    );
-    both("why_paused", &WhyDocument::new(&typed(&paused())));
-    both("why_new", &WhyDocument::new(&typed(&new())));
+fn why_in_each_state() {
+    for (name, cluster, verdict) in [
+        ("why_healthy", healthy(), "NotNeeded"),
+        ("why_manual", manual(), "AwaitsPerson"),
+        ("why_blocked", blocked(), "Blocked"),
+        ("why_failing_over", failing_over(), "GoingOn"),
+        ("why_unsafe", standby_down(), "Impossible"),
+        ("why_paused", paused(), "Off"),
+        ("why_new", new(), "Unknown"),
+    ] {
+        let document = WhyDocument::new(&typed(&cluster));
+        assert_eq!(
+            serde_json::json!(document.failover.verdict),
+            verdict,
+            "{name}"
+        );
+        assert_text_and_json(name, &document);
+    }
 }
 
-#[test]
-fn why_a_cluster_that_could_not_fail_over_says_so() {
-    let mut cluster = healthy();
-    cluster["status"]["conditions"][2]["status"] = "False".into();
-    cluster["status"]["conditions"][2]["message"] = "nobody could take over from db-2".into();
-    both("why_unsafe", &WhyDocument::new(&typed(&cluster)));
-}
-
-fn changed(cluster: &Value, request: &Request, dry_run: bool) -> ChangeDocument {
-    let cluster = typed(cluster);
-    let change = request::change(&cluster, request).expect("the order fits");
+/// The document for applying `request` to `cluster`.
+fn applied(cluster: &Value, request: &Request) -> ChangeDocument {
+    let change = request::change(&typed(cluster), request).expect("the request is accepted");
     let patch = change.patch(Some("41"));
-    let status = StatusDocument::new(&cluster, None);
     ChangeDocument {
-        header: Header {
-            kind: "Change",
-            ..status.header
-        },
+        header: header("Change"),
         verb: change.verb,
-        dry_run,
+        dry_run: false,
         changed: patch.is_some(),
         patch,
         message: change.message,
@@ -179,58 +150,60 @@ fn changed(cluster: &Value, request: &Request, dry_run: bool) -> ChangeDocument 
     }
 }
 
-fn ended(mut document: ChangeDocument, outcome: &str, reason: &str) -> ChangeDocument {
-    let outcome = serde_json::from_value(outcome.into()).expect("an outcome");
-    document.outcome = Some(OutcomeDocument {
-        outcome,
-        reason: reason.into(),
-        time: Some(now()),
-    });
-    document
+/// The document for applying `request` to a healthy cluster and waiting until it is `after`.
+fn awaited(request: &Request, after: &Value) -> ChangeDocument {
+    let change = request::change(&typed(&healthy()), request).expect("the request is accepted");
+    match request::progress(&change.goal, &[], &typed(after)) {
+        Progress::Finished(outcome) => ChangeDocument {
+            outcome: Some(outcome),
+            ..applied(&healthy(), request)
+        },
+        Progress::Pending(message) => panic!("still pending: {message}"),
+    }
 }
 
 #[test]
-fn what_changes_say() {
+fn switchover_output() {
     let to = |node: &str| Request::Switchover {
         to: Some(node.into()),
     };
-    let switchover = changed(&healthy(), &to("db-1"), false);
-    let done = ended(switchover.clone(), "Done", "db-1 is primary in epoch 8");
-    both("switchover", &done);
-    let reason = "db-1 is 12000 entries behind (the order has been taken back)";
-    both("switchover_refused", &ended(switchover, "Refused", reason));
-    both(
-        "switchover_dry_run",
-        &changed(&healthy(), &to("db-3"), true),
-    );
-    both(
-        "switchover_nothing",
-        &changed(&healthy(), &to("db-2"), false),
-    );
+    assert_text_and_json("switchover", &awaited(&to("db-1"), &switched_over()));
+    let refused = awaited(&to("db-3"), &switchover_refused());
+    assert_text_and_json("switchover_refused", &refused);
+    let dry_run = ChangeDocument {
+        dry_run: true,
+        ..applied(&healthy(), &to("db-3"))
+    };
+    assert_text_and_json("switchover_dry_run", &dry_run);
+    assert_text_and_json("switchover_nothing", &applied(&healthy(), &to("db-2")));
+}
+
+#[test]
+fn maintenance_verb_output() {
     let fence = Request::Fence {
         nodes: vec!["db-2".into()],
         stop_writes: false,
     };
-    both("fence", &changed(&healthy(), &fence, false));
-    let unfence = Request::Unfence { nodes: None };
-    both("unfence", &changed(&paused(), &unfence, false));
-    both("pause", &changed(&healthy(), &Request::Pause(true), false));
-    both("resume", &changed(&paused(), &Request::Pause(false), false));
-    both(
-        "hibernate",
-        &changed(&healthy(), &Request::Hibernate(true), false),
-    );
     let restart = Request::Restart {
         nodes: Some(vec!["db-3".into()]),
-        pods: vec![request::PodIdentity {
+        pods: vec![PodIdentity {
             name: "db-3".into(),
             uid: "5f0c7c57-2f0f-4f5e-9a3a-0f6f1f9f3a11".into(),
         }],
     };
-    both("restart", &changed(&healthy(), &restart, false));
+    for (name, cluster, request) in [
+        ("fence", healthy(), fence),
+        ("unfence", paused(), Request::Unfence { nodes: None }),
+        ("pause", healthy(), Request::Pause(true)),
+        ("resume", paused(), Request::Pause(false)),
+        ("hibernate", healthy(), Request::Hibernate(true)),
+        ("restart", healthy(), restart),
+    ] {
+        assert_text_and_json(name, &applied(&cluster, &request));
+    }
 }
 
-fn loss(loses_up_to: i64) -> Request {
+fn forced_promotion(loses_up_to: i64) -> Request {
     let approval = Approval {
         confirm: "shop/db".into(),
         by: "ada@example.org".into(),
@@ -246,65 +219,53 @@ fn loss(loses_up_to: i64) -> Request {
 }
 
 #[test]
-fn what_promotions_say() {
-    let without = |node: &str| Request::Promote {
+fn promote_output() {
+    let promote = |node: &str| Request::Promote {
         node: node.into(),
         loss: None,
     };
-    both(
-        "promote",
-        &changed(&awaiting_person(), &without("db-1"), false),
-    );
-    both(
-        "promote_with_loss",
-        &changed(&awaiting_person(), &loss(120_433), false),
-    );
-    let cluster = typed(&awaiting_person());
-    let refused = [
-        ("promote_refused", without("db-3")),
-        ("promote_loss_too_low", loss(120_000)),
-    ];
-    for (name, request) in refused {
-        let error = request::change(&cluster, &request).expect_err("it is refused");
-        let hint = error.hint().expect("a hint");
-        compare(
+    assert_text_and_json("promote", &applied(&manual(), &promote("db-1")));
+    let forced = applied(&blocked(), &forced_promotion(120_433));
+    assert_text_and_json("promote_with_loss", &forced);
+    for (name, request) in [
+        ("promote_refused", promote("db-3")),
+        ("promote_loss_too_low", forced_promotion(120_000)),
+    ] {
+        let error = request::change(&typed(&blocked()), &request).expect_err("it is refused");
+        let hint = error.hint().expect("a refusal has a hint");
+        assert_snapshot(
             &format!("{name}.txt"),
             &format!("error: {error}\nhint: {hint}\n"),
         );
-        let json = serde_json::to_string_pretty(&error.document()).expect("JSON") + "\n";
-        compare(&format!("{name}.json"), &json);
+        assert_json(name, &error.document());
     }
 }
 
 #[test]
-fn what_a_report_says_about_itself() {
+fn report_summary_and_manifest() {
     let entry = |file: &str, what: &str| Entry {
         file: file.into(),
         what: what.into(),
         content: "x".repeat(1_500),
     };
     let entries = [
-        entry("status.txt", "what `status` shows"),
+        entry("status.txt", "output of `status`"),
         entry("logs/nodes/db-1.node.log", "the last 5000 lines"),
     ];
-    let mut left_out = standard_omissions();
-    left_out.push(Omission {
+    let mut omissions = standard_omissions();
+    omissions.push(Omission {
         what: "nodes".into(),
         why: "not allowed to list nodes".into(),
     });
-    let header = Header {
-        kind: "Report",
-        ..status(&healthy()).header
-    };
-    let mut document = pack::document(header, now(), &entries, left_out);
+    let mut document = pack::document(header("Report"), now(), &entries, omissions);
     document.plugin_version = "0.1.0";
-    compare("manifest.txt", &manifest(&document));
+    assert_snapshot("manifest.txt", &manifest(&document));
     document.archive = Some("standby-report-shop-db-20261121T120000Z.zip".into());
-    both("report", &document);
+    assert_text_and_json("report", &document);
 }
 
 #[test]
-fn the_help() {
+fn help() {
     let help = Arguments::command().term_width(100).render_long_help();
-    compare("help.txt", &help.to_string());
+    assert_snapshot("help.txt", &help.to_string());
 }

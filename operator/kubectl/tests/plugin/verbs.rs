@@ -8,7 +8,7 @@ use standby_kubectl::error::{Error, Result};
 use standby_kubectl::execute;
 use standby_kubectl::output::Output;
 
-use crate::fixtures::{awaiting_person, healthy, new};
+use crate::fixtures::{blocked, healthy, manual, new, switched_over, switchover_refused};
 use crate::server::{CLUSTERS, Server};
 
 /// Runs a command line and returns its output and exit code.
@@ -55,12 +55,16 @@ async fn the_only_cluster_of_a_namespace_needs_no_name() {
 
 #[tokio::test]
 async fn finished_request_is_not_listed_as_pending() {
-    let mut cluster = healthy();
-    cluster["metadata"]["annotations"] =
-        json!({"standby.dev/switchover": "db-1@3", "standby.dev/promote": "db-9@3"});
-    let server = Server::with(&[cluster]);
+    let server = Server::with(&[switched_over()]);
     let status = json_of(&server, "status -o json").await;
-    assert_eq!(status["orders"], json!({"promote": "db-9@3"}));
+    assert_eq!(status["orders"], json!({}));
+
+    let server = Server::with(&[switchover_refused()]);
+    let status = json_of(&server, "status -o json").await;
+    assert_eq!(
+        status["orders"],
+        json!({"fence": "db-3", "switchover": "db-3@7"})
+    );
 }
 
 #[tokio::test]
@@ -228,7 +232,7 @@ async fn persistent_conflicts_fail_the_command() {
 
 #[tokio::test]
 async fn a_dry_run_writes_nothing() {
-    let server = Server::with(&[awaiting_person()]);
+    let server = Server::with(&[manual()]);
     for line in [
         "switchover --to db-1 --dry-run",
         "promote db db-1 --dry-run",
@@ -289,7 +293,7 @@ const LOSS: &str = "promote db db-3 --accept-data-loss --cluster shop/db --reaso
 
 #[tokio::test]
 async fn approval_records_the_authenticated_user() {
-    let server = Server::with(&[awaiting_person()]);
+    let server = Server::with(&[blocked()]);
     run(&server, &format!("{LOSS} --loses-up-to 120433"))
         .await
         .expect("the command succeeds");
@@ -304,7 +308,7 @@ async fn approval_records_the_authenticated_user() {
 
 #[tokio::test]
 async fn approval_with_too_low_an_index_writes_nothing() {
-    let server = Server::with(&[awaiting_person()]);
+    let server = Server::with(&[blocked()]);
     let error = error(&server, &format!("{LOSS} --loses-up-to 5")).await;
     assert_eq!(error.exit_code(), 4);
     assert!(server.patches().is_empty());
@@ -327,12 +331,15 @@ async fn wait_succeeds_when_the_request_is_done() {
     let script = [
         json!({}),
         outcome_patch("Accepted", "switching over"),
-        outcome_patch("Done", "db-1 leads"),
+        outcome_patch("Done", "db-1 is the primary"),
     ];
     let (_, result) = switchover_and_wait(&script).await;
     let (printed, code) = result.expect("the command succeeds");
     assert_eq!(code, 0);
-    assert!(printed.ends_with("done: db-1 leads\n"), "{printed}");
+    assert!(
+        printed.ends_with("done: db-1 is the primary\n"),
+        "{printed}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -396,10 +403,14 @@ async fn identical_earlier_outcome_is_accepted_after_a_delay() {
 #[tokio::test(start_paused = true)]
 async fn json_output_includes_the_outcome() {
     let server = Server::with(&[healthy()]);
-    server.with_state(|state| state.script = [outcome_patch("Done", "db-1 leads")].to_vec().into());
+    server.with_state(|state| {
+        state.script = [outcome_patch("Done", "db-1 is the primary")]
+            .to_vec()
+            .into()
+    });
     let change = json_of(&server, "switchover --to db-1 --wait -o json").await;
     assert_eq!(change["outcome"]["outcome"], "Done");
-    assert_eq!(change["outcome"]["reason"], "db-1 leads");
+    assert_eq!(change["outcome"]["reason"], "db-1 is the primary");
 }
 
 #[tokio::test(start_paused = true)]
