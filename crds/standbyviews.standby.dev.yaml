@@ -34,24 +34,24 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Which node of a StandbyCluster accepts writes, and which have every acknowledged write. Only the operator writes it; rules in its schema refuse every change that could lose acknowledged writes.
+        description: 'The recorded view of a StandbyCluster: its primary and the nodes that have every acknowledged write. Written only by the operator; validation rules reject any change that could lose acknowledged writes.'
         properties:
           spec:
-            description: Which node accepts writes, and which have every acknowledged write. Only the operator writes it.
+            description: The primary and the in-sync nodes of a cluster. Written only by the operator.
             properties:
               alone:
-                description: Whether the primary may acknowledge by itself.
+                description: Whether the primary may acknowledge writes without a synchronous standby.
                 type: boolean
               clusterId:
-                description: The cluster this view belongs to. Never changes.
+                description: ID of the cluster that this view belongs to. Immutable.
                 maxLength: 40
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - messageExpression: '''clusterId must not change: is '' + oldSelf + '', was to become '' + self'
+                - messageExpression: '''clusterId must not change: was '' + oldSelf + '', got '' + self'
                   rule: self == oldSelf
               complete:
-                description: The nodes that have every acknowledged write, and so may be promoted.
+                description: 'The complete set: the nodes that have every acknowledged write and may therefore be promoted.'
                 items:
                   maxLength: 128
                   pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[0-9a-f]{16}$
@@ -61,31 +61,31 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               consent:
-                description: Somebody's consent to a change that the rules would refuse. It holds for this epoch alone and lifts only the rule it is for.
+                description: Approval of a change that validation would otherwise reject. Valid only for this epoch, and waives only the rules that its kind covers.
                 properties:
                   by:
-                    description: Who gave it.
+                    description: Who approved the change.
                     maxLength: 256
                     minLength: 1
                     type: string
                   epoch:
-                    description: The epoch it is for.
+                    description: The epoch that the approval is valid for.
                     format: int64
                     minimum: 1.0
                     type: integer
                   kind:
-                    description: 'acceptDataLoss: promote a node that may lack acknowledged writes. recovery: continue a view object that was lost or restored from a backup (V10).'
+                    description: 'acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a view object that was lost or restored from a backup (V10).'
                     enum:
                     - acceptDataLoss
                     - recovery
                     type: string
                   mayLose:
-                    description: What may be lost by it, as far as is known.
+                    description: Description of the writes that may be lost, as far as known.
                     maxLength: 1024
                     minLength: 1
                     type: string
                   why:
-                    description: Why.
+                    description: The reason for the approval.
                     maxLength: 1024
                     minLength: 1
                     type: string
@@ -97,7 +97,7 @@ spec:
                 - why
                 type: object
               epoch:
-                description: The number of this view. Every change takes the next one.
+                description: Sequence number of the view. Every change increments it.
                 format: int64
                 minimum: 1.0
                 type: integer
@@ -108,11 +108,11 @@ spec:
                 type: string
               run:
                 default: ''
-                description: 'The run of the primary''s process that may do so. Empty: any that meets this view first.'
+                description: ID of the primary's process that this view is valid for. If empty, the first process to adopt the view.
                 maxLength: 64
                 type: string
               synchronous:
-                description: The nodes that must have every write on disk before it is acknowledged.
+                description: The nodes that must have a write on disk before it is acknowledged.
                 items:
                   maxLength: 128
                   pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[0-9a-f]{16}$
@@ -130,26 +130,26 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .alone
-              message: alone and synchronous exclude each other
+              message: alone and synchronous are mutually exclusive
               rule: '!self.alone || self.synchronous.size() == 0'
             - fieldPath: .primary
-              message: the primary cannot be synchronous too
+              message: the primary must not be in synchronous
               rule: '!(self.primary in self.synchronous)'
             - fieldPath: .complete
               message: the primary must be in complete
               rule: self.primary in self.complete
             - fieldPath: .complete
-              message: complete must be exactly the primary and the synchronous nodes in a view that can acknowledge
+              message: complete must be exactly the primary and the synchronous nodes in a view that can acknowledge writes
               rule: '!(self.alone || self.synchronous.size() > 0) || (self.complete.size() == self.synchronous.size() + 1 && self.synchronous.all(n, n in self.complete))'
             - fieldPath: .consent.epoch
-              message: 'consent must name the epoch it is for: consent.epoch must be the same as epoch'
+              message: consent.epoch must equal epoch
               rule: '!has(self.consent) || self.consent.epoch == self.epoch'
             - message: a recovered view must first be recorded with no synchronous node and not alone (V10)
               rule: '!has(self.consent) || self.consent.kind != ''recovery'' || !(self.alone || self.synchronous.size() > 0)'
-            - message: the first view must have epoch 1, no synchronous node, and only the primary complete; to continue a lost view, give consent of kind recovery (V10)
+            - message: the first view must have epoch 1, no synchronous node, and only the primary in complete; to recover a lost view, set consent.kind to recovery (V10)
               optionalOldSelf: true
               rule: oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)
-            - message: 'a recorded view never changes: take the next epoch'
+            - message: 'a recorded view is immutable: use the next epoch'
               rule: self.epoch != oldSelf.epoch || self == oldSelf
             - fieldPath: .epoch
               message: epoch must be one more than recorded
@@ -160,13 +160,13 @@ spec:
             - message: a new primary must first be recorded with no synchronous node and not alone (V4)
               rule: self.epoch == oldSelf.epoch || self.primary == oldSelf.primary || !(self.alone || self.synchronous.size() > 0)
             - fieldPath: .run
-              message: a view that can acknowledge must be for the run that led the one before (V3)
+              message: a view that can acknowledge writes must name the same run as the previous view (V3)
               rule: self.epoch == oldSelf.epoch || self.run == oldSelf.run || !(self.alone || self.synchronous.size() > 0)
             - fieldPath: .complete
-              message: nothing may enter complete in a view that cannot acknowledge
+              message: no node may be added to complete in a view that cannot acknowledge writes
               rule: self.epoch == oldSelf.epoch || self.alone || self.synchronous.size() > 0 || (has(self.consent) && self.consent.kind == 'recovery') || self.complete.all(n, n in oldSelf.complete || (has(self.consent) && n == self.primary))
             - fieldPath: .complete
-              message: after a promotion that accepts data loss only the new primary is complete
+              message: after a promotion with data loss, complete must contain only the new primary
               rule: self.epoch == oldSelf.epoch || !has(self.consent) || self.consent.kind != 'acceptDataLoss' || self.primary in oldSelf.complete || self.complete.size() == 1
         required:
         - spec

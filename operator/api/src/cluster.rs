@@ -132,7 +132,7 @@ pub struct StandbyClusterSpec {
     /// Compute resources of each node.
     #[serde(default)]
     pub resources: Resources,
-    /// TLS settings.
+    /// TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
     #[serde(default)]
     pub tls: Tls,
     /// Pod scheduling constraints.
@@ -272,7 +272,7 @@ pub struct Preference {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FailoverLimit {
-    /// Number of such failovers within withinMs after which further ones are delayed.
+    /// Further failovers are delayed once this many have happened within withinMs.
     #[serde(default = "failover_count_default")]
     #[schemars(range(min = 1, max = 10))]
     pub count: i32,
@@ -473,7 +473,7 @@ pub struct NetworkSource {
     pub pod_labels: BTreeMap<String, String>,
 }
 
-/// Image pull policy.
+/// Image pull policy. Defaults to the Kubernetes default for the image's tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ImagePullPolicy {
     /// Pull at every container start.

@@ -131,7 +131,7 @@ pub struct NodeStatus {
     /// Why the node is or is not healthy.
     #[schemars(length(max = 1024))]
     pub reason: String,
-    /// When this state began.
+    /// When the node's health last changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
     /// Whether the node could be promoted now without data loss.
@@ -172,7 +172,7 @@ pub struct NextStep {
     /// The step.
     #[schemars(length(max = 1024))]
     pub action: String,
-    /// The reason for it.
+    /// The reason for the step.
     #[schemars(length(max = 1024))]
     pub why: String,
 }
@@ -218,10 +218,10 @@ pub struct OrderStatus {
     /// Accepted: in progress. Done: completed. Refused: malformed or unsafe; reevaluated while the
     /// annotation remains. Void: names a past epoch or pod.
     pub outcome: OrderOutcome,
-    /// The reason for it.
+    /// The reason for the outcome.
     #[schemars(length(max = 1024))]
     pub reason: String,
-    /// When this state began.
+    /// When the outcome last changed.
     pub time: Time,
 }
 
@@ -255,7 +255,7 @@ pub struct DataLoss {
     /// The user who approved the loss.
     #[schemars(length(max = 256))]
     pub by: String,
-    /// The reason for it.
+    /// The justification given with the approval.
     #[schemars(length(max = 1024))]
     pub why: String,
     /// When the loss was recorded.
@@ -282,10 +282,10 @@ pub struct FailoverStatus {
     pub to: String,
     /// When the operator first noticed the problem.
     pub time: MicroTime,
-    /// When each step completed, in milliseconds after time.
+    /// When each step completed, in milliseconds after the failover's time field.
     #[serde(default)]
     pub steps: FailoverSteps,
-    /// Milliseconds from time until writes resumed. Unset while the failover is in progress.
+    /// Milliseconds from the first notice until writes resumed. Unset while in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_ms: Option<i64>,
 }

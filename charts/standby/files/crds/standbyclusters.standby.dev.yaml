@@ -16,11 +16,11 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether every node runs and the cluster is available and safe
+    - description: Whether every node is healthy and the cluster is available and safe
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: What is happening, in one line
+    - description: One-line summary of the cluster's state
       jsonPath: .status.phase
       name: Status
       type: string
@@ -28,15 +28,15 @@ spec:
       jsonPath: .status.primary
       name: Primary
       type: string
-    - description: The nodes that have every acknowledged write
+    - description: The synchronous standbys
       jsonPath: .status.synchronousStandby
       name: Sync-Standby
       type: string
-    - description: Nodes that are ready, of those asked for
+    - description: Ready nodes out of desired nodes
       jsonPath: .status.nodesReady
       name: Replicas
       type: string
-    - description: Whether losing the primary now would lose nothing
+    - description: Whether a failover now would lose no acknowledged write
       jsonPath: .status.conditions[?(@.type=="Safe")].status
       name: Safe
       type: string
@@ -53,7 +53,7 @@ spec:
             properties:
               durability:
                 default: Strict
-                description: 'What happens to writes when no synchronous standby is left. Strict: they wait until another node has everything. Available: the primary may acknowledge by itself.'
+                description: 'What happens to writes when there is no synchronous standby. Strict: they wait until another node is in sync. Available: the primary may acknowledge them alone.'
                 enum:
                 - Strict
                 - Available
@@ -63,7 +63,7 @@ spec:
                 description: Settings of the etcd interface.
                 properties:
                   autoCompactionRetentionMs:
-                    description: 'History older than so many milliseconds is compacted, as by etcd''s automatic compaction. 0: only clients compact. Default: only once the quota is nearly reached.'
+                    description: History older than this many milliseconds is compacted, like etcd's periodic auto-compaction. Must be 0 or at least 60000; 0 leaves compaction to clients. If unset, history is compacted only when the quota is nearly reached.
                     format: int64
                     maximum: 2678400000.0
                     minimum: 0.0
@@ -72,7 +72,7 @@ spec:
                     - message: autoCompactionRetentionMs must be 0, or at least 60000
                       rule: self == 0 || self >= 60000
                   quotaBackendBytes:
-                    description: 'The size in bytes from which on writes are refused with etcd''s NOSPACE error. Default: half of what the volume has beyond 528 MiB, at most 2 GiB.'
+                    description: Database size in bytes at which writes are rejected with etcd's NOSPACE error. Must be less than storage.size. Defaults to (storage.size - 528 MiB) / 2, up to 2 GiB.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 16777216.0
@@ -92,7 +92,7 @@ spec:
                   mode: Automatic
                   preference: {}
                   replaceAfterMs: 60000
-                description: Who promotes, and when a node counts as failed.
+                description: Failover policy and failure detection.
                 properties:
                   detection:
                     default:
@@ -101,39 +101,39 @@ spec:
                       silenceMaxMs: 5000
                       silenceMinMs: 1000
                       stuckWritesMs: 3000
-                    description: When a node counts as failed.
+                    description: Failure detection thresholds.
                     properties:
                       heartbeatIntervalMs:
                         default: 250
-                        description: How often operator and nodes send each other a heartbeat.
+                        description: Interval between heartbeats among the operator and the nodes, in milliseconds.
                         format: int64
                         maximum: 5000.0
                         minimum: 20.0
                         type: integer
                       phi:
                         default: 8
-                        description: 'How unlikely a silence must be before it counts: 8 is one wrong alarm in 10^8 heartbeats that arrive as they have so far.'
+                        description: Threshold of the phi accrual failure detector. 8 means one false positive in 10^8 heartbeats at the observed timing.
                         format: int32
                         maximum: 16.0
                         minimum: 1.0
                         type: integer
                       silenceMaxMs:
                         default: 5000
-                        description: A silence longer than this always counts, however irregular the heartbeats have been.
+                        description: Time without a heartbeat after which a node is always suspected, in milliseconds.
                         format: int64
                         maximum: 600000.0
                         minimum: 200.0
                         type: integer
                       silenceMinMs:
                         default: 1000
-                        description: A silence shorter than this never counts, however regular the heartbeats have been.
+                        description: Minimum time without a heartbeat before a node is suspected, in milliseconds. Must be at least twice heartbeatIntervalMs and at most silenceMaxMs.
                         format: int64
                         maximum: 60000.0
                         minimum: 100.0
                         type: integer
                       stuckWritesMs:
                         default: 3000
-                        description: 'A primary whose commits have not moved for so long while writes wait has failed: its disk is dead or hangs.'
+                        description: How long the primary's commit index may stall while writes are waiting before the primary counts as failed, in milliseconds. Detects a dead or hung disk.
                         format: int64
                         maximum: 600000.0
                         minimum: 500.0
@@ -150,18 +150,18 @@ spec:
                     default:
                       count: 5
                       withinMs: 600000
-                    description: How many failovers may follow each other without proof that the primary has ended.
+                    description: Rate limit for failovers based on suspicion. A primary whose container or pod is known to be gone is always failed over.
                     properties:
                       count:
                         default: 5
-                        description: So many.
+                        description: Further failovers are delayed once this many have happened within withinMs.
                         format: int32
                         maximum: 10.0
                         minimum: 1.0
                         type: integer
                       withinMs:
                         default: 600000
-                        description: Within so many milliseconds.
+                        description: Length of the rate limit's window, in milliseconds.
                         format: int64
                         maximum: 86400000.0
                         minimum: 1000.0
@@ -169,17 +169,17 @@ spec:
                     type: object
                   mode:
                     default: Automatic
-                    description: 'Automatic: the operator promotes the synchronous standby. Manual: it raises the alarm and waits for the annotation standby.dev/promote.'
+                    description: 'Automatic: the operator promotes the synchronous standby. Manual: the operator reports the failure and waits for the standby.dev/promote annotation.'
                     enum:
                     - Automatic
                     - Manual
                     type: string
                   preference:
                     default: {}
-                    description: Where the primary should be. It decides among nodes that have everything, and a primary that is elsewhere is moved back by a switchover inside a maintenance window.
+                    description: Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere is switched back during a maintenance window.
                     properties:
                       nodes:
-                        description: Pods of the cluster, the best first. They count before zones.
+                        description: Preferred pod names, best first. Takes precedence over zones.
                         items:
                           maxLength: 63
                           minLength: 1
@@ -187,10 +187,10 @@ spec:
                         maxItems: 9
                         type: array
                         x-kubernetes-validations:
-                        - message: nodes must not name a node twice
+                        - message: nodes must not contain duplicates
                           rule: self.all(n, self.exists_one(m, m == n))
                       zones:
-                        description: Zones (label topology.kubernetes.io/zone of the Kubernetes node), the best first.
+                        description: Preferred zones (the host's topology.kubernetes.io/zone label), best first.
                         items:
                           maxLength: 63
                           minLength: 1
@@ -198,12 +198,12 @@ spec:
                         maxItems: 9
                         type: array
                         x-kubernetes-validations:
-                        - message: zones must not name a zone twice
+                        - message: zones must not contain duplicates
                           rule: self.all(z, self.exists_one(y, y == z))
                     type: object
                   replaceAfterMs:
                     default: 60000
-                    description: 'A pod whose host has been away for so many milliseconds is made anew elsewhere: with its volume where that can be used, with an empty one only when the host''s Node object is gone and others have everything.'
+                    description: How long a host may be unreachable before its pod is recreated on another host, in milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only if the host's Node object is gone and other nodes are in sync.
                     format: int64
                     maximum: 86400000.0
                     minimum: 1000.0
@@ -211,22 +211,22 @@ spec:
                 type: object
               hibernated:
                 default: false
-                description: 'Whether the cluster sleeps: no pods run, and volumes and recorded view are kept as they are.'
+                description: Stops all pods and keeps the volumes and the recorded view.
                 type: boolean
               image:
-                description: 'The image of the storage node. Default: the one that belongs to the operator.'
+                description: Container image of the nodes. Defaults to the node image configured in the operator.
                 maxLength: 512
                 minLength: 1
                 type: string
               imagePullPolicy:
-                description: When the image is pulled.
+                description: Image pull policy. Defaults to the Kubernetes default for the image's tag.
                 enum:
                 - Always
                 - IfNotPresent
                 - Never
                 type: string
               imagePullSecrets:
-                description: Names of Secrets with the credentials for pulling the image.
+                description: Names of Secrets with credentials for pulling the image.
                 items:
                   maxLength: 253
                   minLength: 1
@@ -235,37 +235,37 @@ spec:
                 type: array
               instances:
                 default: 3
-                description: 'How many nodes, each with a full copy: one primary, one synchronous standby, and read replicas.'
+                description: 'Number of nodes. Each holds a full copy: one primary, one synchronous standby, and the rest are read replicas. 1 requires durability Available.'
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
               interface:
                 default: Etcd
-                description: The protocol that clients speak. Cannot be changed.
+                description: The client protocol. Immutable.
                 enum:
                 - Etcd
                 type: string
                 x-kubernetes-validations:
-                - message: 'interface cannot be changed: make a new cluster'
+                - message: 'interface is immutable: create a new cluster'
                   rule: self == oldSelf
               maintenance:
                 default: {}
-                description: When planned moves may happen.
+                description: When planned disruptions may happen.
                 properties:
                   windows:
-                    description: 'The windows. Empty: at any time.'
+                    description: Maintenance windows. If empty, maintenance may happen at any time.
                     items:
-                      description: A time that comes again and again.
+                      description: A recurring maintenance window.
                       properties:
                         durationMinutes:
-                          description: How long it stays open, in minutes.
+                          description: Length of the window, in minutes.
                           format: int32
                           maximum: 10080.0
                           minimum: 1.0
                           type: integer
                         schedule:
-                          description: 'When it opens, as five fields of cron: minute, hour, day of the month, month, day of the week.'
+                          description: 'Start of the window as a five-field cron expression: minute, hour, day of month, month, day of week.'
                           maxLength: 128
                           minLength: 9
                           type: string
@@ -274,12 +274,12 @@ spec:
                             rule: self.matches('^[^ ]+( [^ ]+){4}$')
                         timeZone:
                           default: UTC
-                          description: The time zone of the schedule, as in the IANA database, such as Europe/Berlin.
+                          description: IANA time zone of the schedule, such as Europe/Berlin.
                           maxLength: 64
                           minLength: 1
                           type: string
                           x-kubernetes-validations:
-                          - messageExpression: '''timeZone must be a name of the IANA database, such as Europe/Berlin, was "'' + self + ''"'''
+                          - messageExpression: '''timeZone must be an IANA time zone name, such as Europe/Berlin, was "'' + self + ''"'''
                             rule: self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')
                       required:
                       - durationMinutes
@@ -291,10 +291,10 @@ spec:
               networkPolicy:
                 default:
                   enabled: true
-                description: Who may reach the pods.
+                description: The NetworkPolicy for the cluster's pods.
                 properties:
                   clientsFrom:
-                    description: 'From where clients may connect. Empty: from everywhere.'
+                    description: Sources allowed to connect as clients. If empty, all sources are allowed.
                     items:
                       description: A set of pods that may connect.
                       properties:
@@ -302,14 +302,14 @@ spec:
                           additionalProperties:
                             maxLength: 63
                             type: string
-                          description: 'Labels of the namespaces. Empty: only the cluster''s own namespace.'
+                          description: Namespace labels to match. If empty, only the cluster's own namespace matches.
                           maxProperties: 32
                           type: object
                         podLabels:
                           additionalProperties:
                             maxLength: 63
                             type: string
-                          description: 'Labels of the pods. Empty: every pod of those namespaces.'
+                          description: Pod labels to match. If empty, every pod in those namespaces matches.
                           maxProperties: 32
                           type: object
                       type: object
@@ -317,7 +317,7 @@ spec:
                     type: array
                   enabled:
                     default: true
-                    description: Whether the operator keeps a NetworkPolicy for the cluster.
+                    description: Whether the operator manages a NetworkPolicy for the cluster.
                     type: boolean
                 type: object
               placement:
@@ -325,17 +325,17 @@ spec:
                   spread:
                     hosts: Required
                     zones: Preferred
-                description: Where the pods may run.
+                description: Pod scheduling constraints.
                 properties:
                   nodeSelector:
                     additionalProperties:
                       maxLength: 63
                       type: string
-                    description: Run only on Kubernetes nodes with these labels.
+                    description: Labels that a host must have, as in a pod spec.
                     maxProperties: 32
                     type: object
                   priorityClassName:
-                    description: Name of the PriorityClass of the pods.
+                    description: PriorityClass of the pods.
                     maxLength: 253
                     type: string
                   spread:
@@ -346,21 +346,21 @@ spec:
                     properties:
                       hosts:
                         default: Required
-                        description: 'Over hosts. Required: a pod waits rather than share a host while another host could take it.'
+                        description: 'Spread across hosts. Required: a pod stays pending rather than share a host while another host is eligible. Preferred: best effort.'
                         enum:
                         - Required
                         - Preferred
                         type: string
                       zones:
                         default: Preferred
-                        description: 'Over zones (label topology.kubernetes.io/zone). Preferred: evenly where possible.'
+                        description: 'Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
                         enum:
                         - Required
                         - Preferred
                         type: string
                     type: object
                   tolerations:
-                    description: Taints of Kubernetes nodes that the pods tolerate.
+                    description: Tolerations, as in a pod spec.
                     items:
                       properties:
                         effect:
@@ -390,71 +390,71 @@ spec:
                 type: object
               podMetadata:
                 default: {}
-                description: Labels and annotations for the pods, beside the operator's own.
+                description: Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are reserved.
                 properties:
                   annotations:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: Annotations.
+                    description: Annotations added to every pod.
                     maxProperties: 32
                     type: object
                   labels:
                     additionalProperties:
                       maxLength: 63
                       type: string
-                    description: Labels.
+                    description: Labels added to every pod.
                     maxProperties: 32
                     type: object
                 type: object
               reads:
                 default: Leased
-                description: 'How a primary proves to a linearizable read that it still leads. Leased: for 0.3 s after the synchronous standby has confirmed it, it need not ask again. Confirmed: it asks for every read, which is for virtual machines that are paused at times and do not count that time.'
+                description: 'How the primary verifies its role before a linearizable read. Leased: a confirmation from the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it on virtual machines whose monotonic clock stops while they are paused.'
                 enum:
                 - Leased
                 - Confirmed
                 type: string
               resources:
                 default: {}
-                description: CPU and memory of each node.
+                description: Compute resources of each node.
                 properties:
                   limits:
                     additionalProperties:
                       pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
                       x-kubernetes-int-or-string: true
-                    description: What the node may use at most.
+                    description: Resource limits, as in a container spec.
                     maxProperties: 32
                     type: object
                   requests:
                     additionalProperties:
                       pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
                       x-kubernetes-int-or-string: true
-                    description: What is set aside for the node.
+                    description: Resource requests, as in a container spec.
                     maxProperties: 32
                     type: object
                 type: object
               services:
                 default:
                   readOnlyFromSynchronous: false
-                description: Which nodes the Services lead to.
+                description: Endpoint selection for the cluster's Services.
                 properties:
                   readOnlyFromSynchronous:
                     default: false
-                    description: Whether the read-only Service leads to the synchronous standby too. It is left out by default, so that readers cannot slow down writes; while there is no replica the Service then leads to the primary.
+                    description: Includes the synchronous standby in the read-only Service. Off by default so that reads cannot slow down writes; the Service then falls back to the primary while there is no replica.
                     type: boolean
                 type: object
               storage:
-                description: The volume of each node.
+                description: The persistent volume of each node.
                 properties:
                   deletionPolicy:
                     default: Delete
-                    description: 'What becomes of the volumes when the cluster is deleted. Delete: they go with it. Retain: the claims stay, and a new cluster of the same name finds its data again.'
+                    description: 'What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain: they are kept, and a new cluster with the same name adopts them.'
                     enum:
                     - Delete
                     - Retain
                     type: string
                   size:
-                    description: The size of each node's volume, such as 10Gi. Volumes grow where the storage class allows it; those that are larger stay as they are.
+                    description: Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class allows it, and never shrunk.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -462,7 +462,7 @@ spec:
                     - messageExpression: '''size must be a quantity of at least 1Gi, such as 10Gi, was "'' + self + ''"'''
                       rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
                   storageClassName:
-                    description: 'The storage class of the volumes. Default: the default class of Kubernetes. Cannot be changed.'
+                    description: Storage class of the volumes. Defaults to the default StorageClass. Immutable.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -471,16 +471,16 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .storageClassName
-                  message: 'storageClassName cannot be changed: volumes do not move between storage classes; make a new cluster'
+                  message: 'storageClassName is immutable: volumes cannot move between storage classes; create a new cluster'
                   rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               tls:
                 default:
                   client: Mutual
-                description: Encryption and certificates.
+                description: TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
                 properties:
                   client:
                     default: Mutual
-                    description: 'How clients connect. Mutual: encrypted, and the client shows a certificate of the cluster''s CA (Secret NAME-client-tls). ServerOnly: encrypted. Disabled: plain.'
+                    description: 'TLS mode for clients. Mutual: clients must present a certificate from the cluster''s CA (Secret NAME-client-tls). ServerOnly: TLS without client certificates. Disabled: plaintext.'
                     enum:
                     - Mutual
                     - ServerOnly
@@ -498,10 +498,10 @@ spec:
               messageExpression: '''etcd.quotaBackendBytes must be less than storage.size ('' + self.storage.size + '')'''
               rule: '!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes'
           status:
-            description: What is.
+            description: The observed state of the cluster.
             properties:
               conditions:
-                description: Ready, Available, Safe, Reconciling and Stalled.
+                description: The conditions Ready, Available, Safe, Reconciling and Stalled.
                 items:
                   properties:
                     lastTransitionTime:
@@ -531,24 +531,24 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               dataLoss:
-                description: Every loss of acknowledged writes that somebody consented to. Kept for ever.
+                description: Every approved loss of acknowledged writes. Entries are never removed.
                 items:
-                  description: A loss of acknowledged writes that somebody consented to.
+                  description: An approved loss of acknowledged writes.
                   properties:
                     by:
-                      description: Who consented.
+                      description: The user who approved the loss.
                       maxLength: 256
                       type: string
                     epoch:
-                      description: The epoch that began with it.
+                      description: The epoch that the forced promotion started.
                       format: int64
                       type: integer
                     from:
-                      description: 'The last entry that the promoted node had: what came after it is lost.'
+                      description: Index of the promoted node's last log entry. Later entries are lost.
                       format: int64
                       type: integer
                     losesUpTo:
-                      description: The highest entry that may have been acknowledged before. Missing when nobody could tell.
+                      description: Highest log index that may have been acknowledged. Unset if unknown.
                       format: int64
                       type: integer
                     node:
@@ -556,11 +556,11 @@ spec:
                       maxLength: 63
                       type: string
                     time:
-                      description: When it was recorded.
+                      description: When the loss was recorded.
                       format: date-time
                       type: string
                     why:
-                      description: Why.
+                      description: The justification given with the approval.
                       maxLength: 1024
                       type: string
                   required:
@@ -577,20 +577,20 @@ spec:
                 - epoch
                 x-kubernetes-list-type: map
               epoch:
-                description: The number of the recorded view.
+                description: Epoch of the recorded view.
                 format: int64
                 type: integer
               failovers:
-                description: The last ten failovers, the newest first.
+                description: The last ten failovers and switchovers, newest first.
                 items:
-                  description: One failover.
+                  description: A failover or switchover.
                   properties:
                     epoch:
                       description: The epoch in which the new primary was promoted.
                       format: int64
                       type: integer
                     fault:
-                      description: What had failed, as one word such as ContainerTerminated.
+                      description: The cause as a CamelCase value, such as ContainerTerminated. Handover marks a switchover.
                       maxLength: 64
                       type: string
                     from:
@@ -598,36 +598,36 @@ spec:
                       maxLength: 63
                       type: string
                     reason:
-                      description: Why that was so, as one sentence.
+                      description: The cause in one sentence.
                       maxLength: 1024
                       type: string
                     steps:
                       default: {}
-                      description: When each step was done, in milliseconds after that time.
+                      description: When each step completed, in milliseconds after the failover's time field.
                       properties:
                         announcedMs:
-                          description: The Service leads to the new primary.
+                          description: The new primary was published as the Service's endpoint.
                           format: int64
                           type: integer
                         detectedMs:
-                          description: The old primary counted as failed.
+                          description: The old primary was declared failed.
                           format: int64
                           type: integer
                         promotedMs:
-                          description: The new primary reported that it serves.
+                          description: The new primary reported that it is serving.
                           format: int64
                           type: integer
                         synchronousAgainMs:
-                          description: 'Another node was recorded as synchronous: writes go.'
+                          description: A new synchronous standby was recorded, and writes resumed.
                           format: int64
                           type: integer
                         viewRecordedMs:
-                          description: The view that promotes was recorded.
+                          description: The view naming the new primary was recorded.
                           format: int64
                           type: integer
                       type: object
                     time:
-                      description: When the operator first noticed that something was wrong.
+                      description: When the operator first noticed the problem.
                       format: date-time
                       type: string
                     to:
@@ -635,7 +635,7 @@ spec:
                       maxLength: 63
                       type: string
                     totalMs:
-                      description: From the first notice until writes went again, in milliseconds. Missing while it goes on.
+                      description: Milliseconds from the first notice until writes resumed. Unset while in progress.
                       format: int64
                       type: integer
                   required:
@@ -652,16 +652,16 @@ spec:
                 - epoch
                 x-kubernetes-list-type: map
               next:
-                description: What the operator does next, in this order, and why.
+                description: The operator's next steps, in order.
                 items:
-                  description: One thing the operator does next.
+                  description: A step that the operator will take.
                   properties:
                     action:
-                      description: What.
+                      description: The step.
                       maxLength: 1024
                       type: string
                     why:
-                      description: Why.
+                      description: The reason for the step.
                       maxLength: 1024
                       type: string
                   required:
@@ -671,61 +671,61 @@ spec:
                 maxItems: 16
                 type: array
               nodes:
-                description: One row a node.
+                description: The state of each node.
                 items:
-                  description: What is known of one node.
+                  description: The state of one node.
                   properties:
                     appliedIndex:
-                      description: The last entry whose effect can be read from it.
+                      description: Index of the last log entry applied, and so visible to reads.
                       format: int64
                       type: integer
                     commitIndex:
-                      description: The last entry it knows to be committed.
+                      description: Index of the last log entry that the node knows to be committed.
                       format: int64
                       type: integer
                     healthy:
-                      description: Whether it is heard of and works.
+                      description: Whether the node is reachable and working.
                       type: boolean
                     host:
-                      description: The Kubernetes node it runs on.
+                      description: The Kubernetes Node that the pod runs on.
                       maxLength: 253
                       type: string
                     lag:
-                      description: How many entries it is behind the primary's commit index.
+                      description: 'Replication lag: number of entries behind the primary''s commit index.'
                       format: int64
                       type: integer
                     name:
-                      description: The pod's name.
+                      description: Name of the pod.
                       maxLength: 63
                       type: string
                     promotable:
-                      description: Whether it could be promoted now without losing anything.
+                      description: Whether the node could be promoted now without data loss.
                       type: boolean
                     promotableReason:
-                      description: Why it could, or could not; one line.
+                      description: Why the node could or could not be promoted.
                       maxLength: 1024
                       type: string
                     reason:
-                      description: Why it is, or is not, healthy; one line.
+                      description: Why the node is or is not healthy.
                       maxLength: 1024
                       type: string
                     role:
-                      description: What the recorded view makes of it.
+                      description: The node's role in the recorded view.
                       enum:
                       - primary
                       - synchronous
                       - replica
                       type: string
                     since:
-                      description: Since when it has been so.
+                      description: When the node's health last changed.
                       format: date-time
                       type: string
                     volume:
-                      description: The identity of its volume, once it is known.
+                      description: ID of the node's volume, once known.
                       maxLength: 64
                       type: string
                     zone:
-                      description: The zone of that Kubernetes node.
+                      description: The zone of the host.
                       maxLength: 63
                       type: string
                   required:
@@ -742,40 +742,40 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               nodesReady:
-                description: 'The same as a line: ready of asked for.'
+                description: Ready and desired nodes as one string, such as 3/3.
                 maxLength: 16
                 type: string
               observedGeneration:
-                description: The generation of the resource that this status describes.
+                description: The metadata.generation that this status describes.
                 format: int64
                 type: integer
               options:
-                description: What a person can do now, and what each would cost. Empty while nobody is needed.
+                description: Actions available to the administrator, with their costs. Empty unless manual intervention is needed.
                 items:
-                  description: One thing a person can do now.
+                  description: An action available to the administrator.
                   properties:
                     action:
-                      description: 'What it is, as one word: restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.'
+                      description: One of restart, wait, promote, unfence, makeRoom, add, refill, acceptDataLoss or acceptRecovery.
                       maxLength: 64
                       type: string
                     command:
-                      description: The command that does it.
+                      description: A command that performs the action.
                       maxLength: 1024
                       type: string
                     cost:
-                      description: What it would cost, in one sentence.
+                      description: The consequences of the action, in one sentence.
                       maxLength: 1024
                       type: string
                     epoch:
-                      description: The epoch that the order or consent must name.
+                      description: The epoch that the request or approval must name.
                       format: int64
                       type: integer
                     losesUpTo:
-                      description: The highest index of an acknowledged write that it may lose, when that is known; the consent must name at least this. Missing when nothing is lost, or when nobody can tell.
+                      description: Highest log index of an acknowledged write that may be lost; the approval must name at least this index. Unset if nothing is lost or the index is unknown.
                       format: int64
                       type: integer
                     node:
-                      description: The pod it is about.
+                      description: The pod that the action applies to.
                       maxLength: 63
                       type: string
                   required:
@@ -785,16 +785,16 @@ spec:
                 maxItems: 16
                 type: array
               orders:
-                description: What became of the last ten orders of people, the newest first.
+                description: Outcomes of the last ten requests made by annotation, newest first.
                 items:
-                  description: What became of an order that a person gave by annotation.
+                  description: The outcome of a request made by annotation.
                   properties:
                     order:
-                      description: 'Which: the annotation''s name without its prefix, such as switchover.'
+                      description: The annotation's name without its prefix, such as switchover.
                       maxLength: 64
                       type: string
                     outcome:
-                      description: What became of it.
+                      description: 'Accepted: in progress. Done: completed. Refused: malformed or unsafe; reevaluated while the annotation remains. Void: names a past epoch or pod.'
                       enum:
                       - Accepted
                       - Done
@@ -802,11 +802,11 @@ spec:
                       - Void
                       type: string
                     reason:
-                      description: Why.
+                      description: The reason for the outcome.
                       maxLength: 1024
                       type: string
                     time:
-                      description: Since when it has been so.
+                      description: When the outcome last changed.
                       format: date-time
                       type: string
                     value:
@@ -823,7 +823,7 @@ spec:
                 maxItems: 10
                 type: array
               phase:
-                description: 'What is happening, in one short line for people. Not for programs: they read the conditions.'
+                description: Human-readable summary of the state. Programs should read the conditions instead.
                 maxLength: 256
                 type: string
               primary:
@@ -832,20 +832,20 @@ spec:
                 type: string
               readyReplicas:
                 default: 0
-                description: How many of them are healthy and follow, or are, the primary.
+                description: Number of healthy pods that are the primary or replicate from it.
                 format: int32
                 type: integer
               replicas:
                 default: 0
-                description: How many pods there are.
+                description: Number of pods.
                 format: int32
                 type: integer
               selector:
-                description: Selects the cluster's pods.
+                description: Label selector for the cluster's pods, used by the scale subresource.
                 maxLength: 256
                 type: string
               synchronous:
-                description: The pods that have every acknowledged write.
+                description: The pods that are synchronous standbys.
                 items:
                   maxLength: 63
                   type: string
@@ -853,11 +853,11 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               synchronousStandby:
-                description: The same as one line.
+                description: The synchronous standbys as one string, for kubectl get.
                 maxLength: 1024
                 type: string
               why:
-                description: Why the cluster is in this phase, in one sentence.
+                description: One-sentence explanation of the phase.
                 maxLength: 1024
                 type: string
             type: object
@@ -866,9 +866,9 @@ spec:
         title: StandbyCluster
         type: object
         x-kubernetes-validations:
-        - messageExpression: '''metadata.name must have at most 40 characters, was "'' + self.metadata.name + ''": names of pods and Services are made from it'''
+        - messageExpression: '''metadata.name must have at most 40 characters, was "'' + self.metadata.name + ''": pod and Service names are derived from it'''
           rule: self.metadata.name.size() <= 40
-        - messageExpression: '''metadata.name must start with a letter and hold only a-z, 0-9 and -, was "'' + self.metadata.name + ''": Services are named after it'''
+        - messageExpression: '''metadata.name must start with a letter and contain only a-z, 0-9 and -, was "'' + self.metadata.name + ''": Services are named after it'''
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true
     storage: true
