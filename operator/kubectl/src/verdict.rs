@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use standby_api::reasons::{ConditionReason, Phase};
-use standby_api::{FailoverMode, StandbyCluster, StandbyClusterStatus, names};
+use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::{condition, is_paused, reason, true_condition};
 
@@ -70,7 +70,7 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     // An invalid spec does not block failover: the operator keeps using the last valid one.
     let is_invalid = reason(status, names::CONDITION_STALLED) == Some(ConditionReason::Invalid);
     if true_condition(status, names::CONDITION_STALLED).is_some() && !is_invalid {
-        return stalled(cluster, status, &why);
+        return stalled(status, &why);
     }
     match reason(status, names::CONDITION_RECONCILING) {
         Some(ConditionReason::Phase(
@@ -108,13 +108,8 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     }
 }
 
-fn stalled(cluster: &StandbyCluster, status: &StandbyClusterStatus, why: &str) -> Verdict {
-    let manual = cluster.spec.failover.mode == FailoverMode::Manual;
+fn stalled(status: &StandbyClusterStatus, why: &str) -> Verdict {
     match reason(status, names::CONDITION_STALLED) {
-        Some(ConditionReason::Phase(Phase::AwaitingManualFailover)) if manual => Verdict::new(
-            Failover::AwaitingManualPromotion,
-            format!("failover.mode is Manual. {why}"),
-        ),
         Some(ConditionReason::Phase(Phase::AwaitingManualFailover)) => {
             Verdict::new(Failover::AwaitingManualPromotion, why)
         }

@@ -96,7 +96,10 @@ fn status_of_a_hibernated_cluster() {
 
 #[test]
 fn status_of_all_clusters() {
-    let items = [new(), healthy(), manual()].iter().map(status).collect();
+    let items = [new(), switched_over(), manual()]
+        .iter()
+        .map(status)
+        .collect();
     assert_text_and_json("status_all", &ListDocument::new("Status", items));
     let empty = ListDocument::<StatusDocument>::new("Status", Vec::new());
     assert_snapshot("status_none.txt", &empty.render(now()));
