@@ -1,38 +1,102 @@
 //! Mutation tests of the model: the search must catch every mutant, through the expected invariant.
 
 use standby_model::explore::{Limits, explore};
-use standby_model::invariants::Counterexample;
+use standby_model::invariants::{Counterexample, Violation};
 use standby_model::mutant::Mutant;
 use standby_model::runs;
 use standby_model::steps::{Bounds, Model};
 
-/// Searches on one thread, so that the choice among equally short counterexamples is deterministic.
+/// Whether `violation` is the one that ends the shortest counterexample for `mutant`.
+fn is_expected(mutant: Mutant, violation: Violation) -> bool {
+    match mutant {
+        Mutant::AppendFromLowerEpoch
+        | Mutant::ResumeInSameEpoch
+        | Mutant::CommitInBareView
+        | Mutant::CommitBeforeOwnDisk
+        | Mutant::AcknowledgeBeforeDisk
+        | Mutant::PendingStandbyIgnored
+        | Mutant::PendingStandbyDropped
+        | Mutant::CompleteWithPartialLog
+        | Mutant::RecordUnreported
+        | Mutant::TrustCachedView
+        | Mutant::PromoteIncomplete
+        | Mutant::NewPrimaryNotBare
+        | Mutant::CompleteGrowsInBareView
+        | Mutant::CompleteNodeUnchecked
+        | Mutant::ReportedNodeUnchecked
+        | Mutant::ShorterLogPromoted
+        | Mutant::RunIgnored => matches!(violation, Violation::CompleteNodeBehind(..)),
+        Mutant::AdoptLowerEpoch
+        | Mutant::AdoptBeforeStored
+        | Mutant::LeadUnseenView
+        | Mutant::NameReused => matches!(violation, Violation::WrittenTwice(..)),
+        Mutant::AcknowledgeOnOwnDisk
+        | Mutant::AcknowledgementOfEarlierEpoch
+        | Mutant::TailKept
+        | Mutant::AloneUnrecorded => matches!(violation, Violation::NotOnSynchronous(..)),
+        Mutant::TruncateCommitted => matches!(violation, Violation::CommittedTruncated(..)),
+        Mutant::NoCompareAndSwap
+        | Mutant::LostViewStartsNewCluster
+        | Mutant::RecoverAboveRecorded
+        | Mutant::RecoverFromFirstReport => matches!(violation, Violation::ConflictingViews(..)),
+        Mutant::ServeBeforeLeaseExpiry
+        | Mutant::RestartForgetsGrants
+        | Mutant::AcknowledgementGrantsNothing
+        | Mutant::StopProofClearsAllGrants
+        | Mutant::PromotedOnSuspicion
+        | Mutant::LeaseBySynchronousOnly
+        | Mutant::GrantWhileStoring
+        | Mutant::GrantOfLowerEpoch
+        | Mutant::ReadWithoutLease
+        | Mutant::ReadAfterStepDown => matches!(violation, Violation::StaleRead(..)),
+        Mutant::SwitchoverUndrained => matches!(violation, Violation::SwitchoverDropsWrite(..)),
+    }
+}
+
 fn first_counterexample(mutant: Mutant, bounds: Bounds) -> Counterexample {
-    let limits = Limits {
-        threads: 1,
-        ..Limits::default()
-    };
+    let mut limits = Limits::default();
+    // One thread makes the choice among equally short counterexamples deterministic. The lease and
+    // switchover mutants have the largest searches, but can each violate only one invariant.
+    if !bounds.reads {
+        limits.threads = 1;
+    }
     let result = explore(&Model::new(bounds).with_mutant(mutant), &limits);
-    println!(
-        "TMP {mutant:?} {} {:?}",
-        result.states,
-        result.counterexample.as_ref().map(|c| c.violation)
-    );
     let counterexample = result.counterexample;
     counterexample.unwrap_or_else(|| panic!("{mutant:?} was not caught within {bounds}"))
 }
 
+fn assert_caught((mutant, bounds): (Mutant, Bounds)) {
+    let counterexample = first_counterexample(mutant, bounds);
+    assert!(
+        is_expected(mutant, counterexample.violation),
+        "{mutant:?} violates an unexpected invariant:\n{counterexample}"
+    );
+}
+
 #[test]
-fn every_mutant_violates_the_expected_invariant() {
-    for (mutant, bounds) in runs::mutants() {
-        first_counterexample(mutant, bounds);
-    }
+fn replication_and_view_mutants_violate_the_expected_invariant() {
+    let mutants = runs::mutants().into_iter();
+    mutants
+        .filter(|(_, bounds)| !bounds.reads)
+        .for_each(assert_caught);
+}
+
+#[test]
+fn lease_and_switchover_mutants_violate_the_expected_invariant() {
+    let mutants = runs::mutants().into_iter();
+    mutants
+        .filter(|(_, bounds)| bounds.reads)
+        .for_each(assert_caught);
 }
 
 #[test]
 fn counterexample_lists_the_steps_and_the_violated_rule() {
-    let text = first_counterexample(Mutant::ResumeInSameEpoch, runs::FAILOVER).to_string();
-    for part in ["an operator records the first view", "restarts", "\n     V"] {
+    let text = first_counterexample(Mutant::CommitBeforeOwnDisk, runs::FAILOVER).to_string();
+    for part in [
+        "an operator records the first view",
+        "restarts",
+        "\n     V4",
+    ] {
         assert!(text.contains(part), "{part:?} is missing from\n{text}");
     }
 }

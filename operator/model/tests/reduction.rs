@@ -162,6 +162,7 @@ fn violated(model: &Model) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "long: run by cargo xtask test --full"]
 fn reduction_preserves_mutant_violations() {
     compare_mutants(&[smaller(runs::FULL_BOTH, 3, 0)]);
 }

@@ -395,12 +395,15 @@ fn mutant_replicas_violate_the_model() {
         (Mutant::AcknowledgeOnOwnDisk, "refinement:"),
         (Mutant::ResumeInSameEpoch, "refinement:"),
         (Mutant::CommitInBareView, "refinement:"),
-        (Mutant::PendingStandbyIgnored, "refinement:"),
-        (Mutant::CompleteWithPartialLog, "refinement:"),
+        (Mutant::PendingStandbyIgnored, "V4:"),
+        (Mutant::CompleteWithPartialLog, "V4:"),
         (Mutant::StaleWelcomeAccepted, "refinement:"),
     ] {
         let failure = first_failure(mutant);
         let failure = failure.unwrap_or_else(|| panic!("{mutant:?} passed {MUTANT_SEEDS} seeds"));
-        println!("TMP {mutant:?} {check} {:?}", failure.lines().next());
+        assert!(
+            failure.starts_with(check),
+            "{mutant:?} should fail {check:?}, but failed with\n{failure}"
+        );
     }
 }
