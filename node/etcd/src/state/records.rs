@@ -1,5 +1,4 @@
-//! The state's layout in the engine: one ordered key space, with a one-letter prefix per kind of
-//! key.
+//! The state's layout in the engine. Each kind of key has a one-letter prefix.
 //!
 //! | key | value |
 //! |---|---|

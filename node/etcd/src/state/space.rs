@@ -85,8 +85,7 @@ impl Shared {
         }
     }
 
-    /// Whether at most an eighth of the quota is left and a compaction is likely to free some of
-    /// it.
+    /// Whether at most an eighth of the quota is left and a compaction is likely to free space.
     pub fn needs_compaction(&self) -> bool {
         let quota = self.space.quota.load(Ordering::Relaxed);
         let merged = self.space.merged.load(Ordering::Relaxed);
@@ -166,8 +165,8 @@ mod tests {
 
     #[test]
     fn merge_is_due_once_growth_exceeds_headroom() {
-        let of_100 = |taken_mib, merged_mib| {
-            merge_is_worthwhile(taken_mib * MIB, merged_mib * MIB, || 100 * MIB)
+        let of_100 = |used_mib, merged_mib| {
+            merge_is_worthwhile(used_mib * MIB, merged_mib * MIB, || 100 * MIB)
         };
         assert!(!of_100(50, 10), "grew by 40, headroom 48");
         assert!(of_100(55, 10), "grew by 45, headroom 43");

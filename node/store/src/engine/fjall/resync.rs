@@ -1,7 +1,7 @@
 //! Replaces the engine's contents atomically during a resync.
 //!
 //! Each database lives in a numbered directory. An incomplete one has a marker file next to it:
-//! `5.resync` for `5`. The current database is the highest number without a marker, so removing
+//! `5.filling` for `5`. The current database is the highest number without a marker, so removing
 //! that one file switches to the new contents in a crash-safe way.
 
 use std::collections::BTreeSet;

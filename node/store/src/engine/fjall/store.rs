@@ -23,6 +23,7 @@ use crate::limits::{
 };
 
 const KEYSPACE: &str = "state";
+/// The keyspace of the hot keys, under its on-disk name.
 const KEYSPACE_HOT: &str = "apart";
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
