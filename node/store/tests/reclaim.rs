@@ -4,10 +4,10 @@
 
 use std::ops::Bound;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions, Reclaimed};
+use standby_testkit::Tmpfs;
 
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: usize = 64 << 10;
@@ -107,36 +107,9 @@ fn reclaim_frees_deleted_pairs_without_blocking_writes() {
     assert_eq!(records(&open(dir.path())), 1 + written);
 }
 
-/// A small tmpfs, unmounted on drop.
-struct Tmpfs<'a>(&'a Path);
-
-impl<'a> Tmpfs<'a> {
-    /// Mounts a tmpfs of `size` on `dir`, or fails the test with the reason.
-    fn on(dir: &'a Path, size: &str) -> Self {
-        let mount = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={size}"), "none"])
-            .arg(dir)
-            .output()
-            .expect("disk-full tests need the `mount` program");
-        assert!(
-            mount.status.success(),
-            "disk-full tests mount a tmpfs, which needs root (CAP_SYS_ADMIN): {}",
-            String::from_utf8_lossy(&mount.stderr).trim()
-        );
-        Self(dir)
-    }
-}
-
-impl Drop for Tmpfs<'_> {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("--lazy").arg(self.0).status();
-    }
-}
-
 #[test]
 fn reclaim_releases_obsolete_files_before_checking_free_space() {
-    let dir = tempfile::tempdir().unwrap();
-    let _tmpfs = Tmpfs::on(dir.path(), "380m");
+    let dir = Tmpfs::mount(380);
     let engine = open(&dir.path().join("engine"));
     (0..1_600).for_each(|number| write(&engine, number, Some(noise(number))));
     let image = engine.snapshot();
@@ -152,8 +125,7 @@ fn reclaim_releases_obsolete_files_before_checking_free_space() {
 
 #[test]
 fn reclaim_is_refused_when_the_live_data_does_not_fit() {
-    let dir = tempfile::tempdir().unwrap();
-    let _tmpfs = Tmpfs::on(dir.path(), "432m");
+    let dir = Tmpfs::mount(432);
     let engine = open(&dir.path().join("engine"));
     let count = populate(&engine, 176 * MIB);
     let outcome = engine.reclaim().unwrap();

@@ -150,5 +150,5 @@ fn newer_format_is_rejected_with_its_version() {
         panic!("a newer format must not open");
     };
     let message = error.to_string();
-    assert!(message.contains("format is 9"), "{message}");
+    assert!(message.contains("has format 9"), "{message}");
 }

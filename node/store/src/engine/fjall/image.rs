@@ -352,7 +352,10 @@ mod tests {
         }
         let tree = &engine.store().keyspaces.main.tree;
         let in_memory = tree.version_memtable_size_sum();
-        assert!(in_memory < 16 << 20, "{in_memory} bytes are in memory after writing about 70 MiB");
+        assert!(
+            in_memory < 16 << 20,
+            "{in_memory} bytes are in memory after writing about 70 MiB"
+        );
         engine.reclaim().expect("engine I/O");
         assert!(before_writes == all(&*image), "after a merge");
     }
