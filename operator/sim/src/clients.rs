@@ -260,6 +260,25 @@ impl World {
         }
     }
 
+    /// Sends a put and a linearizable read straight to `to`, each from a new client, so that
+    /// requests still pending on other nodes do not hold them up.
+    pub fn write_and_read(&mut self, to: ProcRef) {
+        let put = Operation::Put {
+            key: key(0),
+            value: self.clients.next_op + 1,
+            lease: 0,
+        };
+        let range = Operation::Range {
+            key: key(0),
+            end: Bytes::new(),
+            serializable: false,
+        };
+        for operation in [put, range] {
+            self.clients.all.push(Client::default());
+            self.send_request(self.clients.all.len() - 1, to, operation);
+        }
+    }
+
     fn send_request(&mut self, which: usize, to: ProcRef, operation: Operation) {
         self.clients.next_op += 1;
         let op = self.clients.next_op;

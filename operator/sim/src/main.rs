@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use standby_system_sim::{AnyMutant, Failure, Report, RunOptions, run};
+use standby_sim::{AnyMutant, Failure, Report, RunOptions, run};
 
 /// With the system allocator, a quarter of the run time is spent on allocation.
 #[global_allocator]

@@ -60,6 +60,22 @@ impl Profile {
         }
     }
 
+    /// A profile for scripts: one host per node, fast disks and links, and no random clients.
+    pub fn scripted(seed: u64, rng: &mut Rng, instances: usize) -> Self {
+        Self {
+            instances,
+            hosts: instances,
+            zones: 1,
+            clients: 0,
+            available: false,
+            retained_entries: 10_000,
+            drift_ppm: 200,
+            excessive_drift: false,
+            distance: 0,
+            ..Self::draw(seed, rng)
+        }
+    }
+
     /// Draws the profile for `seed`.
     pub fn draw(seed: u64, rng: &mut Rng) -> Self {
         let instances = match rng.below(10) {

@@ -3,7 +3,9 @@
 use crate::failure::{Failure, catch};
 use crate::invariants::{Invariant, healed};
 use crate::mutant::AnyMutant;
+use crate::profile::Profile;
 use crate::report::Report;
+use crate::rng::Rng;
 use crate::scenarios::Scenario;
 use crate::time::{SECOND, Time};
 use crate::world::{Event, World};
@@ -38,7 +40,10 @@ pub fn run(seed: u64, options: RunOptions) -> Result<Report, Failure> {
 }
 
 fn simulate(seed: u64, options: RunOptions) -> Report {
-    let mut world = World::new(seed, options.mutant);
+    let mut rng = Rng::new(seed);
+    let profile = Profile::draw(seed, &mut rng);
+    let mut world = World::new(seed, rng, profile, options.mutant);
+    world.start();
     world.verbose = options.verbose;
     world.schedule(SECOND, Event::Admin);
     world.run_until(STARTUP_TIME);

@@ -1,10 +1,9 @@
 //! Mutation tests on randomized runs. Each enables one deliberate bug and searches for a seed that
-//! violates the invariant which the bug breaks.
+//! violates the invariant which the bug breaks. The bugs that random faults rarely expose are tested
+//! in `scripts.rs`.
 
 use standby_core::replica::Mutant;
-use standby_system_sim::{
-    AnyMutant, Failure, Invariant, OperatorMutant, RunOptions, Scenario, run,
-};
+use standby_sim::{AnyMutant, Invariant, OperatorMutant, RunOptions, Scenario, run};
 
 /// The search stops at the first hit, so a generous limit only costs time when a test fails.
 const SEEDS_MAX: u64 = 200;
@@ -144,28 +143,4 @@ fn detects_claiming_without_proof_that_the_primary_stopped() {
         Some(Scenario::ForceDeletedPrimary),
         Invariant::NoStaleResponses,
     );
-}
-
-#[test]
-fn detects_forgetting_acknowledgments() {
-    assert_violates(
-        Mutant::AcknowledgedForgotten,
-        None,
-        Invariant::RollbackIsDetected,
-    );
-}
-
-/// Random runs never draw these scenarios, so only this test runs them on the correct code.
-#[test]
-fn scenarios_pass_without_a_mutant() -> Result<(), Failure> {
-    for scenario in [Scenario::PrimaryRollback, Scenario::ForceDeletedPrimary] {
-        let options = RunOptions {
-            scenario: Some(scenario),
-            ..RunOptions::default()
-        };
-        for seed in 0..6 {
-            run(seed, options)?;
-        }
-    }
-    Ok(())
 }

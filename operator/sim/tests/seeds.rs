@@ -6,7 +6,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use standby_system_sim::{Failure, FaultKind, Report, RunOptions, run};
+use standby_sim::{Failure, FaultKind, Report, RunOptions, Scenario, run};
 
 /// Number of seeds in the default run; about 15 cluster-hours.
 const DEFAULT_SEEDS: u64 = 100;
@@ -126,6 +126,26 @@ fn long_run_reaches_every_transition_and_fault() {
     assert!(unreached.is_empty(), "never reached: {unreached:?}");
     let missing = missing_faults(&report);
     assert!(missing.is_empty(), "never injected: {missing:?}");
+}
+
+/// Random runs never draw these scenarios.
+#[test]
+fn test_only_scenarios_keep_all_invariants() -> Result<(), Failure> {
+    let scenarios = [
+        Scenario::ForceDeletedPrimary,
+        Scenario::OverwrittenEndpoint,
+        Scenario::PrimaryRollback,
+    ];
+    for scenario in scenarios {
+        let options = RunOptions {
+            scenario: Some(scenario),
+            ..RunOptions::default()
+        };
+        for seed in 0..6 {
+            run(seed, options)?;
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -295,8 +295,8 @@ impl World {
     }
 
     /// Applies a request from the administrator immediately.
-    pub fn apply_as_admin(&mut self, request: ApiRequest) {
-        let _ = self.execute(usize::MAX, request);
+    pub fn apply_as_admin(&mut self, request: ApiRequest) -> Response {
+        self.execute(usize::MAX, request)
     }
 
     pub(super) fn write_view(

@@ -71,7 +71,8 @@ impl World {
     pub(super) fn inject_random_fault(&mut self) {
         match self.rng.below(100) {
             0..36 => self.inject_process_fault(),
-            36..57 => self.inject_link_fault(),
+            36..56 => self.inject_link_fault(),
+            56 => self.make_connection_half_open(),
             57..70 => self.inject_api_fault(),
             70..79 => self.inject_operator_fault(),
             79..88 => self.inject_disk_fault(),
@@ -197,6 +198,23 @@ impl World {
             }
         };
         self.schedule(span, Event::Fault(heals));
+    }
+
+    /// A follower loses its connection and reconnects, while the primary still considers the old
+    /// connection open for up to two seconds.
+    fn make_connection_half_open(&mut self) {
+        let Some(follower) = self.any_node() else {
+            return;
+        };
+        let outgoing = self.proc(follower).and_then(|process| process.outgoing);
+        let Some((id, conn)) = outgoing.and_then(|id| self.net.conns.remove_entry(&id)) else {
+            return;
+        };
+        self.record_fault(FaultKind::HalfOpenConnection);
+        let delays = [0, self.rng.between(MS, 2 * SECOND)];
+        for (end, delay) in conn.ends.into_iter().zip(delays) {
+            self.schedule(delay, Event::Closed { conn: id, end });
+        }
     }
 
     fn inject_api_fault(&mut self) {

@@ -51,6 +51,8 @@ pub struct History {
     pub floor: i64,
     /// The floor at the invocation of each operation that is not in the log yet.
     floors: BTreeMap<u64, i64>,
+    /// The client writes that are in the log.
+    applied_ops: BTreeSet<u64>,
     /// The highest acknowledged entry.
     pub acknowledged: Option<Position>,
     /// Nodes whose volume is permanently lost.
@@ -134,6 +136,11 @@ impl History {
                     entry.position, self.model.revision
                 ));
             }
+        }
+        if let Some(op) = change.op
+            && !self.applied_ops.insert(op)
+        {
+            return Err(format!("write {op} is applied again at {}", entry.position));
         }
         if let Some(op) = change.op
             && let Some(floor) = self.floors.remove(&op)

@@ -30,7 +30,7 @@ pub enum Invariant {
     NoStaleResponses,
     /// Every read matches the model of etcd at its revision.
     ResponsesMatchModel,
-    /// V6: all nodes apply the same entries, with the same results as the model.
+    /// V6: all nodes apply the same entries, with the same results as the model, and no write twice.
     SingleHistory,
     /// V6: committed entries are never truncated.
     CommittedIsNeverTruncated,
@@ -42,6 +42,8 @@ pub enum Invariant {
     WritesSurviveOutage,
     /// V10: an epoch that a node has adopted is never recorded with another view.
     EpochIsNotReused,
+    /// V10: a node that is pushed two different views of one epoch acknowledges nothing in it.
+    ConflictingViewStopsWrites,
     /// V11: a volume that lost acknowledged entries is detected.
     RollbackIsDetected,
     /// V11: an intact volume is never discarded.

@@ -54,6 +54,7 @@ fault_kinds! {
     HostIsolated => "isolated",
     ClientsPartitioned => "clients cut off",
     OperatorPartitioned => "operator cut from the primary",
+    HalfOpenConnection => "half-open connection",
     LossyLink => "lossy link",
     SlowLink => "slow link",
     ClockDrift => "clocks within the bound",

@@ -4,6 +4,7 @@
 mod approved_data_loss;
 mod control_plane_outage;
 mod force_deleted_primary;
+mod overwritten_endpoint;
 mod primary_rollback;
 mod restored_view;
 
@@ -33,6 +34,8 @@ pub enum Scenario {
     /// The primary's volume is rolled back, and a new leader takes over that can reach no other
     /// node (V6, V11).
     PrimaryRollback,
+    /// A late write from a former leader empties the read-write `EndpointSlice`.
+    OverwrittenEndpoint,
 }
 
 impl Scenario {
@@ -58,6 +61,7 @@ impl Scenario {
             Self::ApprovedDataLoss => approved_data_loss::run(world, &roles),
             Self::RestoredView => restored_view::run(world, &roles),
             Self::ForceDeletedPrimary => force_deleted_primary::run(world, &roles),
+            Self::OverwrittenEndpoint => overwritten_endpoint::run(world),
             Self::PrimaryRollback => primary_rollback::run(world, &roles),
         }
         world.clear_faults();

@@ -13,7 +13,7 @@ use standby_operator_core::observe::{
     LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
-use super::{Command, Event, NodeEvent, Packet, ProcRef, World};
+use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
 use crate::disk::DiskJob;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
@@ -89,19 +89,7 @@ impl World {
         let sequence = match command {
             Command::Ping(sequence) => sequence,
             Command::Push(sequence, push) => {
-                if let Some(process) = self.proc_mut(proc) {
-                    process.peers.clone_from(&push.peers);
-                    let at = process.volume;
-                    self.volumes[at].durable.peers.clone_from(&push.peers);
-                }
-                if let Some(view) = &push.view {
-                    let input = Input::View {
-                        view: view.clone(),
-                        await_nodes: push.await_nodes.clone(),
-                        previous_stopped: push.previous_stopped,
-                    };
-                    self.step(proc, input);
-                }
+                self.apply_push(proc, &push);
                 sequence
             }
             Command::StepDown(sequence, epoch) => {
@@ -110,6 +98,23 @@ impl World {
             }
         };
         self.report_to(proc, conn, sequence);
+    }
+
+    /// Stores the pushed peer addresses and passes the pushed view to the replication core.
+    pub fn apply_push(&mut self, proc: ProcRef, push: &Push) {
+        if let Some(process) = self.proc_mut(proc) {
+            process.peers.clone_from(&push.peers);
+            let at = process.volume;
+            self.volumes[at].durable.peers.clone_from(&push.peers);
+        }
+        if let Some(view) = &push.view {
+            let input = Input::View {
+                view: view.clone(),
+                await_nodes: push.await_nodes.clone(),
+                previous_stopped: push.previous_stopped,
+            };
+            self.step(proc, input);
+        }
     }
 
     fn report_to(&mut self, proc: ProcRef, conn: ConnId, in_reply_to: u64) {

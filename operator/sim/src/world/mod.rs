@@ -74,10 +74,8 @@ pub struct World {
 }
 
 impl World {
-    /// A world at time zero, with the first events scheduled.
-    pub fn new(seed: u64, mutant: Option<AnyMutant>) -> Self {
-        let mut rng = Rng::new(seed);
-        let profile = Profile::draw(seed, &mut rng);
+    /// A world at time zero. Nothing happens in it until events are scheduled.
+    pub fn new(seed: u64, mut rng: Rng, profile: Profile, mutant: Option<AnyMutant>) -> Self {
         let hosts = Hosts::new(&profile, &mut rng);
         let operators = (0..2)
             .map(|which| Operator::new(which, which % profile.hosts))
@@ -113,11 +111,11 @@ impl World {
             FaultKind::ClockDrift
         };
         world.report.fault(drift);
-        world.schedule_initial_events();
         world
     }
 
-    fn schedule_initial_events(&mut self) {
+    /// Starts the operators, clients, watchers and node controller.
+    pub fn start(&mut self) {
         self.schedule(0, Event::OperatorStarts(0));
         self.schedule(SECOND / 2, Event::OperatorStarts(1));
         for client in 0..self.profile.clients {
