@@ -149,7 +149,7 @@ impl World {
             FaultKind::ScaleDown
         });
         self.note(|| format!("admin: instances {current} to {to}"));
-        let to = i32::try_from(to).expect("small");
+        let to = i32::try_from(to).expect("the value fits");
         self.change_spec(|spec| spec.instances = to);
     }
 

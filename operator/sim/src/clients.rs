@@ -8,7 +8,6 @@ use standby_etcd::state::Outcome;
 
 use crate::history::Check;
 use crate::invariants::Invariant;
-use crate::scenarios::keeps_connection;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
 
@@ -163,6 +162,11 @@ pub fn key(at: usize) -> Bytes {
     Bytes::from(format!("k{at}"))
 }
 
+/// Whether a client is in the half that stays connected to a [`Clients::deposed_primary`].
+fn keeps_connection(which: usize) -> bool {
+    which.is_multiple_of(2)
+}
+
 fn key_number(key: &Bytes) -> usize {
     usize::from(key.last().copied().unwrap_or(b'0') - b'0')
 }
@@ -238,8 +242,8 @@ impl World {
             },
             88..97 => match lease {
                 None => Operation::Grant {
-                    id: i64::try_from(value).expect("small"),
-                    ttl: i64::try_from(self.rng.between(2, 8)).expect("small"),
+                    id: i64::try_from(value).expect("the value fits"),
+                    ttl: i64::try_from(self.rng.between(2, 8)).expect("the value fits"),
                 },
                 Some((id, _)) if self.rng.permille(100) => Operation::Revoke { id },
                 Some((id, _)) if self.rng.permille(300) => Operation::Put {
@@ -423,7 +427,7 @@ impl World {
 
     fn check_reply(&mut self, which: usize, pending: &Pending, reply: &Reply) {
         self.report.answered += 1;
-        let tolerant = self.profile.excessive_drift;
+        let stale_reads_allowed = self.profile.excessive_drift;
         let check = match reply {
             Reply::Written(outcome) => {
                 self.report.acknowledged += 1;
@@ -463,7 +467,7 @@ impl World {
         match check {
             Check::Valid => {}
             // Read leases are only safe while clock drift stays within the documented bound.
-            Check::Stale(_) if tolerant => self.report.stale_with_excessive_drift += 1,
+            Check::Stale(_) if stale_reads_allowed => self.report.stale_with_excessive_drift += 1,
             Check::Stale(problem) => {
                 let text = format!("stale response to client {which}: {problem} ({pending:?})");
                 self.violated(Invariant::NoStaleResponses, text);
@@ -484,7 +488,7 @@ impl World {
             }
             (Operation::Revoke { .. }, _) => client.lease = None,
             (Operation::Put { lease, .. }, Outcome::Put(Err(_))) if *lease != 0 => {
-                client.lease = None
+                client.lease = None;
             }
             (Operation::Put { key, .. }, Outcome::Put(Ok(response))) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);

@@ -34,8 +34,7 @@ mod time;
 mod watchers;
 mod world;
 
-pub use failure::Failure;
-pub use invariants::Invariant;
+pub use failure::{Failure, Invariant};
 pub use mutant::{AnyMutant, OperatorMutant};
 pub use report::{Coverage, FaultKind, Report};
 pub use run::{RunOptions, run};

@@ -204,7 +204,7 @@ impl World {
         }
         loop {
             let latency = self.net.latency(from, to, &mut self.rng);
-            let conn = self.net.conns.get_mut(&id).expect("looked up above");
+            let conn = self.net.conns.get_mut(&id).expect("checked above");
             conn.blocked[side] = None;
             conn.pause[side] = RETRANSMIT_MIN;
             let Some(packet) = conn.held[side].pop_front() else {
@@ -223,11 +223,7 @@ impl World {
 
     fn schedule_retransmit(&mut self, id: ConnId, side: usize) {
         let now = self.now;
-        let conn = self
-            .net
-            .conns
-            .get_mut(&id)
-            .expect("the caller looked it up");
+        let conn = self.net.conns.get_mut(&id).expect("checked by the caller");
         let since = *conn.blocked[side].get_or_insert(now);
         let pause = conn.pause[side];
         conn.pause[side] = (pause * 2).min(RETRANSMIT_MAX);

@@ -86,7 +86,7 @@ impl Profile {
             _ => 5,
         };
         let hosts = usize::try_from(rng.between(2, 6))
-            .expect("small")
+            .expect("the value fits")
             .max(instances.min(3));
         let single = instances == 1;
         Self {

@@ -1,7 +1,7 @@
 //! The only source of randomness. Implemented here so that a dependency update cannot change what a
 //! seed does.
 
-/// A SplitMix64 generator.
+/// A `SplitMix64` generator.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 

@@ -2,6 +2,11 @@
 //! records views, pushes them and injects faults itself. The nodes, the API server and the
 //! invariants are the same as in a random run.
 
+#![allow(
+    clippy::missing_panics_doc,
+    reason = "`Script::run` reports a panic in any step as a failure"
+)]
+
 use std::collections::BTreeSet;
 
 use standby_api::StandbyViewSpec;

@@ -186,9 +186,9 @@ impl World {
         }
         match item.kind {
             ItemKind::Created | ItemKind::Canceled => {}
-            ItemKind::Refused(why) => self.violated(
+            ItemKind::Rejected(reason) => self.violated(
                 Invariant::WatchDelivery,
-                format!("watcher {which}: refused: {why}"),
+                format!("watcher {which}: rejected: {reason}"),
             ),
             ItemKind::Compacted(at) => {
                 if watcher.next >= self.history.model.compacted.max(2) {

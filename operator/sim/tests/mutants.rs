@@ -21,7 +21,7 @@ fn assert_violates(mutant: impl Into<AnyMutant>, scenario: Option<Scenario>, exp
     for seed in 0..SEEDS_MAX {
         match run(seed, options) {
             Err(failure) if failure.invariant == Some(expected) => {
-                println!("{mutant}: seed {seed}: {}", failure.message);
+                eprintln!("{mutant}: seed {seed}: {}", failure.message);
                 return;
             }
             Err(failure) => others.push(failure.invariant),

@@ -26,7 +26,7 @@ fn assert_detects(mutant: Mutant, expected: Invariant, nodes: usize, steps: impl
         .filter_map(|seed| Script::run(seed, Some(mutant), nodes, &steps).err())
         .map(|failure| (failure.invariant, failure.message))
         .collect();
-    println!("{mutant:?}: {violations:#?}");
+    eprintln!("{mutant:?}: {violations:#?}");
     assert!(
         violations.iter().any(|(found, _)| *found == Some(expected)),
         "{mutant:?} did not violate {expected:?}"

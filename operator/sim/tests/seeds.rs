@@ -70,7 +70,7 @@ fn run_seeds(done: impl Fn(u64, &Report) -> bool + Sync) -> Report {
         }
     });
     let (report, failures) = total.into_inner().expect("no worker panicked");
-    println!("{report:#?}");
+    eprintln!("{report:#?}");
     assert!(
         failures.is_empty(),
         "replay a seed with `SIM_SEED=N cargo test -p standby-sim -- --nocapture`: {failures:#?}"
@@ -100,7 +100,7 @@ fn random_runs_keep_all_invariants() -> Result<(), Failure> {
             verbose: true,
             ..RunOptions::default()
         };
-        println!("{:?}", run(seed, options)?);
+        eprintln!("{:?}", run(seed, options)?);
         return Ok(());
     }
     let report = if let Some(hours) = env_number("SIM_HOURS") {

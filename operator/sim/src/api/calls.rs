@@ -318,12 +318,12 @@ impl World {
             return Response::Invalid(error.to_string());
         }
         let view = View::try_from(&spec).expect("check_change accepted it");
-        let consent = spec.consent.as_ref().map(|consent| consent.kind);
-        invariants::views_are_safe::check(self, which, &view, consent);
+        let approval = spec.consent.as_ref().map(|approval| approval.kind);
+        invariants::views_are_safe::check(self, which, &view, approval);
         self.note(|| format!("operator {which} records {view}"));
         self.report.views += 1;
         let before = self.api.recorded();
-        if consent == Some(ConsentKind::Recovery) {
+        if approval == Some(ConsentKind::Recovery) {
             invariants::recovery_uses_higher_epoch::check(self, &view);
         }
         if let Some(before) = before.as_ref().filter(|_| is_switchover) {

@@ -4,14 +4,13 @@
 mod calls;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use standby_api::{DataLoss, StandbyCluster, StandbyViewSpec};
 use standby_core::{Epoch, View};
 use standby_operator_core::observe::Container;
 
-use crate::kube::LocalPod;
 use crate::operator::CacheUpdate;
 use crate::profile::Profile;
 use crate::time::Time;
@@ -266,34 +265,16 @@ impl Api {
     }
 
     /// Applies a kubelet's status update for a pod. Returns whether the object changed.
-    pub fn pod_status(&mut self, uid: &str, local: &LocalPod) -> bool {
-        let Some(known) = self
-            .objects
-            .pods
-            .get(&local.name)
-            .filter(|pod| pod.uid == uid)
-        else {
+    pub fn pod_status(&mut self, name: &str, uid: &str, ip: u32, container: Container) -> bool {
+        let Some(known) = self.objects.pods.get(name).filter(|pod| pod.uid == uid) else {
             return false;
         };
-        let id = |serial: u32| format!("{uid}-{serial}");
-        let mut container = Container::default();
-        if let Some((serial, reason)) = &local.last_exit {
-            container.terminated = BTreeSet::from([id(*serial)]);
-            if local.proc.is_none() {
-                container.exited = true;
-                container.exit_reason.clone_from(reason);
-            }
-        }
-        if local.proc.is_some() {
-            container.running = Some(id(local.serial));
-        }
-        if known.container == container && known.ip == Some(local.ip) {
+        if known.container == container && known.ip == Some(ip) {
             return false;
         }
-        let name = local.name.clone();
-        let pod = self.pods().get_mut(&name).expect("looked up above");
+        let pod = self.pods().get_mut(name).expect("checked above");
         pod.container = container;
-        pod.ip = Some(local.ip);
+        pod.ip = Some(ip);
         true
     }
 

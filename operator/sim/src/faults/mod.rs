@@ -39,7 +39,7 @@ pub enum FaultEvent {
 pub struct Faults {
     /// A storm is in progress.
     pub active: bool,
-    every: Time,
+    interval: Time,
     /// When a volume was last lost, rolled back or corrupted.
     pub last_volume_fault: Time,
     /// No new faults are injected until this time.
@@ -54,7 +54,7 @@ impl Faults {
     pub fn new(profile: &Profile) -> Self {
         Self {
             active: false,
-            every: profile.fault_interval,
+            interval: profile.fault_interval,
             last_volume_fault: 0,
             suspended_until: 0,
             storms: 0,
@@ -68,7 +68,7 @@ impl World {
     pub fn start_storm(&mut self) {
         self.faults.active = true;
         self.faults.storms += 1;
-        let after = self.rng.below(self.faults.every);
+        let after = self.rng.below(self.faults.interval);
         self.schedule(after, Event::DrawFault);
         self.choose_target_phase();
     }

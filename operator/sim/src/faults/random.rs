@@ -50,8 +50,8 @@ impl World {
         let after = if soon {
             self.rng.between(5 * MS, 900 * MS)
         } else {
-            let every = self.faults.every;
-            self.rng.between(every / 4, every * 2)
+            let interval = self.faults.interval;
+            self.rng.between(interval / 4, interval * 2)
         };
         self.schedule(after, Event::DrawFault);
         if self.now < self.faults.suspended_until {
@@ -177,7 +177,7 @@ impl World {
             }
             7..9 => {
                 self.record_fault(FaultKind::LossyLink);
-                let loss = u16::try_from(self.rng.between(50, 3_000)).expect("small");
+                let loss = u16::try_from(self.rng.between(50, 3_000)).expect("the value fits");
                 self.net.set_loss(one, other, loss);
                 self.net.set_loss(other, one, loss);
                 FaultEvent::LinkHeals(one, other)
@@ -274,18 +274,22 @@ impl World {
             }
             _ => {
                 let primary_proc = self.primary();
-                let (Some(there), host) = (self.host_of(primary_proc), self.operators[which].host)
+                let (Some(primary_host), host) =
+                    (self.host_of(primary_proc), self.operators[which].host)
                 else {
                     return;
                 };
-                if there == host {
+                if primary_host == host {
                     return;
                 }
                 self.record_fault(FaultKind::OperatorPartitioned);
-                self.net.set_blocked(host, there, true);
-                self.net.set_blocked(there, host, true);
+                self.net.set_blocked(host, primary_host, true);
+                self.net.set_blocked(primary_host, host, true);
                 let span = self.span();
-                self.schedule(span, Event::Fault(FaultEvent::LinkHeals(host, there)));
+                self.schedule(
+                    span,
+                    Event::Fault(FaultEvent::LinkHeals(host, primary_host)),
+                );
             }
         }
     }

@@ -152,24 +152,31 @@ impl World {
                     (duration - 20 * MS, TransitionFault::Node),
                 ]
             }
-            _ => {
-                let first = *[
-                    TransitionFault::Any,
-                    TransitionFault::Primary,
-                    TransitionFault::Standby,
-                    TransitionFault::Operator,
-                ]
-                .get(self.rng.index(4))
-                .expect("index is in range");
-                let mut transition_faults = vec![(soon, first)];
-                let more = self.rng.below(3);
-                for at in 0..more {
-                    let after = later + at * self.rng.between(MS, 700 * MS);
-                    transition_faults.push((after, TransitionFault::Any));
-                }
-                transition_faults
-            }
+            _ => self.random_transition_faults(soon, later),
         }
+    }
+
+    /// One fault after `soon`, and up to two more from `later` on.
+    fn random_transition_faults(
+        &mut self,
+        soon: Time,
+        later: Time,
+    ) -> Vec<(Time, TransitionFault)> {
+        let first = *[
+            TransitionFault::Any,
+            TransitionFault::Primary,
+            TransitionFault::Standby,
+            TransitionFault::Operator,
+        ]
+        .get(self.rng.index(4))
+        .expect("index is in range");
+        let mut transition_faults = vec![(soon, first)];
+        let more = self.rng.below(3);
+        for at in 0..more {
+            let after = later + at * self.rng.between(MS, 700 * MS);
+            transition_faults.push((after, TransitionFault::Any));
+        }
+        transition_faults
     }
 
     pub(super) fn inject_transition_fault(&mut self, fault: TransitionFault) {

@@ -97,11 +97,12 @@ impl World {
             .backup
             .as_ref()
             .is_some_and(|backup| backup.log.last().index < primary.replica.commit());
-        let able = primary.replica.serves() && primary.paused_until <= self.now;
+        let primary_serves = primary.replica.serves() && primary.paused_until <= self.now;
         // A primary that is being deleted would soon forget.
         let pod = self.api.objects.pods.get(&primary.node.name);
-        let stays = pod.is_some_and(|pod| pod.uid == primary.pod_uid && pod.deleting.is_none());
-        if !(behind && able && stays && volume.is_intact() && self.may_lose(at)) {
+        let primary_stays =
+            pod.is_some_and(|pod| pod.uid == primary.pod_uid && pod.deleting.is_none());
+        if !(behind && primary_serves && primary_stays && volume.is_intact() && self.may_lose(at)) {
             return;
         }
         self.record_fault(FaultKind::VolumeRollback);

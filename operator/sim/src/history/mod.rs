@@ -105,7 +105,7 @@ impl History {
     /// the history. Returns a description of any mismatch.
     pub fn applied(&mut self, entry: &Entry, outcome: &Outcome, now: Time) -> Result<(), String> {
         let index = entry.position.index;
-        let at = usize::try_from(index.0 - 1).expect("small");
+        let at = usize::try_from(index.0 - 1).expect("the value fits");
         if let Some((epoch, payload)) = self.entries.get(at) {
             if *epoch != entry.position.epoch || *payload != entry.payload {
                 return Err(format!(

@@ -105,11 +105,7 @@ impl Model {
             }
             Command::Txn(txn) => self.txn(&txn),
             Command::GrantLease(grant) => {
-                let granted = entry.position.index.0;
-                self.leases.entry(grant.id).or_insert_with(|| Lease {
-                    granted,
-                    ..Lease::default()
-                });
+                self.grant_lease(grant.id, entry.position.index.0);
                 Change::default()
             }
             Command::RevokeLease(revoke) => {
@@ -129,7 +125,7 @@ impl Model {
                     ));
                 }
                 self.expired += u64::from(revoke.expired);
-                let lease = self.leases.remove(&revoke.id).expect("looked up above");
+                let lease = self.leases.remove(&revoke.id).expect("checked above");
                 if !lease.keys.is_empty() {
                     self.revision += 1;
                 }
@@ -146,6 +142,13 @@ impl Model {
             }
             Command::Sweep(_) => Change::default(),
         })
+    }
+
+    fn grant_lease(&mut self, id: i64, granted: u64) {
+        self.leases.entry(id).or_insert_with(|| Lease {
+            granted,
+            ..Lease::default()
+        });
     }
 
     /// Applies the first entry of an epoch. After an approved data loss, the revision jumps above

@@ -25,17 +25,18 @@ pub fn check(world: &World, proc: ProcRef, index: Index) {
             .is_some_and(|p| !world.volumes[p.volume].is_intact())
     };
     let newest = world.api.newest();
-    let counts = newest.is_some_and(|view| view.complete.contains(&process.node));
-    let overtaken = newest.is_some_and(|view| process.replica.epoch() < view.epoch);
-    if !counts && (overtaken || world.primary().is_some_and(lost_entries)) {
+    let is_complete = newest.is_some_and(|view| view.complete.contains(&process.node));
+    let is_outdated = newest.is_some_and(|view| process.replica.epoch() < view.epoch);
+    if !is_complete && (is_outdated || world.primary().is_some_and(lost_entries)) {
         return;
     }
     let mut at = index.next();
-    while let (Some(mine), Some(committed)) = (process.log.epoch_at(at), world.history.epoch_at(at))
+    while let (Some(own_epoch), Some(committed)) =
+        (process.log.epoch_at(at), world.history.epoch_at(at))
     {
-        if mine == committed {
+        if own_epoch == committed {
             let text = format!(
-                "{} truncates committed entry {at} of epoch {mine}",
+                "{} truncates committed entry {at} of epoch {own_epoch}",
                 process.node
             );
             world.violated(Invariant::CommittedIsNeverTruncated, text);

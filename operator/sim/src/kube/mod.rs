@@ -3,9 +3,10 @@
 mod control_plane;
 mod exits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use standby_core::NodeId;
+use standby_operator_core::observe::Container;
 
 use crate::disk::Volume;
 use crate::mutant::AnyMutant;
@@ -39,6 +40,25 @@ pub struct LocalPod {
     pub terminating: bool,
     /// A container start is scheduled.
     pub starting: bool,
+}
+
+impl LocalPod {
+    /// The container status that the kubelet reports for the pod with this UID.
+    fn container(&self, uid: &str) -> Container {
+        let id = |serial: u32| format!("{uid}-{serial}");
+        let mut container = Container::default();
+        if let Some((serial, reason)) = &self.last_exit {
+            container.terminated = BTreeSet::from([id(*serial)]);
+            if self.proc.is_none() {
+                container.exited = true;
+                container.exit_reason.clone_from(reason);
+            }
+        }
+        if self.proc.is_some() {
+            container.running = Some(id(self.serial));
+        }
+        container
+    }
 }
 
 /// A Kubernetes Node.
@@ -107,9 +127,9 @@ impl Hosts {
 /// Draws a clock within the profile's drift.
 pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
     let most = profile.max_drift_ppm();
-    let ppm = i64::try_from(rng.below(2 * most + 1)).expect("small");
+    let ppm = i64::try_from(rng.below(2 * most + 1)).expect("the value fits");
     Clock {
-        ppm: ppm - i64::try_from(most).expect("small"),
+        ppm: ppm - i64::try_from(most).expect("the value fits"),
         base: 3_600 * SECOND + rng.below(1_000 * SECOND),
     }
 }
@@ -299,7 +319,9 @@ impl World {
     fn report_pod_statuses(&mut self, host: usize) {
         let mut changed = false;
         for (uid, local) in &self.hosts.all[host].pods {
-            changed |= self.api.pod_status(uid, local);
+            changed |= self
+                .api
+                .pod_status(&local.name, uid, local.ip, local.container(uid));
         }
         if changed {
             self.objects_changed();
@@ -368,7 +390,7 @@ impl World {
         let pod = self.hosts.all[host]
             .pods
             .get_mut(uid)
-            .expect("looked up by the caller");
+            .expect("checked by the caller");
         pod.starting = false;
         pod.volume = Some(volume);
         pod.serial += 1;
@@ -395,7 +417,7 @@ impl World {
         let pod = self.hosts.all[host]
             .pods
             .get_mut(uid)
-            .expect("looked up above");
+            .expect("checked above");
         pod.proc = Some(proc);
         let name = pod.name.clone();
         self.note(|| format!("{name} starts as run {run} on host {host}"));

@@ -53,9 +53,9 @@ fn has_all_entries(world: &World, proc: ProcRef) -> bool {
     let Some(process) = world.proc(proc) else {
         return false;
     };
-    let everywhere = world.running().map(|(_, process)| process.log.last());
+    let log_ends = world.running().map(|(_, process)| process.log.last());
     let durable = world.volumes[process.volume].durable.log.last();
-    durable.index >= world.history.last() && everywhere.max() == Some(durable)
+    durable.index >= world.history.last() && log_ends.max() == Some(durable)
 }
 
 fn approve_data_loss(world: &mut World, successor: &str) {

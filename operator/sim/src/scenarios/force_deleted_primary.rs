@@ -9,11 +9,6 @@ use crate::report::FaultKind;
 use crate::time::{MS, SECOND};
 use crate::world::World;
 
-/// Whether a client is one of those that stay where they are when clients part.
-pub(crate) fn keeps_connection(which: usize) -> bool {
-    which.is_multiple_of(2)
-}
-
 pub(super) fn run(world: &mut World, roles: &Roles) {
     let Some(process) = world.proc(roles.primary) else {
         return;

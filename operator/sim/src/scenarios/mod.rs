@@ -8,7 +8,6 @@ mod overwritten_endpoint;
 mod primary_rollback;
 mod restored_view;
 
-pub(crate) use force_deleted_primary::keeps_connection;
 use standby_operator_core::plan::Phase;
 
 use crate::report::FaultKind;

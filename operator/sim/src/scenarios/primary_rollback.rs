@@ -15,14 +15,14 @@ pub(super) fn run(world: &mut World, roles: &Roles) {
     world.run_until(world.now + 3 * SECOND);
     // Only the standby's commit index reveals the rollback. With `Available` durability the primary
     // would continue alone instead.
-    let known = world
+    let standby_is_ahead = world
         .proc(roles.standby)
         .is_some_and(|standby| copy.log.last().index < standby.replica.commit());
     let epoch = world.api.newest().map(|view| view.epoch);
     let same_view = epoch.is_some() && copy.view.as_ref().map(|view| view.epoch) == epoch;
     let same_roles =
         world.primary() == Some(roles.primary) && world.standby() == Some(roles.standby);
-    if !known || !same_view || !same_roles || world.profile.available {
+    if !standby_is_ahead || !same_view || !same_roles || world.profile.available {
         return;
     }
     world.set_paused(roles.standby, true);

@@ -85,12 +85,15 @@ impl World {
         if !self.net.reaches(from, host) {
             return self.schedule_dial(proc, CONNECT_TIMEOUT);
         }
-        let there = self.net.latency(from, host, &mut self.rng);
-        let back = self.net.latency(host, from, &mut self.rng);
+        let outbound = self.net.latency(from, host, &mut self.rng);
+        let inbound = self.net.latency(host, from, &mut self.rng);
         if let Some(process) = self.proc_mut(proc) {
             process.dialing = true;
         }
-        self.schedule(there + back, Event::Node(proc, NodeEvent::Dialed(host)));
+        self.schedule(
+            outbound + inbound,
+            Event::Node(proc, NodeEvent::Dialed(host)),
+        );
     }
 
     pub(super) fn dialed(&mut self, proc: ProcRef, host: usize) {
@@ -169,26 +172,30 @@ impl World {
         let at = process.next_peer % process.peers.len();
         let (name, ip) = process.peers[at].clone();
         let (from, me) = (process.host, process.node.name.clone());
-        let mine = process.replica.view().cloned();
-        if name == me || mine.as_ref().is_some_and(|view| view.primary.name == name) {
+        let own_view = process.replica.view().cloned();
+        if name == me
+            || own_view
+                .as_ref()
+                .is_some_and(|view| view.primary.name == name)
+        {
             return;
         }
         let found = self
             .running()
             .find(|(_, process)| process.ip == ip && process.paused_until <= now)
             .map(|(found, process)| (found, process.host, process.replica.view().cloned()));
-        let Some((peer, host, theirs)) = found else {
+        let Some((peer, host, peer_view)) = found else {
             return;
         };
         if !self.net.reaches(from, host) {
             return;
         }
-        let there = self.net.latency(from, host, &mut self.rng);
-        if let Some(view) = mine {
-            self.schedule(there, Event::PeerView(peer, Box::new(view)));
+        let outbound = self.net.latency(from, host, &mut self.rng);
+        if let Some(view) = own_view {
+            self.schedule(outbound, Event::PeerView(peer, Box::new(view)));
         }
-        if let Some(view) = theirs {
-            self.schedule(2 * there, Event::PeerView(proc, Box::new(view)));
+        if let Some(view) = peer_view {
+            self.schedule(2 * outbound, Event::PeerView(proc, Box::new(view)));
         }
     }
 

@@ -63,7 +63,7 @@ impl World {
     /// Passes one input to the replication core and executes its outputs.
     pub fn step(&mut self, proc: ProcRef, input: Input) {
         let now = self.now;
-        let quiet = matches!(
+        let routine = matches!(
             &input,
             Input::Message(
                 _,
@@ -75,7 +75,7 @@ impl World {
         };
         let local = process.clock.at(now);
         process.replica.step(local, input);
-        self.drain_outputs(proc, !quiet);
+        self.drain_outputs(proc, !routine);
     }
 
     /// Executes the core's pending outputs. `status_changed` means that the reported status may have changed.

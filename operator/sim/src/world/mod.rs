@@ -328,7 +328,7 @@ impl World {
             Event::ClientTimeout(client, op) => self.on_client_timeout(client, op),
             Event::Watcher(which) => self.watcher_step(which),
             Event::WatchResponse(which, stream, item) => {
-                self.on_watch_response(which, stream, *item)
+                self.on_watch_response(which, stream, *item);
             }
             Event::Fault(fault) => self.on_fault_event(fault),
             Event::DrawFault => self.draw_fault(),

@@ -232,7 +232,7 @@ impl Process {
             entries.push(self.log.entry(index).ok_or(Released)?.clone());
             index = index.next();
         }
-        let stream = self.streams.get_mut(&session).expect("looked up above");
+        let stream = self.streams.get_mut(&session).expect("checked above");
         let message = Message::Append {
             epoch: stream.epoch,
             previous: stream.previous,

@@ -94,7 +94,7 @@ impl World {
                     Reply::Failed(RequestError::Refused),
                 );
             }
-            let process = self.proc_mut(proc).expect("looked up above");
+            let process = self.proc_mut(proc).expect("checked above");
             process.waiting.push_back((payload, request.request_id));
             return self.propose_waiting(proc);
         }
@@ -222,5 +222,5 @@ impl World {
 }
 
 fn process_volume(world: &World, proc: ProcRef) -> usize {
-    world.proc(proc).expect("the caller looked it up").volume
+    world.proc(proc).expect("checked by the caller").volume
 }

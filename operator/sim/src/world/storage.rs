@@ -157,9 +157,9 @@ impl World {
             return;
         };
         let position = process.applied();
-        let nothing = position.index <= process.log.base.index;
+        let nothing_to_release = position.index <= process.log.base.index;
         if process.checkpointing
-            || nothing
+            || nothing_to_release
             || process.replica.is_restoring()
             || position.index > process.replica.log().durable()
         {

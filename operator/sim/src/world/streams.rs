@@ -26,10 +26,10 @@ impl World {
         };
         stream.upto = upto;
         stream.commit = commit;
-        let alone = stream.previous.index >= upto
+        let commit_only = stream.previous.index >= upto
             && stream.sent_commit < commit
             && !stream.commit_scheduled;
-        if alone {
+        if commit_only {
             stream.commit_scheduled = true;
             self.schedule(
                 COMMIT_SEND_DELAY,
