@@ -27,7 +27,7 @@ const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
 pub struct ReportOptions {
     /// Number of lines to collect from each log.
     pub log_lines: i64,
-    /// The operator's namespace, used if pods cannot be list_path across all namespaces.
+    /// The operator's namespace, used if pods cannot be listed across all namespaces.
     pub operator_namespace: String,
 }
 

@@ -136,7 +136,7 @@ fn arguments(words: &mut [Value]) {
         match string.split_once('=') {
             _ if is_secret_value && !flag => REDACTED.clone_into(string),
             Some((name, _)) if flag && is_secret_name(name) => {
-                *string = format!("{name}={REDACTED}")
+                *string = format!("{name}={REDACTED}");
             }
             _ => *string = text(string),
         }
