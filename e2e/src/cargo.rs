@@ -79,7 +79,7 @@ pub async fn compile(
 ) -> Result<()> {
     let all_exist = binaries.iter().all(|name| profile.binary(name).exists());
     if std::env::var_os(PREBUILT).is_some() && all_exist {
-        progress.say(&format!("{PREBUILT} is set: using the existing binaries"));
+        progress.println(&format!("{PREBUILT} is set: using the existing binaries"));
         return Ok(());
     }
     compile_workspace(&repository(), profile, packages, binaries, progress).await

@@ -436,8 +436,8 @@ pub fn manifest(name: &str) -> String {
     )
 }
 
-/// Like [`manifest`], without failover throttling. By default the sixth failover on suspicion within
-/// ten minutes is delayed, which would distort measurements.
+/// Like [`manifest`], without failover throttling. By default the sixth failover on suspicion
+/// within ten minutes is delayed, which would distort measurements.
 pub fn unthrottled_manifest(name: &str) -> String {
     manifest(name) + "  failover:\n    limit:\n      withinMs: 1000\n"
 }

@@ -62,21 +62,21 @@ pub async fn run(options: &Options) -> Result<()> {
     operator::install(&cluster, 2, Profile::Fast, &progress).await?;
 
     let manifest = manifest(options);
-    progress.say(&format!("$ kubectl apply -f - <<YAML\n{manifest}YAML"));
+    progress.println(&format!("$ kubectl apply -f - <<YAML\n{manifest}YAML"));
     let step = progress.step("kubectl wait --for=condition=Ready standbycluster/demo");
     let db = Database::apply(&cluster, NAMESPACE, &manifest).await?;
     wait_by_kubectl(&cluster.api).await?;
     step.done();
     show(&cluster, &progress).await?;
 
-    progress.say("4 clients are writing through the Service, and 1 is watching");
+    progress.println("4 clients are writing through the Service, and 1 is watching");
     let run = format!("demo-{}", crate::workload::now_us());
     let workload = Workload::start(Plan::new(db.target().await?, &run)).await?;
     workload.wait_for_acks(FIRST_WRITES).await?;
     let mut failovers = Vec::new();
     for round in 0..options.rounds {
         if options.rounds > 1 {
-            progress.say(&format!("round {} of {}", round + 1, options.rounds));
+            progress.println(&format!("round {} of {}", round + 1, options.rounds));
         }
         for fault in [Fault::PrimaryKilled, Fault::PrimaryHostGone] {
             failovers.push(inject_and_recover(&db, &workload, fault, &progress).await?);
@@ -125,7 +125,7 @@ async fn show(cluster: &Cluster, progress: &Progress) -> Result<()> {
         .api
         .kubectl(&["get", "standbyclusters", "-n", NAMESPACE])
         .await?;
-    progress.say(&format!(
+    progress.println(&format!(
         "$ kubectl get standbyclusters\n{}",
         text.trim_end()
     ));
@@ -142,7 +142,7 @@ async fn inject_and_recover(
     let primary = db.primary().await?;
     let host = faults::host_of(db.cluster, &primary)?;
     let (name, node) = (primary.name_any(), host.node());
-    progress.say(&match fault {
+    progress.println(&match fault {
         Fault::PrimaryHostGone if runs_operator_leader(db.cluster, host).await => format!(
             "powering off {node}, which runs {name} and the operator leader: writes pause a few \
              seconds longer, until another operator takes over"
@@ -153,7 +153,7 @@ async fn inject_and_recover(
         _ => format!("kill -9 of {name} on {node}, under write load"),
     });
     let (measurement, _) = failover::measure(db, workload, fault).await?;
-    progress.say(&failover::timeline(&measurement));
+    progress.println(&failover::timeline(&measurement));
     show(db.cluster, progress).await?;
     let step = progress.step(&format!("waiting for {} to rejoin", measurement.from));
     failover::heal(db, &measurement).await?;
@@ -166,7 +166,7 @@ async fn inject_and_recover(
     let row = row.ok_or_else(|| {
         Error::Unexpected(format!("{} is missing from the status", measurement.from))
     })?;
-    progress.say(&format!(
+    progress.println(&format!(
         "  {} rejoined as {}: {}",
         row.name,
         row.role.as_str(),
@@ -190,7 +190,7 @@ fn report(
     verdict: &Verdict,
     progress: &Progress,
 ) -> Result<()> {
-    progress.say(&format!(
+    progress.println(&format!(
         "acknowledged writes {}, lost {}; watch events missed {}, duplicated {}",
         verdict.acknowledged_writes,
         verdict.lost_writes,
@@ -215,8 +215,8 @@ fn report(
 }
 
 fn print_next_steps(cluster: &Cluster, progress: &Progress) {
-    progress.say(&format!(
-        "\nThe local Kubernetes stays up. To look around:\n\
+    progress.println(&format!(
+        "\nThe local Kubernetes is still running. To explore it:\n\
          \x20 export KUBECONFIG={} PATH={}:$PATH\n\
          \x20 kubectl get standbyclusters,pods -o wide\n\
          \x20 kubectl describe standbycluster {NAME}\n\

@@ -38,7 +38,7 @@ pub enum Error {
         stderr: String,
     },
     /// A wait timed out.
-    #[error("waited {} s for {what}{}", waited.as_secs(), if last.is_empty() { String::new() } else { format!("; last seen: {last}") })]
+    #[error("timed out after {} s waiting for {what}{}", waited.as_secs(), last_seen(last))]
     Timeout {
         /// The awaited condition.
         what: String,
@@ -71,6 +71,14 @@ pub enum Error {
     /// An expectation did not hold.
     #[error("{0}")]
     Unexpected(String),
+}
+
+fn last_seen(last: &str) -> String {
+    if last.is_empty() {
+        String::new()
+    } else {
+        format!("; last seen: {last}")
+    }
 }
 
 impl From<kube::Error> for Error {

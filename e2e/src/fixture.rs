@@ -170,13 +170,13 @@ impl<'a> Fixture<'a> {
 
     /// Waits until all three pods are replaced, and checks the order: replica, standby, primary.
     pub async fn wait_for_rollout(&self, replica: &Pod) -> Result<()> {
-        let mut made = Vec::new();
+        let mut creation_times = Vec::new();
         for old in [replica, &self.standby, &self.primary] {
             self.db.wait_for_replacement(old).await?;
-            made.push(self.db.pod(&old.name_any()).await?.creation_timestamp());
+            creation_times.push(self.db.pod(&old.name_any()).await?.creation_timestamp());
         }
-        ensure(made.is_sorted(), || {
-            format!("replica, standby and primary were replaced at {made:?}")
+        ensure(creation_times.is_sorted(), || {
+            format!("replica, standby and primary were replaced at {creation_times:?}")
         })
     }
 

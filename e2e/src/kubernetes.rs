@@ -119,9 +119,9 @@ impl Kubernetes {
         let name = format!("apply-{}-{}.yaml", std::process::id(), text.len());
         let file = self.kubeconfig.with_file_name(name);
         std::fs::write(&file, text).map_err(Error::file("write", &file))?;
-        let shown = file.to_string_lossy();
+        let path = file.to_string_lossy();
         let answer = self
-            .kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &shown])
+            .kubectl(&["apply", "--server-side", "--force-conflicts", "-f", &path])
             .await;
         std::fs::remove_file(&file).map_err(Error::file("remove", &file))?;
         answer

@@ -56,7 +56,7 @@ impl Progress {
     }
 
     /// Prints a line above the progress bars.
-    pub fn say(&self, text: &str) {
+    pub fn println(&self, text: &str) {
         if self.terminal {
             // A closed terminal must not stop the run.
             let _ = self.bars.println(text);

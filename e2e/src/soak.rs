@@ -87,7 +87,7 @@ pub async fn run(options: &Options) -> Result<()> {
         let timed_out = |_| Err(Error::Unexpected("the round timed out".into()));
         if let Err(error) = outcome.unwrap_or_else(timed_out) {
             results.stuck += 1;
-            progress.say(&cluster.api.diagnostics(&name).await);
+            progress.println(&cluster.api.diagnostics(&name).await);
             results.problems.push(format!("{name}: {error}"));
         }
         faults::heal(&cluster).await?;
@@ -102,7 +102,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 fn report(progress: &Progress, results: &Results, json: Option<&Path>) -> Result<()> {
-    progress.say(&format!(
+    progress.println(&format!(
         "{:.0} min, {} rounds, {} faults, {} failovers, {} acknowledged, {} violations, {} stuck",
         results.minutes,
         results.rounds,

@@ -223,11 +223,11 @@ impl ControlPort {
                 self.send_report(&mut operator, &report)?;
             }
             tokio::select! {
-                order = operator.hear() => {
-                    let order = order?.context("the operator disconnected")?;
+                command = operator.hear() => {
+                    let command = command?.context("the operator disconnected")?;
                     count(&self.counts.commands);
-                    let sequence = order.sequence;
-                    self.execute(order)?;
+                    let sequence = command.sequence;
+                    self.execute(command)?;
                     report = self.report()?;
                     last_sent = Some(report.clone());
                     report.answers = sequence;
@@ -248,8 +248,8 @@ impl ControlPort {
         Ok(operator.tell(report)?)
     }
 
-    fn execute(&self, order: v1::Order) -> Result<()> {
-        match order.order {
+    fn execute(&self, command: v1::Order) -> Result<()> {
+        match command.order {
             Some(v1::order::Order::PushView(push)) => {
                 let Some(view) = push.view else { return Ok(()) };
                 let view = View::try_from(view)?;
@@ -259,9 +259,9 @@ impl ControlPort {
                 self.shared
                     .change(|cluster| cluster.push(&self.pod, view, awaited));
             }
-            Some(v1::order::Order::StepDown(order)) => {
+            Some(v1::order::Order::StepDown(command)) => {
                 self.shared
-                    .change(|cluster| cluster.step_down(&self.pod, Epoch(order.epoch)));
+                    .change(|cluster| cluster.step_down(&self.pod, Epoch(command.epoch)));
             }
             Some(v1::order::Order::Ping(_)) | None => {}
         }

@@ -73,7 +73,7 @@ pub async fn run(options: &Options) -> Result<()> {
         tolerated: Vec::new(),
     };
     for case in &results.cases {
-        progress.say(&format!(
+        progress.println(&format!(
             "{:<32} {:>3} runs  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
@@ -91,7 +91,7 @@ pub async fn run(options: &Options) -> Result<()> {
         let step = progress.step(one.name);
         let tolerated = one.run(&cluster, each).await?;
         step.done();
-        progress.say(&tolerated.to_string());
+        progress.println(&tolerated.to_string());
         results.tolerated.push(tolerated);
         save(&results, options.json.as_deref())?;
     }

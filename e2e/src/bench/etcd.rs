@@ -94,7 +94,7 @@ pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<
     std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
     let results = outcome?;
     for (name, ratio) in &results.ratios {
-        progress.say(&format!("{name:<16} {ratio:>6.2} times etcd"));
+        progress.println(&format!("{name:<16} {ratio:>6.2} times etcd"));
     }
     save(&results, json)
 }

@@ -78,7 +78,7 @@ pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>)
         .filter_map(|(name, times_ms)| Case::of(name, times_ms))
         .collect();
     for case in &cases {
-        progress.say(&format!(
+        progress.println(&format!(
             "{:<40} {:>3} runs  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));

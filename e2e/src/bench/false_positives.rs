@@ -101,7 +101,7 @@ impl DegradedConditions {
     }
 
     async fn under_load(&self, db: &Database<'_>, duration: Duration) -> Result<Outcome> {
-        let mut plan = Plan::new(db.target().await?, "bear");
+        let mut plan = Plan::new(db.target().await?, "load");
         plan.pause_ms = WRITER_PAUSE_MS;
         plan.long_timeouts = true;
         let load = Workload::start(plan).await?;

@@ -61,13 +61,13 @@ pub async fn run(number: u8, json: Option<&Path>) -> Result<()> {
         processes,
     };
     for image in &results.images {
-        progress.say(&format!(
+        progress.println(&format!(
             "image {:<18} {:>6.1} MB",
             image.name, image.megabytes
         ));
     }
     for one in &results.processes {
-        progress.say(&format!(
+        progress.println(&format!(
             "{:<32} {:>6.1} MiB  {:>5.2} % CPU",
             one.pod, one.usage.resident_mib, one.usage.cpu_percent
         ));

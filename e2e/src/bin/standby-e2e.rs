@@ -147,7 +147,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     match arguments.task {
         Task::Up => {
             let cluster = Cluster::up(number, &progress).await?;
-            progress.say(&format!(
+            progress.println(&format!(
                 "up: export KUBECONFIG={} PATH={}:$PATH",
                 cluster.layout.kubeconfig().display(),
                 cluster.layout.bin().display()
@@ -185,7 +185,7 @@ async fn run(arguments: Arguments) -> Result<()> {
                 cluster.load(&archives).await?;
             }
             for archive in archives {
-                progress.say(&archive.display().to_string());
+                progress.println(&archive.display().to_string());
             }
         }
     }

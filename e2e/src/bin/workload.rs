@@ -56,24 +56,24 @@ async fn interactive() -> Result<()> {
         .context("reading the plan")?;
     let plan: Plan = serde_json::from_str(&line).context("reading the plan")?;
     let workload = Workload::start(plan).await?;
-    let (ended, mut end) = mpsc::channel::<()>(1);
+    let (closed_sender, mut closed) = mpsc::channel::<()>(1);
     std::thread::spawn(move || {
         // Discard further input and errors. Dropping the sender signals the end of input.
         let _ = std::io::stdin().lock().read_to_end(&mut Vec::new());
-        drop(ended);
+        drop(closed_sender);
     });
     let mut report = interval(REPORT_INTERVAL);
     loop {
         tokio::select! {
-            _ = end.recv() => break,
-            _ = report.tick() => say(&Message::Acknowledged(workload.acknowledged()))?,
+            _ = closed.recv() => break,
+            _ = report.tick() => emit(&Message::Acknowledged(workload.acknowledged()))?,
         }
     }
     let (history, verdict) = workload.finish().await?;
-    say(&Message::Finished { history, verdict })
+    emit(&Message::Finished { history, verdict })
 }
 
-fn say(message: &Message) -> Result<()> {
+fn emit(message: &Message) -> Result<()> {
     println!("{}", serde_json::to_string(message)?);
     Ok(())
 }

@@ -122,8 +122,8 @@ impl CheckedLoad {
         })
     }
 
-    /// Like [`CheckedLoad::finish`], for a cluster that has been recreated: the final reads go to the new
-    /// cluster.
+    /// Like [`CheckedLoad::finish`], for a cluster that has been recreated: the final reads go to
+    /// the new cluster.
     pub async fn finish_at(mut self, db: &Database<'_>) -> Result<Record> {
         self.lookup.shutdown().await;
         self.service = db.target().await?;

@@ -109,7 +109,7 @@ impl Cluster {
         lock::acquire(number)?;
         match Self::attach(number).await {
             Ok(cluster) if cluster.is_intact().await => {
-                progress.say("reusing the running local Kubernetes");
+                progress.println("reusing the running local Kubernetes");
                 Ok(cluster)
             }
             _ => Self::up(number, progress).await,

@@ -31,8 +31,8 @@ impl PidFile {
         let (process, started) = text.trim().split_once(' ')?;
         let process = process.parse().ok()?;
         let stat = stat(process)?;
-        let ended = matches!(stat.state, 'Z' | 'X');
-        (!ended && stat.starttime.to_string() == started).then_some(process)
+        let exited = matches!(stat.state, 'Z' | 'X');
+        (!exited && stat.starttime.to_string() == started).then_some(process)
     }
 }
 

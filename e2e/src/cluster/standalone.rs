@@ -94,10 +94,13 @@ impl ControlPlane {
             },
             ..TokenRequest::default()
         };
-        let made = accounts
+        let response = accounts
             .create_token_request(account, &PostParams::default(), &request)
             .await?;
-        let token = made.status.map(|status| status.token).unwrap_or_default();
+        let token = response
+            .status
+            .map(|status| status.token)
+            .unwrap_or_default();
         let document = json!({
             "apiVersion": "v1",
             "kind": "Config",

@@ -168,8 +168,8 @@ pub async fn wipe_volume(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeCla
     let host = host_of(cluster, pod)?;
     let image = volume_path(host, pvc)?.with_extension("img");
     host.power_off().await?;
-    let shown = image.to_string_lossy();
-    run("mkfs.ext4", &["-q", "-F", "-m", "0", &shown]).await?;
+    let location = image.to_string_lossy();
+    run("mkfs.ext4", &["-q", "-F", "-m", "0", &location]).await?;
     host.power_on().await
 }
 
@@ -184,9 +184,9 @@ pub async fn expand_volume(
     let host = host_of(cluster, pod)?;
     let image = volume_path(host, pvc)?.with_extension("img");
     host.power_off().await?;
-    let shown = image.display();
+    let location = image.display();
     line(&format!(
-        "resize2fs -f {shown} {}",
+        "resize2fs -f {location} {}",
         size.trim_end_matches('i')
     ))
     .await?;
@@ -257,13 +257,13 @@ pub async fn flip_bits(
 ) -> Result<()> {
     let host = host_of(cluster, pod)?;
     let image = volume_path(host, pvc)?.with_extension("img");
-    let directory = image.with_extension("looked-at");
+    let directory = image.with_extension("mnt");
     host.power_off().await?;
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    let (image, shown) = (image.to_string_lossy(), directory.to_string_lossy());
-    run("mount", &["-o", "loop", &image, &shown]).await?;
+    let (image, location) = (image.to_string_lossy(), directory.to_string_lossy());
+    run("mount", &["-o", "loop", &image, &location]).await?;
     let flipped = corrupt(&directory, target);
-    run("umount", &[shown.as_ref()]).await?;
+    run("umount", &[location.as_ref()]).await?;
     std::fs::remove_dir(&directory).map_err(Error::file("remove", &directory))?;
     flipped?;
     host.power_on().await

@@ -56,18 +56,18 @@ pub(super) async fn run(
 
 async fn attempt(
     plan: &Plan,
-    kept: &mut Option<Client>,
+    connection: &mut Option<Client>,
     key: &str,
 ) -> std::result::Result<i64, String> {
-    if kept.is_none() {
-        let made = if plan.long_timeouts {
+    if connection.is_none() {
+        let connected = if plan.long_timeouts {
             plan.target.long_timeout_client().await
         } else {
             plan.target.quick_client().await
         };
-        *kept = Some(made.map_err(|error| error.to_string())?);
+        *connection = Some(connected.map_err(|error| error.to_string())?);
     }
-    let client = kept.as_mut().expect("the client was just created");
+    let client = connection.as_mut().expect("the client was just created");
     let answer = client
         .put(key, value(key, plan.value_bytes), None)
         .await

@@ -66,8 +66,8 @@ async fn serves_current_certificate(fixture: &Fixture<'_>, node: &str) -> Result
     // The handshake fails for lack of a client certificate, but only after the node has sent its
     // own.
     let connect = format!("openssl s_client -showcerts -connect {address}:2379 </dev/null || true");
-    let shown = command::run("bash", &["-c", &connect]).await?;
-    ensure(shown.contains(wanted.trim()), || {
+    let served = command::run("bash", &["-c", &connect]).await?;
+    ensure(served.contains(wanted.trim()), || {
         format!("{node} serves a different certificate")
     })
 }

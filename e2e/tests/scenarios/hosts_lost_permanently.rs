@@ -13,16 +13,16 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut fixture = Fixture::start(cluster, &env.namespace).await?;
     pin_operator_to(cluster, host_of(cluster, &fixture.primary)?.name).await?;
     fixture.reset_baseline().await?;
-    let gone = [fixture.db.replica().await?, fixture.standby.clone()];
-    for pod in &gone {
+    let lost = [fixture.db.replica().await?, fixture.standby.clone()];
+    for pod in &lost {
         host_of(cluster, pod)?.power_off().await?;
     }
     fixture.wait_for_write_stall(STALL_US).await?;
-    for pod in &gone {
+    for pod in &lost {
         let host = host_of(cluster, pod)?.node();
         cluster.api.kubectl(&["delete", "node", &host]).await?;
     }
-    for pod in &gone {
+    for pod in &lost {
         fixture.db.wait_for_replacement(pod).await?;
     }
     fixture.wait_for_writes("all other hosts lost").await?;

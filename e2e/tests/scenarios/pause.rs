@@ -2,10 +2,10 @@
 //! is unpaused.
 
 use standby_api::names::ANNOTATION_PAUSED;
+use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::fixture::Fixture;
-use standby_e2e::limits::FAILOVER_TIMEOUT;
 
 use crate::runner::TestEnv;
 
@@ -14,12 +14,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.db.annotate(ANNOTATION_PAUSED, "true").await?;
     fixture
         .db
-        .wait_for_status("the Paused phase", FAILOVER_TIMEOUT, |now| {
-            match &now.phase {
-                Some(phase) if phase.contains("Paused") => Ok(()),
-                phase => Err(format!("{phase:?}")),
-            }
-        })
+        .wait_for_condition("Reconciling", ConditionReason::Paused)
         .await?;
     fixture.mark_fault();
     host_of(&env.cluster, &fixture.primary)?.power_off().await?;

@@ -206,7 +206,8 @@ struct Suite {
     /// The local Kubernetes between two tests. The first test starts it.
     cluster: Option<Cluster>,
     operator_installed: bool,
-    /// The previous test's namespace. Deleting one takes about as long as a test, so the two overlap.
+    /// The previous test's namespace. Deleting one takes about as long as a test, so the two
+    /// overlap.
     terminating: Option<TestNamespace>,
     /// Cleanup failures. They belong to no single test, but fail the run.
     harness_errors: Vec<String>,
@@ -233,7 +234,8 @@ impl Suite {
         }
         // End the line that libtest has started, so that the test's output gets its own lines.
         eprintln!();
-        // A setup or cleanup failure leaves the shared cluster unusable, so it always stops the run.
+        // A setup or cleanup failure leaves the shared cluster unusable, so it always stops the
+        // run.
         self.state = State::Stopped;
         let outcome = Box::pin(self.run_with_cleanup(scenario))
             .await

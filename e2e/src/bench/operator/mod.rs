@@ -111,12 +111,14 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let outcome = tokio::select! {
         outcome = measure(&environment, options, &progress) => outcome,
         // The kubelet returns only on error.
-        ended = kubelet.run() => ended.and_then(|()| Err(Error::Unexpected("the kubelet stopped".to_owned()))),
+        stopped = kubelet.run() => {
+            stopped.and_then(|()| Err(Error::Unexpected("the kubelet stopped".to_owned())))
+        }
     };
     let outcome = outcome.map_err(|error| environment.explain(&error));
     environment.down().await?;
     let results = outcome?;
-    say(&results, &progress);
+    print_results(&results, &progress);
     save(&results, json)
 }
 
@@ -270,8 +272,8 @@ impl Meter {
     }
 }
 
-fn say(results: &Results, progress: &Progress) {
-    progress.say(&format!(
+fn print_results(results: &Results, progress: &Progress) {
+    progress.println(&format!(
         "{} clusters, {} nodes; created in {:.0} s with {} requests: {:?}",
         results.clusters,
         results.nodes,
@@ -282,7 +284,7 @@ fn say(results: &Results, progress: &Progress) {
     print_span("idle", &results.idle, progress);
     let failovers = &results.failovers;
     for case in &failovers.cases {
-        progress.say(&format!(
+        progress.println(&format!(
             "{:<24} {:>3} at once  p50 {:>7.0} ms  p99 {:>7.0} ms",
             case.name, case.runs, case.p50_ms, case.p99_ms
         ));
@@ -291,24 +293,24 @@ fn say(results: &Results, progress: &Progress) {
 }
 
 fn print_span(title: &str, span: &Span, progress: &Progress) {
-    progress.say(&format!("{title}, {:.0} s:", span.seconds));
+    progress.println(&format!("{title}, {:.0} s:", span.seconds));
     for (name, usage) in [
         ("operator", &span.operator),
         ("API server", &span.api_server),
         ("etcd", &span.etcd),
         ("simulated nodes", &span.simulated_nodes),
     ] {
-        progress.say(&format!(
+        progress.println(&format!(
             "  {name:<16} {:>7.1} MiB (peak {:>7.1})  {:>6.1} % CPU",
             usage.resident_mib, usage.peak_mib, usage.cpu_percent
         ));
     }
-    progress.say(&format!(
+    progress.println(&format!(
         "  {:.1} requests/s, {:.2} without the lease: {:?}",
         span.requests_per_second, span.requests_per_second_without_lease, span.requests
     ));
     let beats = &span.heartbeats;
-    progress.say(&format!(
+    progress.println(&format!(
         "  heartbeats: {:.0} commands/s, {:.0} reports/s, {:.0} KB/s; {} new sessions",
         beats.commands_per_second,
         beats.reports_per_second,
