@@ -223,7 +223,7 @@ impl ControlPort {
                 self.send_report(&mut operator, &report)?;
             }
             tokio::select! {
-                command = operator.hear() => {
+                command = operator.recv() => {
                     let command = command?.context("the operator disconnected")?;
                     count(&self.counts.commands);
                     let sequence = command.sequence;
@@ -245,7 +245,7 @@ impl ControlPort {
 
     fn send_report(&self, operator: &mut Operator, report: &v1::Report) -> Result<()> {
         count(&self.counts.reports);
-        Ok(operator.tell(report)?)
+        Ok(operator.send(report)?)
     }
 
     fn execute(&self, command: v1::Order) -> Result<()> {

@@ -8,9 +8,9 @@ use etcd_client::{ResponseHeader, WatchOptions};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
-use standby_api::DataLoss;
 use standby_api::names::ANNOTATION_ACCEPT_DATA_LOSS;
 use standby_api::reasons::EventReason;
+use standby_api::{DataLoss, OrderOutcome};
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};
@@ -175,7 +175,7 @@ async fn approve_data_loss(db: &Database<'_>, name: &str) -> Result<()> {
                 .iter()
                 .find(|one| one.order == "accept-data-loss");
             match refused {
-                Some(one) if format!("{:?}", one.outcome) == "Refused" => Ok(()),
+                Some(one) if one.outcome == OrderOutcome::Refused => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         },
