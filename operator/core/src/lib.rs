@@ -1,37 +1,43 @@
-//! What the operator decides, as pure functions: observation in, decision and reason out.
+//! The operator's decision logic: pure functions from an observation to a plan and its reasons.
 //!
-//! - [`observe`]: everything known about one cluster at one moment;
-//! - [`judge`]: what that says about the primary, the synchronous nodes and the candidates;
-//! - [`orders`], [`policy`]: what people order by annotations, and what they want of moves;
-//! - [`plan`]: what to do, and why; the state table of failover, establishing and switchover;
-//! - [`memory`]: what is remembered between two looks, none of it needed for safety;
-//! - [`readers`]: which nodes the read Services may lead to;
-//! - [`status`]: what people see of it;
-//! - [`detect`], [`lease`]: failure detection of one stream, leader election;
-//! - [`resources`], [`spec`]: the Kubernetes objects of a cluster, and its checked specification;
-//! - [`words`]: when two sentences say the same.
+//! The modules are layers. Each imports only those listed before it:
 //!
-//! This crate never talks to an API server or a node, never reads a clock and never draws a random
-//! number: the time is an argument, on the operator's own monotonic clock.
+//! - [`limits`], [`election`]: thresholds, and leader election among operator replicas;
+//! - [`spec`]: the validated spec, the failover policy and user requests;
+//! - [`resources`]: the Kubernetes objects of a cluster;
+//! - [`model`]: the planner's inputs and outputs as plain data;
+//! - [`health`]: health evaluation of the primary, the standby and the read replicas;
+//! - [`tracker`]: in-memory state carried from one reconcile to the next;
+//! - `rules`: queries such as "which nodes can be promoted" and "which pod is replaced next";
+//! - `assess`: derives the cluster's phase from those rules;
+//! - [`plan`]: turns the phase into actions and Events;
+//! - [`status`]: builds the `StandbyCluster` status.
+//!
+//! This crate does no I/O, reads no clock and draws no random numbers. The caller passes in the
+//! time from the operator's monotonic clock.
 
 #![forbid(unsafe_code)]
 
-pub mod candidate;
-pub mod detect;
-pub mod facts;
-pub mod judge;
-pub mod lease;
+mod assess;
+pub mod election;
+pub mod health;
 pub mod limits;
-pub mod memory;
-pub mod observe;
-pub mod orders;
+pub mod model;
 pub mod plan;
-pub mod policy;
-pub mod readers;
 pub mod resources;
+mod rules;
 pub mod spec;
 pub mod status;
-pub mod words;
+pub mod tracker;
 
+pub use election as lease; // COMPAT
+pub use health as readers; // COMPAT
+pub use model as facts; // COMPAT
+pub use model as observe; // COMPAT
 pub use resources as build; // COMPAT
+pub use spec::policy; // COMPAT
+pub use spec::requests as orders; // COMPAT
 pub use spec::validate; // COMPAT
+pub use standby_core::detect; // COMPAT
+pub use status as words; // COMPAT
+pub use tracker as memory; // COMPAT

@@ -1,91 +1,89 @@
-//! Every threshold and bound the planner uses, with its unit. What users may change stands in the
-//! resource's `spec.failover`; this module holds the defaults of the rest and never decides.
+//! The planner's fixed thresholds and limits. Names ending in `_MS` are in milliseconds. Tunable
+//! settings are in the resource's `spec.failover`.
 
-/// A suspicion that changes nothing is told only when it has lasted so long, in milliseconds: after a
-/// change of view followers connect anew.
-pub const SUSPICION_TOLD_MS: u64 = 1_000;
-/// How long a failed primary without a successor keeps its address, in milliseconds. Taking it out
-/// costs the next change of the slice up to a second.
-pub const BLOCKED_BEFORE_WITHDRAWN_MS: u64 = 1_000;
-/// For so long after a planned move was recorded the read-write address stays the old primary's, which
-/// passes requests on, unless the next one serves before, in milliseconds: what hosts do to follow a change
-/// would slow down what writers wait for.
+/// How long a suspicion must last before it is reported. Followers reconnect after every view
+/// change, which briefly looks suspicious.
+pub const SUSPICION_REPORTED_AFTER_MS: u64 = 1_000;
+/// How long a failed primary without a successor keeps the read-write endpoint. Withdrawing it
+/// delays the next EndpointSlice change by up to a second.
+pub const WITHDRAW_AFTER_MS: u64 = 1_000;
+/// After a switchover is recorded, how long the endpoint stays with the old primary unless the new
+/// one serves sooner. The old primary forwards requests, and hosts reacting to the change would
+/// slow down the switchover.
 pub const PUBLISH_DELAY_MAX_MS: u64 = 500;
-/// For so long everything else lets the steps of a failover or planned move go first, in milliseconds.
+/// How long background work yields to a failover or switchover.
 pub const FAILOVER_PRIORITY_MS: u64 = 1_000;
-/// Read leases of one epoch are over so long after the next one was recorded, in milliseconds: 300 and 30 of the nodes
-/// (V5), and the time in which they adopt it.
-pub const LEASES_OVER_MS: u64 = 400;
-/// How long a drained report is waited for after a step-down before the synchronous node is promoted
-/// without it, in milliseconds.
+/// How long after a view is recorded the previous epoch's read leases have expired: the nodes' 300
+/// ms lease and 30 ms drift allowance (V5), plus time to adopt the view.
+pub const READ_LEASES_EXPIRED_MS: u64 = 400;
+/// How long to wait for a stepped-down primary to drain before promoting the standby anyway.
 pub const DRAIN_MAX_MS: u64 = 5_000;
-/// `durability: Available`: how long a replacement may take to get everything before the primary goes
-/// alone, in milliseconds.
+/// With `durability: Available`, how long a replacement standby may take to catch up before the
+/// primary acknowledges alone.
 pub const ALONE_AFTER_MS: u64 = 5_000;
-/// A primary that the operator hears and no other node does is replaced after this, in milliseconds, or after
-/// `detection.silenceMinMs` if that is longer.
+/// How long a primary may be reachable only from the operator before it is replaced.
+/// `detection.silenceMinMs` applies instead if it is longer.
 pub const PRIMARY_ISOLATED_MS: u64 = 3_000;
-/// A follower that is waited for and from which the primary has heard nothing for so long is watched more
-/// closely, in milliseconds: it answers a heartbeat ten times a second.
+/// Once an awaited follower has been silent this long, every report from the primary triggers a
+/// reconcile. Followers normally answer ten heartbeats a second.
 pub const SILENT_PEER_MS: u64 = 500;
-/// The most nodes a primary is told to wait for at once. The first that has everything is taken.
-pub const AWAIT_NODES_MAX: usize = 3;
-/// A node that lags by more entries than this is not waited for while writes are going.
-pub const HEAL_LAG_ENTRIES_MAX: u64 = 10_000;
-/// How long an operator that has just taken over waits for nodes to speak before it fails over in a view
-/// that none of them has confirmed, in milliseconds.
+/// Maximum number of pending standbys. The first to be in sync is chosen.
+pub const PENDING_STANDBYS_MAX: usize = 3;
+/// Maximum lag of a node that counts as caught up. While writes are flowing, the primary waits only
+/// for such nodes.
+pub const CAUGHT_UP_LAG_ENTRIES_MAX: u64 = 10_000;
+/// The takeover grace period: how long a new operator waits for reports before failing over in a
+/// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;
-/// The same where a node has confirmed the view, in milliseconds, and at most `detection.silenceMaxMs`: a node that was
-/// away when later views were adopted confirms an older one that was put back. Whoever knows a later one may just be
-/// starting, and the operator tries again to reach it only after up to half a second.
+/// The takeover grace period once a node has confirmed the view, capped at
+/// `detection.silenceMaxMs`. A node that missed later views also confirms an older, restored one. A
+/// node that knows a later view may just be starting, and the operator takes up to half a second to
+/// redial it.
 pub const TAKEOVER_GRACE_CONFIRMED_MS: u64 = 1_500;
-/// The most entries beyond those known to exist that a consent to loss may name.
+/// How far beyond the highest known index a data-loss approval may reach.
 pub const LOSS_BEYOND_KNOWN_MAX: u64 = 1_000_000_000;
-/// So many more entries than anybody heard of may stand in a history that was given up: what was acknowledged after the
-/// last report, and what a primary went on with that nobody could reach. At 20,000 writes a second that takes 39 days; a
-/// longer jump of revisions costs nothing.
+/// How many entries a discarded history may hold beyond those reported: writes acknowledged after
+/// the last report, or by an unreachable primary. At 20,000 writes a second this is 39 days' worth,
+/// and a larger revision jump costs nothing.
 pub const UNREPORTED_ENTRIES_MAX: u64 = 1 << 36;
-/// How far above the highest known epoch a recovery without everybody goes on, so that nodes which could
-/// not be asked are below it.
+/// How far above the highest known epoch an approved recovery continues, so that unreachable nodes
+/// end up below it.
 pub const RECOVERY_EPOCH_MARGIN: u64 = 1_000;
-/// The primary is moved to a better place only after the cluster has been healthy for so long, in
-/// milliseconds.
+/// How long the cluster must be healthy before a switchover to a preferred node.
 pub const PREFERRED_AFTER_MS: u64 = 60_000;
-/// A standby gives way to a node that is farther from the primary only after that has kept up for so long, in milliseconds.
-pub const FARTHER_AFTER_MS: u64 = 600_000;
-/// A state machine may work on the same entries so many times longer than writes may wait for a disk.
-pub const STATE_STUCK_TIMES: u64 = 10;
-/// An awaited node that has not acknowledged for so long while writes wait breaks the promise, in
-/// milliseconds.
-pub const AWAITED_STALLED_MS: u64 = 1_500;
-/// A pod that is being deleted on a host that does not answer is removed by force after this, in
-/// milliseconds.
+/// How long a node that is better isolated from the primary must stay caught up before it replaces
+/// the standby.
+pub const BETTER_ISOLATION_AFTER_MS: u64 = 600_000;
+/// The timeout for applying the same entries, as a multiple of the stuck-write timeout.
+pub const APPLY_TIMEOUT_FACTOR: u64 = 10;
+/// How long a pending standby may block writes before it is dropped.
+pub const PENDING_STANDBY_STALL_MS: u64 = 1_500;
+/// How long a pod may be terminating on an unreachable host before it is force-deleted.
 pub const POD_TERMINATING_MAX_MS: u64 = 60_000;
-/// The planner runs at least this often, in milliseconds, even if nothing happens.
+/// Maximum interval between reconciles when nothing changes.
 pub const REPLAN_MAX_MS: u64 = 15_000;
-/// The planner's shortest pause between two looks that only time brings about, in milliseconds.
+/// Minimum delay of a timed requeue.
 pub const REPLAN_MIN_MS: u64 = 50;
-/// How long a node may take to adopt a view it was told before the status calls it stalled, and before
-/// another one that has everything is promoted, in milliseconds.
+/// How long the primary may take to adopt a pushed view. After that the cluster is reported as
+/// stalled, and another complete node is promoted.
 pub const ADOPT_MAX_MS: u64 = 10_000;
-/// A pod that does not come to work for so long stops a rolling change, may be made anew, and is not counted on, in
-/// milliseconds. Filling a large volume takes longer, and is told too.
+/// How long a pod may stay unhealthy before it stops a rolling update, may be recreated, and is no
+/// longer expected to recover. Resyncing a large volume takes longer and is reported too.
 pub const POD_STUCK_MS: u64 = 300_000;
-/// For so long a node that is being filled, with interruptions, keeps another's old volume from being given up, in
-/// milliseconds.
+/// How long a resync that keeps being interrupted can block discarding another node's volume.
 pub const RESYNC_GRACE_MS: u64 = 3_600_000;
-/// How long a mounted file system may take to follow its volume, in milliseconds, before its pod is
-/// replaced to mount it anew. Most drivers enlarge it by themselves, when the kubelet next looks at the pod.
+/// How long to wait for an online file system resize before recreating the pod to remount the
+/// volume. Most drivers resize on the kubelet's next pod sync.
 pub const FILE_SYSTEM_RESIZE_MS: u64 = 300_000;
-/// How long new pods of nodes that have everything may take to start before nobody counts on them any
-/// more and a person is called, in milliseconds.
+/// How long the pods of complete nodes may take to start before manual intervention is requested.
 pub const STARTING_MAX_MS: u64 = 60_000;
-/// One read or write of the election's lease may take at least so long, its second try included, in milliseconds.
+/// Minimum timeout of one read or write of the election lease, including its retry.
 pub const LEASE_CALL_MS: u64 = 1_000;
-/// So often the times of the election are doubled for a slow API server: by default a call may then take longer than the
-/// 10 s for which Kubernetes waits for a webhook.
+/// Maximum number of times the election's timing is doubled for a slow API server. With the
+/// defaults, a call may then outlast the 10 s for which Kubernetes waits for a webhook.
 pub const LEASE_DOUBLINGS_MAX: u32 = 4;
-/// So many quick renewals in a row halve them again: one quick answer of a busy API server says little.
+/// The number of consecutive fast renewals that halve the election's timing again. A single fast
+/// response from a busy API server proves little.
 pub const LEASE_QUICK_WRITES: u32 = 10;
-/// For so long after a write was given up a replica that does not lead keeps them doubled, in milliseconds.
+/// How long after a write timeout a non-leader keeps the election's timing doubled.
 pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;

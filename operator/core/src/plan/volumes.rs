@@ -1,209 +1,193 @@
-//! Volumes that end, that are too small, that a host does not find, or that a node refuses.
+//! Handles volumes that are being deleted, lost, too small, or refused by their node.
 
-use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
+use standby_api::reasons::{EventReason, Phase};
+use standby_core::Micros;
 
-use super::lost_host::terminating;
-use super::nodes::{delete_claim, delete_pod, in_view};
-use super::{Action, Phase, Plan, Situation, rolling, spare};
-use crate::judge;
-use crate::limits;
-use crate::observe::{NodeFacts, Observation, PodFacts, PvcFacts};
+use super::planner::Planner;
+use crate::health::connectivity::primary_reaches;
+use crate::health::disk;
+use crate::model::{Action, NodeFacts, PvcFacts};
+use crate::rules::{rollout, volume_discard};
 
-/// Whether a node's volume may hold acknowledged writes that no other has.
-pub(super) fn may_be_needed(observation: &Observation, situation: &Situation, name: &str) -> bool {
-    situation.view_in_doubt || in_view(observation, name)
-}
-
-/// Whether a node's pod must not be deleted, whatever the reason: a volume that may be needed would go with it.
-pub(super) fn is_holder(observation: &Observation, situation: &Situation, name: &str) -> bool {
-    observation
-        .node(name)
-        .is_some_and(NodeFacts::holds_deleted_claim)
-        && may_be_needed(observation, situation, name)
-        && !situation.unused.contains(name)
-}
-
-/// The last look at a plan, so that no rule for pods can forget [`is_holder`].
-pub(super) fn keep_holders(observation: &Observation, situation: &Situation, plan: &mut Plan) {
-    plan.actions.retain(|planned| match &planned.action {
-        Action::DeletePod { node, .. } => !is_holder(observation, situation, node),
-        _ => true,
-    });
-}
-
-/// A node whose claim is being deleted, or whose volume is lost. While the view names it, it stays as
-/// it is until others have everything; then a new claim takes the old one's place.
-pub(super) fn volume_ends(
-    observation: &Observation,
-    situation: &Situation,
-    name: &str,
-    (facts, claim): (&NodeFacts, &PvcFacts),
-    now: Micros,
-    plan: &mut Plan,
-) {
-    let what = if claim.deleting {
-        "the volume claim is being deleted"
-    } else {
-        "the volume is lost"
-    };
-    // One that is lost would have to be deleted first.
-    let unused = claim.deleting && situation.unused.contains(name);
-    if may_be_needed(observation, situation, name) && !unused {
-        let text = format!("{name}: {what}; its pod stays until others have everything");
-        plan.tell("VolumeEnding", true, text);
-        return;
+impl Planner<'_> {
+    /// Whether the node's volume may hold the only copy of an acknowledged write.
+    pub(super) fn volume_may_be_needed(&self, name: &str) -> bool {
+        self.situation
+            .volume_may_be_needed(self.ctx.observation, name)
     }
-    let knows_more = facts.report.as_ref().is_some_and(|it| it.refuses_view);
-    if knows_more
-        && !claim.lost
-        && situation.phase != Phase::Healthy
-        && facts.active_pod().is_some()
-    {
-        let text = format!(
-            "{name}: {what}; its pod stays, for it has writes that the primary lacks (V11)"
-        );
-        return plan.tell("VolumeEnding", true, text);
-    }
-    if claim.lost && !claim.deleting && situation.keeps_volumes.is_none() {
-        plan.act(
-            delete_claim(name, claim),
-            "its volume is lost, and others have everything",
-        );
-    }
-    // The claim goes when no pod uses it; a new one follows.
-    let Some(pod) = facts.active_pod() else {
-        return terminating(observation, situation, name, facts, now, plan);
-    };
-    // A dead host reports no end of its containers: two such nodes would wait for each other.
-    let away = facts.host_away(now) > Micros(0) && facts.live().is_none();
-    let spare = away && spare::may_go(observation, situation, name, now, plan).is_ok();
-    // So would two whose disks take nothing.
-    let useless = judge::has_bad_disk(observation, name) && situation.keeps_volumes.is_none();
-    match rolling::may_take(observation, name) {
-        Err(why) if !unused && !spare && !useless => plan.tell(
-            "VolumeEnding",
-            true,
-            format!("{name}: {what}; waiting for {why}"),
-        ),
-        _ if plan.deletes_pods() => {}
-        _ => plan.act(
-            delete_pod(name, pod, false),
-            format!("{what}, and it waits for the pod"),
-        ),
-    }
-}
 
-/// Whether a pod finds no host because it does not carry the demands of its volume: there was none yet when it was made,
-/// and Kubernetes counts hosts that the volume can never go to; or there was another, which is gone.
-pub(super) fn is_another(pod: &PodFacts, claim: &PvcFacts) -> bool {
-    let placed = pod.host.is_some() || pod.waiting_reason.is_empty();
-    !placed && pod.pinned_volume != claim.volume
-}
-
-/// A claim that asks for less than `storage.size`.
-pub(super) fn grow(observation: &Observation, name: &str, claim: &PvcFacts, plan: &mut Plan) {
-    let wanted = observation.cluster.desired.storage_bytes;
-    if claim.requested_bytes == 0 || claim.requested_bytes >= wanted {
-        return;
+    /// Whether deleting the node's pod would also destroy a volume that may be needed.
+    pub(super) fn holds_needed_pvc(&self, name: &str) -> bool {
+        self.ctx
+            .observation
+            .node(name)
+            .is_some_and(NodeFacts::holds_deleted_pvc)
+            && self.volume_may_be_needed(name)
+            && !self.situation.unused_volumes.contains(name)
     }
-    match claim.expandable {
-        Some(true) => plan.act(
-            Action::ExpandPvc {
-                node: name.to_owned(),
-                bytes: wanted,
-            },
-            format!(
-                "storage.size is {wanted} bytes, the claim asks for {}",
-                claim.requested_bytes
-            ),
-        ),
-        Some(false) => plan.tell(
-            "CannotGrow",
-            true,
-            format!(
-                "the volume of {name} stays at {} bytes: its storage class does not grow volumes \
-                 (allowVolumeExpansion); have at least three nodes, delete its claim, and once the others have everything the \
-                 operator replaces its pod, with a volume of {wanted} bytes that they fill",
-                claim.requested_bytes
-            ),
-        ),
-        // Not looked up yet.
-        None => {}
-    }
-}
 
-/// A pod that a ready host does not begin. When that was set up anew under its old name, the volume which Kubernetes waits
-/// for is gone; but it says the same while the network or a driver fails there. So nothing is deleted.
-pub(super) fn not_begun(name: &str, facts: &NodeFacts, now: Micros, plan: &mut Plan) {
-    let pod = facts.active_pod();
-    let host = pod.and_then(|pod| pod.host.as_ref());
-    let (Some(host), Some(since)) = (host, pod.and_then(|pod| pod.sandbox_pending_since)) else {
-        return;
-    };
-    let (held, limit) = (now.since(since), Micros::from_millis(limits::POD_STUCK_MS));
-    plan.look_when(held, limit);
-    if held >= limit {
-        let text = format!(
-            "{name} does not start on host {host}, which is ready: `kubectl describe pod {name}` says why; if the \
-             host was set up anew and the volume is gone, delete the claim {name}"
-        );
-        plan.tell("PodDoesNotStart", true, text);
+    /// Removes every deletion of a pod that [holds a needed PVC](Self::holds_needed_pvc), so that
+    /// no other step has to check for it.
+    pub(super) fn protect_pods_holding_deleted_pvcs(&mut self) {
+        let mut actions = std::mem::take(&mut self.plan.actions);
+        actions.retain(|planned| match &planned.action {
+            Action::DeletePod { node, .. } => !self.holds_needed_pvc(node),
+            _ => true,
+        });
+        self.plan.actions = actions;
     }
-}
 
-/// A node that runs and refuses to work with the volume it found. A volume of another cluster is
-/// never deleted here: it may be somebody's data. One of this cluster that is of no use is, when
-/// everything it could hold is with others.
-pub(super) fn refused_volume(
-    observation: &Observation,
-    situation: &Situation,
-    name: &str,
-    facts: &NodeFacts,
-    now: Micros,
-    plan: &mut Plan,
-) {
-    let (Some(pod), Some(claim)) = (facts.active_pod(), &facts.pvc) else {
-        return;
-    };
-    let Some(report) = facts.live() else {
-        let said = &pod.container.termination_message;
-        if said.contains(FOREIGN_VOLUME_MESSAGE) {
-            let text = format!(
-                "{name} does not start: {said}; if nobody needs that volume, delete the claim {name} and \
-                 its pod"
-            );
-            plan.tell("ForeignVolume", true, text);
+    /// Checks that the volume of a node that will not recover by itself may be discarded now. See
+    /// [`volume_discard`] for why this is safe.
+    pub(super) fn check_may_discard(&self, name: &str) -> Result<(), String> {
+        let observation = self.ctx.observation;
+        if observation.view().is_some_and(|view| view.needs(name)) {
+            return Err("the view names it among those that have every acknowledged write".into());
         }
-        return;
-    };
-    // Its pod was made for another cluster.
-    if report.cluster_id != observation.cluster.id {
-        let text = format!(
-            "{name} is refused: its volume belongs to cluster {}, this one is {}; if nobody needs \
-             that volume, delete the claim {name} and its pod",
-            report.cluster_id, observation.cluster.id
+        if let Some(why) = &self.situation.keep_all_volumes {
+            return Err(why.clone());
+        }
+        // The node may be about to become the standby (V4).
+        if primary_reaches(observation, name) {
+            return Err("the primary hears its node".into());
+        }
+        if self.situation.phase != Phase::Healthy
+            && let Some(other) = volume_discard::resync_in_progress(self.ctx, name, |other| {
+                self.plan.deletes_pvc(other)
+            })
+        {
+            return Err(format!("{other} is to have everything first"));
+        }
+        Ok(())
+    }
+
+    /// Handles a node whose PVC is being deleted or whose volume is lost. While the view needs the
+    /// node, it is left alone until others are in sync. Then its pod is deleted to make way for a
+    /// new PVC.
+    pub(super) fn replace_lost_volume(&mut self, name: &str, facts: &NodeFacts, pvc: &PvcFacts) {
+        let (observation, situation) = (self.ctx.observation, self.situation);
+        let problem = if pvc.deleting {
+            "the volume claim is being deleted"
+        } else {
+            "the volume is lost"
+        };
+        // A lost volume does not count as unused: its PVC would have to be deleted first.
+        let is_unused = pvc.deleting && situation.unused_volumes.contains(name);
+        if self.volume_may_be_needed(name) && !is_unused {
+            let message = format!("{name}: {problem}; its pod stays until others have everything");
+            return self.plan.emit(EventReason::VolumeTerminating, message);
+        }
+        let refuses_primary = facts
+            .report
+            .as_ref()
+            .is_some_and(|report| report.refuses_view);
+        if refuses_primary
+            && !pvc.lost
+            && situation.phase != Phase::Healthy
+            && facts.active_pod().is_some()
+        {
+            let message = format!(
+                "{name}: {problem}; its pod stays, for it has writes that the primary lacks (V11)"
+            );
+            return self.plan.emit(EventReason::VolumeTerminating, message);
+        }
+        let may_discard_volumes = situation.keep_all_volumes.is_none();
+        if pvc.lost && !pvc.deleting && may_discard_volumes {
+            let why = "its volume is lost, and others have everything";
+            self.plan.act(Action::delete_pvc(name, pvc), why);
+        }
+        // Kubernetes removes the PVC once no pod uses it. A later reconcile creates a new one.
+        let Some(pod) = facts.active_pod() else {
+            return self.await_termination(name, facts);
+        };
+        // A dead host never reports its containers as terminated, so two nodes on dead hosts would
+        // wait for each other. So would two nodes with bad disks.
+        let host_is_dead = facts.host_downtime(self.ctx.now) > Micros(0) && facts.live().is_none();
+        let skips_wait = is_unused
+            || (host_is_dead && self.check_may_discard(name).is_ok())
+            || (disk::is_full_or_hung(observation, name) && may_discard_volumes);
+        if !skips_wait && let Err(blocker) = rollout::check_may_disrupt(observation, name) {
+            let message = format!("{name}: {problem}; waiting for {blocker}");
+            self.plan.emit(EventReason::VolumeTerminating, message);
+        } else if !self.plan.deletes_a_pod() {
+            let why = format!("{problem}, and it waits for the pod");
+            self.plan.act(Action::delete_pod(name, pod), why);
+        }
+    }
+
+    /// Expands a PVC that requests less than `storage.size`.
+    pub(super) fn expand_pvc(&mut self, name: &str, pvc: &PvcFacts) {
+        let (bytes, current) = (
+            self.ctx.observation.cluster.desired.storage_bytes,
+            pvc.requested_bytes,
         );
-        plan.tell("ForeignVolume", true, text);
-        return;
+        if current == 0 || current >= bytes {
+            return;
+        }
+        match pvc.expandable {
+            Some(true) => {
+                let node = name.to_owned();
+                let why = format!("storage.size is {bytes} bytes, the claim asks for {current}");
+                self.plan.act(Action::ExpandPvc { node, bytes }, why);
+            }
+            Some(false) => {
+                let message = format!(
+                    "the volume of {name} stays at {current} bytes: its storage class does not \
+                     grow volumes (allowVolumeExpansion); have at least three nodes, delete its \
+                     claim, and once the others have everything the operator replaces its pod, \
+                     with a volume of {bytes} bytes that they fill"
+                );
+                self.plan.emit(EventReason::CannotExpand, message);
+            }
+            // The storage class has not been read yet.
+            None => {}
+        }
     }
-    let settled = situation.phase == Phase::Healthy && situation.suspicion.is_none();
-    let others_doubt = observation
-        .nodes
-        .values()
-        .filter_map(NodeFacts::live)
-        .any(|report| report.refuses_view);
-    if report.refusal.is_empty() || others_doubt || !settled || in_view(observation, name) {
-        return;
+
+    /// Handles a node that refuses its volume. Another cluster's volume is never deleted, because
+    /// it may hold data that is still needed. An unusable volume of this cluster is deleted once
+    /// other nodes have everything it could hold.
+    pub(super) fn handle_refused_volume(&mut self, name: &str, facts: &NodeFacts) {
+        let (observation, situation) = (self.ctx.observation, self.situation);
+        let (Some(pod), Some(pvc)) = (facts.active_pod(), &facts.pvc) else {
+            return;
+        };
+        let Some(report) = facts.live() else {
+            if pod.container.found_foreign_volume() {
+                let message = format!(
+                    "{name} does not start: {}; if nobody needs that volume, delete the claim \
+                     {name} and its pod",
+                    pod.container.termination_message
+                );
+                self.plan.emit(EventReason::ForeignVolume, message);
+            }
+            return;
+        };
+        // The pod itself was created for another cluster.
+        if report.cluster_id != observation.cluster.id {
+            let message = format!(
+                "{name} is refused: its volume belongs to cluster {}, this one is {}; if nobody \
+                 needs that volume, delete the claim {name} and its pod",
+                report.cluster_id, observation.cluster.id
+            );
+            return self.plan.emit(EventReason::ForeignVolume, message);
+        }
+        let is_settled = situation.phase == Phase::Healthy && situation.suspicion.is_none();
+        let primary_is_refused = observation.live_reports().any(|other| other.refuses_view);
+        if !report.refuses() || primary_is_refused || !is_settled || observation.view_needs(name) {
+            return;
+        }
+        let pod_age = self.ctx.now.since(pod.since);
+        if self
+            .plan
+            .wait_for(pod_age, observation.cluster.replace_after)
+        {
+            let why = format!(
+                "it refuses ({}), and others have everything that its volume could hold",
+                report.refusal
+            );
+            self.plan.act(Action::delete_pvc(name, pvc), &why);
+            self.plan.act(Action::delete_pod(name, pod), why);
+        }
     }
-    let (held, limit) = (now.since(pod.since), observation.cluster.replace_after);
-    if held < limit {
-        plan.look_when(held, limit);
-        return;
-    }
-    let why = format!(
-        "it refuses ({}), and others have everything that its volume could hold",
-        report.refusal
-    );
-    plan.act(delete_claim(name, claim), why.clone());
-    plan.act(delete_pod(name, pod, false), why);
 }

@@ -2,7 +2,7 @@
 
 use standby_api::names;
 
-use crate::policy::WindowError;
+use crate::spec::policy::WindowError;
 
 /// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,5 +1,7 @@
-//! The validated form of a `StandbyCluster` spec.
+//! What the user asks for: the validated spec, the failover policy and requests in annotations.
 
 mod invalid;
+pub mod policy;
 pub(crate) mod quantity;
+pub mod requests;
 pub mod validate;

@@ -18,7 +18,7 @@ use standby_api::{
 use standby_core::{ClusterId, Micros};
 
 use super::quantity;
-use crate::policy::{Limit, Policy, Window};
+use crate::spec::policy::{Limit, Policy, Window};
 
 /// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
 /// retains up to a quarter of the volume for nodes that reconnect. The engine's journals take up to

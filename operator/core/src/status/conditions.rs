@@ -1,131 +1,161 @@
-//! The five conditions.
+//! The conditions `Ready`, `Available`, `Safe`, `Reconciling` and `Stalled`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::{StandbyClusterStatus, names};
+use standby_api::names;
+use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_core::Micros;
 
-use super::{Moment, TEXT_LENGTH_MAX, cut};
-use crate::judge;
+use super::fields::truncate_text;
+use super::inputs::Inputs;
+use crate::health::disk;
+use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
-use crate::memory::Tracker;
-use crate::observe::Observation;
-use crate::plan::{Choice, Phase, Plan, RolloutStep};
+use crate::model::{Observation, PhaseExt};
+use crate::plan::{ManualAction, Plan, RolloutStep};
 
-/// What a condition says.
-struct Said {
-    status: &'static str,
-    reason: String,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    True,
+    False,
+    Unknown,
+}
+
+impl Status {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::True => "True",
+            Self::False => "False",
+            Self::Unknown => "Unknown",
+        }
+    }
+
+    fn because(self, reason: Reason, message: impl Into<String>) -> State {
+        State {
+            status: self,
+            reason,
+            message: message.into(),
+        }
+    }
+
+    /// Uses the plan's phase as the reason and its explanation as the message.
+    fn because_of_phase(self, plan: &Plan) -> State {
+        self.because(plan.phase.into(), &plan.why)
+    }
+}
+
+/// A condition without its type and timestamps.
+#[derive(Clone)]
+struct State {
+    status: Status,
+    reason: Reason,
     message: String,
 }
 
-#[allow(
-    clippy::needless_pass_by_value,
-    reason = "callers give a word or a phase"
-)]
-fn said(status: &'static str, reason: impl std::fmt::Display, message: impl Into<String>) -> Said {
-    Said {
-        status,
-        reason: reason.to_string(),
-        message: message.into(),
+impl State {
+    fn is_true(&self) -> bool {
+        self.status == Status::True
     }
 }
 
+/// Builds all five conditions. `healthy` is the number of wanted nodes that are healthy.
 pub(super) fn conditions(
-    observation: &Observation,
-    plan: &Plan,
-    memory: &Tracker,
+    inputs: Inputs<'_>,
     healthy: usize,
-    complaint: Option<&str>,
-    before: Option<&StandbyClusterStatus>,
-    moment: Moment,
+    spec_error: Option<&str>,
 ) -> Vec<Condition> {
+    let Inputs {
+        observation, plan, ..
+    } = inputs;
     let available = available(observation, plan);
     let safe = safe(observation, plan);
     let ready = ready(observation, &available, &safe, healthy);
-    let stalled = stalled(plan, memory, moment);
+    let stalled = stalled(inputs);
     let reconciling = reconciling(observation, plan, &stalled, &ready);
-    let ready = paused(plan, ready);
-    let stalled = invalid(complaint, stalled);
     [
-        (names::CONDITION_READY, ready),
+        (names::CONDITION_READY, with_pause(ready, plan)),
         (names::CONDITION_AVAILABLE, available),
         (names::CONDITION_SAFE, safe),
         (names::CONDITION_RECONCILING, reconciling),
-        (names::CONDITION_STALLED, stalled),
+        (
+            names::CONDITION_STALLED,
+            with_spec_error(stalled, spec_error),
+        ),
     ]
     .into_iter()
-    .map(|(kind, said)| condition(observation, kind, said, before, moment))
+    .map(|(kind, state)| condition(inputs, kind, &state))
     .collect()
 }
 
-fn condition(
-    observation: &Observation,
-    kind: &str,
-    said: Said,
-    before: Option<&StandbyClusterStatus>,
-    moment: Moment,
-) -> Condition {
-    let was = before.and_then(|status| status.conditions.iter().find(|c| c.type_ == kind));
-    let last_transition_time = match was {
-        Some(was) if was.status == said.status => was.last_transition_time.clone(),
-        _ => Time(moment.wall),
-    };
+fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
+    let status = state.status.as_str();
+    let last_transition_time = inputs
+        .previous
+        .and_then(|previous| {
+            previous
+                .conditions
+                .iter()
+                .find(|condition| condition.type_ == kind)
+        })
+        .filter(|previous| previous.status == status)
+        .map_or(Time(inputs.moment.wall), |previous| {
+            previous.last_transition_time.clone()
+        });
     Condition {
         type_: kind.to_owned(),
-        status: said.status.to_owned(),
-        reason: said.reason,
-        message: cut(&said.message, TEXT_LENGTH_MAX),
+        status: status.to_owned(),
+        reason: state.reason.as_str().to_owned(),
+        message: truncate_text(&state.message),
         last_transition_time,
-        observed_generation: Some(observation.cluster.generation),
+        observed_generation: Some(inputs.observation.cluster.generation),
     }
 }
 
-/// Why the primary refuses writes for want of space, which the operator can do nothing about: in one word, and in words.
-pub(super) fn out_of_space(observation: &Observation) -> Option<(&'static str, String)> {
-    let primary = &observation.view()?.primary;
-    let (report, name) = (observation.live(primary)?, &primary.name);
-    if report.disk_full {
-        let text = format!("writes are refused: the disk of {name} is full");
-        return Some(("DiskFull", text));
+/// The reason and message if the primary rejects writes for lack of space, which the operator
+/// cannot fix.
+pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)> {
+    let primary = observation.live_primary()?;
+    let name = &primary.node.name;
+    if primary.disk_full {
+        let message = format!("writes are refused: the disk of {name} is full");
+        return Some((Reason::DiskFull, message));
     }
-    report.quota_reached.then(|| {
-        let text = format!(
-            "writes are refused: the state of {name} has reached its quota; delete what is not needed, then compact"
+    primary.quota_reached.then(|| {
+        let message = format!(
+            "writes are refused: the state of {name} has reached its quota; delete what is not \
+             needed, then compact"
         );
-        ("QuotaReached", text)
+        (Reason::QuotaReached, message)
     })
 }
 
-/// Nobody is heard who could say whether the primary works.
-const OUT_OF_SIGHT: &str = "PrimaryOutOfSight";
-
-/// Whether only a person can say whether the primary works: then there is something to choose from.
-fn is_out_of_sight(plan: &Plan) -> bool {
+/// Whether no reachable node can confirm that the primary works. The plan then offers options to
+/// the administrator.
+fn primary_state_unknown(plan: &Plan) -> bool {
     plan.phase == Phase::Suspected && !plan.options.is_empty()
 }
 
-/// Writes are being accepted.
-fn available(observation: &Observation, plan: &Plan) -> Said {
+/// `Available`: the cluster accepts writes.
+fn available(observation: &Observation, plan: &Plan) -> State {
     let Some(view) = observation.view() else {
-        return said("False", plan.phase, &plan.why);
+        return Status::False.because_of_phase(plan);
     };
-    if is_out_of_sight(plan) {
-        return said("Unknown", OUT_OF_SIGHT, &plan.why);
+    if primary_state_unknown(plan) {
+        return Status::Unknown.because(Reason::PrimaryStateUnknown, &plan.why);
     }
     if plan.phase == Phase::Suspected {
-        return said("Unknown", "OnlyOperatorLostPrimary", &plan.why);
+        return Status::Unknown.because(Reason::PrimaryUnreachableFromOperator, &plan.why);
     }
-    let Some(report) = observation.live(&view.primary) else {
-        return said("False", plan.phase, &plan.why);
+    let Some(primary) = observation.live(&view.primary) else {
+        return Status::False.because_of_phase(plan);
     };
-    if let Some((reason, text)) = out_of_space(observation) {
-        return said("False", reason, text);
+    if let Some((reason, message)) = out_of_space(observation) {
+        return Status::False.because(reason, message);
     }
+    let writes_wait = |reason| Status::False.because(reason, format!("writes wait: {}", plan.why));
     if !view.can_acknowledge() {
-        let text = format!("writes wait: {}", plan.why);
-        return said("False", "NoSynchronousNode", text);
+        return writes_wait(Reason::NoSynchronousNode);
     }
-    let failed = matches!(
+    let primary_is_down = matches!(
         plan.phase,
         Phase::FailingOver
             | Phase::SwitchingOver
@@ -135,178 +165,160 @@ fn available(observation: &Observation, plan: &Plan) -> Said {
             | Phase::FailoverBlocked
             | Phase::AwaitingManualFailover
     );
-    if failed || !report.serving {
-        return said("False", plan.phase, &plan.why);
+    if primary_is_down || !primary.serving {
+        return Status::False.because_of_phase(plan);
     }
-    if judge::disk_hangs(observation, report) {
-        let text = format!("writes wait: the disk of {} hangs", view.primary.name);
-        return said("False", "DiskHangs", text);
+    let name = &view.primary.name;
+    if disk::is_hung(observation, primary) {
+        let message = format!("writes wait: the disk of {name} hangs");
+        return Status::False.because(Reason::DiskHung, message);
     }
-    // Every write waits for a moment.
-    let lasting = Micros::from_millis(limits::SUSPICION_TOLD_MS);
-    let stalled = report.stall.as_ref();
-    let stalled = stalled.is_some_and(|stall| stall.waiting >= lasting);
-    if plan.phase == Phase::ReplacingSynchronous && stalled {
-        return said(
-            "False",
-            "SynchronousNodeFailed",
-            format!("writes wait: {}", plan.why),
-        );
+    // Every write waits briefly, so only a lasting stall counts.
+    let threshold = Micros::from_millis(limits::SUSPICION_REPORTED_AFTER_MS);
+    let is_stalled = primary
+        .stall
+        .as_ref()
+        .is_some_and(|stall| stall.waiting >= threshold);
+    if plan.phase == Phase::ReplacingSynchronous && is_stalled {
+        return writes_wait(Reason::SynchronousNodeFailed);
     }
-    said(
-        "True",
-        "AcceptsWrites",
-        format!("{} accepts writes", view.primary.name),
-    )
+    Status::True.because(Reason::AcceptsWrites, format!("{name} accepts writes"))
 }
 
-/// Losing the primary now would lose nothing.
-fn safe(observation: &Observation, plan: &Plan) -> Said {
+/// `Safe`: losing the primary now would lose no acknowledged write.
+fn safe(observation: &Observation, plan: &Plan) -> State {
     let Some(view) = observation.view() else {
-        return said("False", plan.phase, &plan.why);
+        return Status::False.because_of_phase(plan);
     };
+    let primary = &view.primary.name;
     if view.alone {
-        let text = format!(
-            "{} alone has every acknowledged write; automatic failover is off until another has",
-            view.primary.name
+        let message = format!(
+            "{primary} alone has every acknowledged write; automatic failover is off until \
+             another has"
         );
-        return said("False", "Degraded", text);
+        return Status::False.because(Reason::Degraded, message);
     }
     if matches!(plan.phase, Phase::Recovering | Phase::RecoveryBlocked) {
-        // What is recorded is not what the nodes live by.
-        return said("False", plan.phase, &plan.why);
+        // The recorded view is not the one that the nodes use.
+        return Status::False.because_of_phase(plan);
     }
-    if judge::doubters(observation, view).next().is_some() {
-        return said("False", "PrimaryLacksCommitted", &plan.why);
+    if refusing_complete_nodes(observation, view).next().is_some() {
+        return Status::False.because(Reason::PrimaryMissingCommitted, &plan.why);
     }
-    let others: Vec<&str> = plan
+    let successors: Vec<&str> = plan
         .candidates
         .iter()
-        .filter(|verdict| verdict.promotable && verdict.name != view.primary.name)
+        .filter(|verdict| verdict.promotable && verdict.name != *primary)
         .map(|verdict| verdict.name.as_str())
         .collect();
-    if others.is_empty() {
-        let text = format!(
-            "nobody could take over from {}: {}",
-            view.primary.name, plan.why
-        );
-        return said("False", "NoCandidate", text);
+    if successors.is_empty() {
+        let message = format!("nobody could take over from {primary}: {}", plan.why);
+        return Status::False.because(Reason::NoCandidate, message);
     }
     if plan.phase == Phase::ReplacingSynchronous {
-        return said("False", "SynchronousNodeFailed", &plan.why);
+        return Status::False.because(Reason::SynchronousNodeFailed, &plan.why);
     }
-    let shares_host = |name: &&str| observation.nearness(&view.primary.name, name).0;
-    let but = if others.iter().all(shares_host) {
+    let shares_host = |name: &&str| observation.colocation(primary, name).same_host;
+    let caveat = if successors.iter().all(shares_host) {
         "; but it shares the host of the primary"
     } else {
         ""
     };
-    said(
-        "True",
-        "CanFailOver",
-        format!("{} has every acknowledged write{but}", others.join(", ")),
-    )
+    let message = format!(
+        "{} has every acknowledged write{caveat}",
+        successors.join(", ")
+    );
+    Status::True.because(Reason::CanFailOver, message)
 }
 
-/// Every node runs and the cluster is available and as safe as it was asked to be.
-fn ready(observation: &Observation, available: &Said, safe: &Said, healthy: usize) -> Said {
+/// `Ready`: every node is healthy, and the cluster is available and as safe as its spec allows.
+fn ready(observation: &Observation, available: &State, safe: &State, healthy: usize) -> State {
     let wanted = observation.cluster.wanted.len();
-    if available.status != "True" {
-        return said(
-            if available.status == "Unknown" {
-                "Unknown"
-            } else {
-                "False"
-            },
-            &available.reason,
-            &available.message,
-        );
+    if !available.is_true() {
+        return available.clone();
     }
-    // One copy is what was asked for: it can never be safe.
-    if wanted > 1 && safe.status != "True" {
-        return said("False", &safe.reason, &safe.message);
+    // A single-node cluster can never be safe.
+    if wanted > 1 && !safe.is_true() {
+        return Status::False.because(safe.reason, &safe.message);
     }
+    let message = format!("{healthy} of {wanted} nodes are healthy");
     if healthy < wanted {
-        let text = format!("{healthy} of {wanted} nodes are healthy");
-        return said("False", "NodesNotHealthy", text);
-    }
-    said(
-        "True",
-        "ClusterIsReady",
-        format!("{wanted} of {wanted} nodes are healthy"),
-    )
-}
-
-fn stalled(plan: &Plan, memory: &Tracker, moment: Moment) -> Said {
-    if plan.phase.is_stalled() {
-        return said("True", plan.phase, &plan.why);
-    }
-    if is_out_of_sight(plan) {
-        let text = format!("{}: see .status.options", plan.why);
-        return said("True", OUT_OF_SIGHT, text);
-    }
-    if let Some(option) = plan.options.first().filter(|_| plan.phase.is_led()) {
-        let (reason, text) = match option.action {
-            Choice::MAKE_ROOM => ("NoRoom", "a node finds no host"),
-            _ => (
-                "PrimaryLacksCommitted",
-                "who could stand by refuses the primary",
-            ),
-        };
-        return said(
-            "True",
-            reason,
-            format!("{}; {text}: see .status.options", plan.why),
-        );
-    }
-    let adopting = memory.adopting.held(moment.now);
-    if adopting >= Micros::from_millis(limits::ADOPT_MAX_MS) {
-        let text = format!("{} (for {} ms)", plan.why, adopting.as_millis());
-        return said("True", "NotAdopted", text);
-    }
-    said("False", "Progressing", "nothing waits for a person")
-}
-
-/// A specification that cannot be carried out stalls, whatever the nodes do. What stalls them is said first.
-fn invalid(complaint: Option<&str>, stalled: Said) -> Said {
-    match complaint {
-        None => stalled,
-        Some(complaint) if stalled.status == "True" => {
-            let text = format!("{}; and {complaint}", stalled.message);
-            said("True", stalled.reason, text)
-        }
-        Some(complaint) => said("True", "Invalid", complaint),
+        Status::False.because(Reason::NodesNotHealthy, message)
+    } else {
+        Status::True.because(Reason::ClusterIsReady, message)
     }
 }
 
-/// A paused cluster is what it is, and nobody does anything about it.
-fn paused(plan: &Plan, ready: Said) -> Said {
+/// Pausing keeps the status of `Ready` but replaces its reason, since the operator repairs nothing
+/// meanwhile.
+fn with_pause(ready: State, plan: &Plan) -> State {
     if plan.withheld.is_none() {
         return ready;
     }
-    let text = format!("paused, the operator changes nothing: {}", ready.message);
-    said(ready.status, "Paused", text)
+    let message = format!("paused, the operator changes nothing: {}", ready.message);
+    ready.status.because(Reason::Paused, message)
 }
 
-fn reconciling(observation: &Observation, plan: &Plan, stalled: &Said, ready: &Said) -> Said {
-    if plan.withheld.is_some() {
-        return said("False", "Paused", "standby.dev/paused is true");
+/// `Stalled`: the cluster needs manual intervention.
+fn stalled(inputs: Inputs<'_>) -> State {
+    let plan = inputs.plan;
+    if plan.phase.is_stalled() {
+        return Status::True.because_of_phase(plan);
     }
-    if let (
-        Phase::Healthy,
-        RolloutStep::Replace { why, .. }
+    if primary_state_unknown(plan) {
+        let message = format!("{}: see .status.options", plan.why);
+        return Status::True.because(Reason::PrimaryStateUnknown, message);
+    }
+    if plan.phase.has_stable_primary()
+        && let Some(option) = plan.options.first()
+    {
+        let (reason, problem) = match option.action {
+            ManualAction::FreeCapacity => (Reason::Unschedulable, "a node finds no host"),
+            _ => (
+                Reason::PrimaryMissingCommitted,
+                "who could stand by refuses the primary",
+            ),
+        };
+        let message = format!("{}; {problem}: see .status.options", plan.why);
+        return Status::True.because(reason, message);
+    }
+    let adopting_for = inputs.tracker.timers.adopting.elapsed(inputs.moment.now);
+    if adopting_for >= Micros::from_millis(limits::ADOPT_MAX_MS) {
+        let message = format!("{} (for {} ms)", plan.why, adopting_for.as_millis());
+        return Status::True.because(Reason::NotAdopted, message);
+    }
+    Status::False.because(Reason::Progressing, "nothing waits for a person")
+}
+
+/// An invalid spec stalls the cluster regardless of its nodes. If they are stalled too, their
+/// reason comes first.
+fn with_spec_error(stalled: State, spec_error: Option<&str>) -> State {
+    match spec_error {
+        None => stalled,
+        Some(error) if stalled.is_true() => {
+            Status::True.because(stalled.reason, format!("{}; and {error}", stalled.message))
+        }
+        Some(error) => Status::True.because(Reason::Invalid, error),
+    }
+}
+
+/// `Reconciling`: the operator is changing the cluster.
+fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &State) -> State {
+    if plan.withheld.is_some() {
+        return Status::False.because(Reason::Paused, "standby.dev/paused is true");
+    }
+    if plan.phase == Phase::Healthy
+        && let RolloutStep::Replace { why, .. }
         | RolloutStep::Waiting {
             on: Some(_), why, ..
-        },
-    ) = (plan.phase, &plan.rollout)
+        } = &plan.rollout
     {
-        return said("True", "RollingChange", why);
+        return Status::True.because(Reason::RollingUpdate, why);
     }
-    let steady = matches!(plan.phase, Phase::Healthy | Phase::Alone);
-    let asleep = plan.phase == Phase::Hibernated;
-    let full = out_of_space(observation).is_some();
-    if stalled.status == "True" || asleep || (steady && (full || ready.status == "True")) {
-        return said("False", "Steady", "nothing is being changed");
+    let is_settled = matches!(plan.phase, Phase::Healthy | Phase::Alone)
+        && (ready.is_true() || out_of_space(observation).is_some());
+    if stalled.is_true() || plan.phase == Phase::Hibernated || is_settled {
+        return Status::False.because(Reason::Steady, "nothing is being changed");
     }
-    said("True", plan.phase, &plan.why)
+    Status::True.because_of_phase(plan)
 }

@@ -1,56 +1,57 @@
-//! The history of failovers, with the times of their steps.
+//! The failover history in `status.failovers`.
+
+use std::cmp::Reverse;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use standby_api::{FailoverStatus, FailoverSteps, StandbyClusterStatus, names};
+use standby_api::{FailoverStatus, FailoverSteps, names};
 use standby_core::Micros;
 
-use super::{Moment, TEXT_LENGTH_MAX, cut, small};
-use crate::memory::{Failover, Tracker};
+use super::fields::{saturating_i64, truncate_text};
+use super::inputs::Inputs;
+use crate::model::Moment;
+use crate::tracker::Failover;
 
-/// The recorded history with the failover in memory brought up to date, the newest first.
-pub(super) fn failovers(
-    memory: &Tracker,
-    before: Option<&StandbyClusterStatus>,
-    moment: Moment,
-) -> Vec<FailoverStatus> {
-    let mut rows = before
+/// The stored history merged with the tracker's latest failover, newest first.
+pub(super) fn rows(inputs: Inputs<'_>) -> Vec<FailoverStatus> {
+    let mut rows = inputs
+        .previous
         .map(|status| status.failovers.clone())
         .unwrap_or_default();
-    // A failover that was never recorded did not happen.
-    if let Some(failover) = memory.failover.as_ref().filter(|f| f.recorded.is_some()) {
-        let row = row(failover, moment);
-        match rows.iter_mut().find(|known| known.epoch == row.epoch) {
-            // The wall clock may have been set since: the first note of the time stays.
-            Some(known) => {
-                *known = FailoverStatus {
-                    time: known.time.clone(),
-                    ..row
-                }
+    // A failover whose view was never recorded did not happen.
+    if let Some(failover) = &inputs.tracker.failover
+        && failover.recorded.is_some()
+    {
+        let row = row(failover, inputs.moment);
+        match rows.iter_mut().find(|stored| stored.epoch == row.epoch) {
+            // Keep the first timestamp, since the wall clock may have been adjusted.
+            Some(stored) => {
+                let time = stored.time.clone();
+                *stored = FailoverStatus { time, ..row };
             }
             None => rows.push(row),
         }
     }
-    rows.sort_by_key(|row| std::cmp::Reverse(row.epoch));
+    rows.sort_by_key(|row| Reverse(row.epoch));
     rows.truncate(names::FAILOVERS_MAX);
     rows
 }
 
 fn row(failover: &Failover, moment: Moment) -> FailoverStatus {
-    let after = |at: Micros| small(at.since(failover.noticed).as_millis());
+    let offset_ms = |at: Micros| saturating_i64(at.since(failover.noticed).as_millis());
     FailoverStatus {
-        epoch: small(failover.from.next().0),
-        fault: failover.reason.to_string(),
-        reason: cut(&failover.why, TEXT_LENGTH_MAX),
+        epoch: saturating_i64(failover.from.next().0),
+        fault: failover.reason.as_str().to_owned(),
+        reason: truncate_text(&failover.why),
         from: failover.old.clone(),
         to: failover.new.clone(),
         time: MicroTime(moment.wall_at(failover.noticed)),
         steps: FailoverSteps {
-            detected_ms: Some(after(failover.detected)),
-            view_recorded_ms: failover.recorded.map(after),
-            promoted_ms: failover.promoted.map(after),
-            announced_ms: failover.published.map(after),
-            synchronous_again_ms: failover.synchronous.map(after),
+            detected_ms: Some(offset_ms(failover.detected)),
+            view_recorded_ms: failover.recorded.map(offset_ms),
+            promoted_ms: failover.promoted.map(offset_ms),
+            announced_ms: failover.published.map(offset_ms),
+            synchronous_again_ms: failover.synchronous.map(offset_ms),
         },
-        total_ms: failover.synchronous.map(after),
+        total_ms: failover.synchronous.map(offset_ms),
     }
 }

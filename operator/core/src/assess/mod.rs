@@ -1,0 +1,54 @@
+//! Derives a cluster's [`Situation`] from the recorded view and the nodes' reports.
+
+pub(crate) mod failover;
+mod hibernation;
+mod replication;
+mod situation;
+pub(crate) mod standby_targets;
+mod view_recovery;
+
+use standby_api::reasons::Phase;
+use standby_core::View;
+
+pub(crate) use self::situation::{Situation, ViewRecovery};
+use crate::health::primary::{self, PrimaryHealth};
+use crate::model::Recorded;
+use crate::rules::{Context, volume_discard};
+
+/// Assesses the cluster, including which of its volumes must be kept.
+pub(crate) fn assess(ctx: Context<'_>) -> Situation {
+    let situation = assess_phase(ctx);
+    Situation {
+        keep_all_volumes: volume_discard::reason_to_keep_all(ctx, situation.phase),
+        view_may_be_stale: view_recovery::view_may_be_stale(ctx),
+        ..situation
+    }
+}
+
+fn assess_phase(ctx: Context<'_>) -> Situation {
+    let cluster = &ctx.observation.cluster;
+    if cluster.deleting {
+        return Situation::new(Phase::Deleting, "the cluster is being deleted");
+    }
+    match &ctx.observation.recorded {
+        Recorded::Unknown => Situation::new(
+            Phase::ViewUnknown,
+            "the recorded view could not be read yet",
+        ),
+        _ if cluster.hibernated => hibernation::assess(ctx),
+        Recorded::Absent => view_recovery::assess_missing_view(ctx),
+        Recorded::View(view) => {
+            view_recovery::assess_stale_view(ctx, view).unwrap_or_else(|| assess_primary(ctx, view))
+        }
+    }
+}
+
+fn assess_primary(ctx: Context<'_>, view: &View) -> Situation {
+    match primary::evaluate(ctx.observation, view) {
+        PrimaryHealth::Healthy => replication::assess(ctx, view),
+        PrimaryHealth::Adopting { why } => failover::assess_adopting(ctx, view, why),
+        PrimaryHealth::Suspected { why } => failover::assess_suspected(ctx, view, why),
+        PrimaryHealth::SteppedDown { drained } => failover::assess_stepped_down(ctx, view, drained),
+        PrimaryHealth::Failed(failure) => failover::assess_failed(ctx, view, failure),
+    }
+}

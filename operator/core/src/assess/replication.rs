@@ -1,0 +1,173 @@
+//! Assesses a cluster whose primary is healthy: the state of its standby, and any switchover that
+//! is wanted.
+
+use standby_api::reasons::Phase;
+use standby_core::View;
+
+use super::situation::Situation;
+use super::standby_targets;
+use crate::health::standby::{self, StandbyHealth};
+use crate::limits;
+use crate::model::{NodeReport, NodeRole, Observation};
+use crate::rules::switchover::{self, Readiness, Trigger};
+use crate::rules::sync_standby::{self, Swap};
+use crate::rules::{Context, rollout};
+
+pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
+    let observation = ctx.observation;
+    let Some(primary) = observation.live(&view.primary) else {
+        return Situation::new(Phase::Adopting, "the primary has not reported");
+    };
+    let current = assess_durability(observation, view, primary);
+    let Some(wanted) = switchover::wanted(ctx, view) else {
+        return improve_standby(ctx, view, current);
+    };
+    let is_healthy = current.phase == Phase::Healthy;
+    // A fenced primary steps down even without a successor, unless a node is about to become one.
+    let must_step_down = || {
+        wanted.trigger == Trigger::Fenced
+            && standby_targets::targets(observation, &current, view, primary).is_empty()
+    };
+    let situation = match switchover::readiness(ctx, view, primary, &wanted, is_healthy) {
+        Readiness::Ready => Situation::new(Phase::SwitchingOver, wanted.why),
+        Readiness::NeedsStandby(target) => Situation {
+            phase: Phase::PreparingSwitchover,
+            why: format!("{}; {} is made synchronous first", wanted.why, target.name),
+            next_standby: Some(target),
+            ..current
+        },
+        Readiness::Blocked(_) if must_step_down() => {
+            let why = format!("{}, and nobody can take over: writes stop", wanted.why);
+            Situation::new(Phase::SwitchingOver, why)
+        }
+        // The obstacle is reported with the request or rollout that wants the switchover.
+        Readiness::Blocked(_) if wanted.trigger.can_wait() => improve_standby(ctx, view, current),
+        Readiness::Blocked(obstacle) => {
+            let note = format!("{}, but {obstacle}", wanted.why);
+            Situation {
+                why: format!("{}; {note}", current.why),
+                suspicion: Some(note),
+                ..current
+            }
+        }
+    };
+    Situation {
+        switchover_wanted: true,
+        ..situation
+    }
+}
+
+/// Replaces a working standby if a better one is available.
+///
+/// A standby with a full disk is replaced at once. One that shares a host or zone with the primary,
+/// as happens after an outage, is replaced only after the alternative has stayed caught up for a
+/// long time. A flapping node would interrupt writes each time.
+fn improve_standby(ctx: Context<'_>, view: &View, current: Situation) -> Situation {
+    let observation = ctx.observation;
+    if current.phase != Phase::Healthy || observation.cluster.requests.paused {
+        return current;
+    }
+    let timer = ctx.tracker.timers.better_isolated_standby;
+    let (Swap { old, new }, advantage) =
+        if let Some(swap) = sync_standby::swap_for_disk_space(observation, view) {
+            (swap, "has more room".to_owned())
+        } else if ctx.has_lasted(timer, limits::BETTER_ISOLATION_AFTER_MS)
+            && let Some(swap) = sync_standby::swap_for_isolation(observation, view)
+        {
+            (swap, format!("is farther from {}", view.primary.name))
+        } else {
+            return current;
+        };
+    let why = format!(
+        "{} {advantage} than {}, and takes its place",
+        new.name, old.name
+    );
+    Situation {
+        standbys_to_replace: vec![old],
+        next_standby: Some(new),
+        ..Situation::new(Phase::ReplacingSynchronous, why)
+    }
+}
+
+/// Assesses the nodes that the primary waits for before it acknowledges a write.
+fn assess_durability(observation: &Observation, view: &View, primary: &NodeReport) -> Situation {
+    debug_assert_eq!(primary.role, NodeRole::Primary);
+    if !view.can_acknowledge() {
+        let why = format!("epoch {} has no synchronous node yet", view.epoch);
+        return Situation {
+            standby_missing: true,
+            ..Situation::new(Phase::Establishing, why)
+        };
+    }
+    if !view.alone {
+        return assess_standbys(observation, view, primary);
+    }
+    match sync_standby::failing_pending_standby(observation, view, primary) {
+        Some(why) => Situation::new(Phase::DroppingPendingStandby, why),
+        None => Situation::new(
+            Phase::Alone,
+            format!("{} acknowledges by itself", view.primary.name),
+        ),
+    }
+}
+
+fn assess_standbys(observation: &Observation, view: &View, primary: &NodeReport) -> Situation {
+    let mut reasons = Vec::new();
+    let mut standbys_to_replace = Vec::new();
+    let mut standby_missing = false;
+    let mut suspicion = None;
+    for node in &view.synchronous {
+        let reason_to_replace = match standby::evaluate(observation, primary, node) {
+            StandbyHealth::Healthy => rollout::standby_leaving_reason(observation, &node.name),
+            StandbyHealth::Silent { why }
+                if !sync_standby::has_replacement(observation, view, primary) =>
+            {
+                suspicion = Some(why);
+                None
+            }
+            StandbyHealth::Suspected { why } => {
+                suspicion = Some(why);
+                None
+            }
+            StandbyHealth::Silent { why } | StandbyHealth::Failed { why } => {
+                standby_missing = true;
+                Some(why)
+            }
+        };
+        if let Some(why) = reason_to_replace {
+            reasons.push(why);
+            standbys_to_replace.push(node.clone());
+        }
+    }
+    // A leaving standby still acknowledges, so in that case only the pending standby blocks writes.
+    let situation = if !standby_missing
+        && let Some(why) = sync_standby::failing_pending_standby(observation, view, primary)
+    {
+        Situation::new(Phase::DroppingPendingStandby, why)
+    } else if !standbys_to_replace.is_empty() {
+        Situation {
+            standby_missing,
+            standbys_to_replace,
+            ..Situation::new(Phase::ReplacingSynchronous, reasons.join("; "))
+        }
+    } else {
+        let names: Vec<&str> = view
+            .synchronous
+            .iter()
+            .map(|node| node.name.as_str())
+            .collect();
+        let mut why = format!(
+            "{} acknowledges with {}",
+            view.primary.name,
+            names.join(", ")
+        );
+        if let Some(suspicion) = &suspicion {
+            why = format!("{why}; {suspicion}");
+        }
+        Situation::new(Phase::Healthy, why)
+    };
+    Situation {
+        suspicion,
+        ..situation
+    }
+}

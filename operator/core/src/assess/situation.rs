@@ -1,0 +1,104 @@
+//! The result of an assessment.
+
+use std::collections::BTreeSet;
+
+use standby_api::reasons::Phase;
+use standby_core::{Micros, NodeId, View};
+
+use crate::health::primary::Failure;
+use crate::model::{Observation, Recovery};
+use crate::rules::data_loss::ApprovedLoss;
+
+/// A cluster's phase, and the findings that the planner needs to act on it.
+#[allow(clippy::struct_excessive_bools, reason = "independent findings")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Situation {
+    pub phase: Phase,
+    /// Why the cluster is in this phase.
+    pub why: String,
+    /// A sign of trouble that does not warrant an action.
+    pub suspicion: Option<String>,
+    /// How long a delayed failover waits at most.
+    pub wait_limit: Option<Micros>,
+
+    /// The primary's failure.
+    pub failure: Option<Failure>,
+    /// The primary has not adopted the recorded view.
+    pub primary_adopting: bool,
+    /// The primary has stepped down.
+    pub primary_stepped_down: bool,
+    /// A switchover is wanted, whether or not it can start.
+    pub switchover_wanted: bool,
+    /// The primary of the next view: the node to promote, or the primary of a first or recovered
+    /// view.
+    pub next_primary: Option<NodeId>,
+    /// The data loss that the administrator approved for promoting `next_primary`.
+    pub approved_loss: Option<ApprovedLoss>,
+    /// Set while the view object is missing or older than the nodes' view (V10).
+    pub view_recovery: Option<ViewRecovery>,
+
+    /// The view should have a standby, but none is acknowledging writes.
+    pub standby_missing: bool,
+    /// The standbys that have failed or are leaving.
+    pub standbys_to_replace: Vec<NodeId>,
+    /// The only node that may become the standby: a switchover's target, or a better-placed node.
+    pub next_standby: Option<NodeId>,
+
+    /// Writes have stopped for hibernation, so all pods can be deleted.
+    pub may_delete_all_pods: bool,
+    /// Before the first view: the nodes whose volumes are new and therefore hold nothing (V10).
+    pub unused_volumes: BTreeSet<String>,
+    /// Why no volume may be discarded. `None` allows discarding those that the view does not need.
+    pub keep_all_volumes: Option<String>,
+    /// The recorded view may have been restored from a backup, so it does not show which nodes hold
+    /// acknowledged writes (V10).
+    pub view_may_be_stale: bool,
+}
+
+/// The inputs for recovering a lost or stale view.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ViewRecovery {
+    /// The highest known view, which the recovered view continues.
+    pub highest: View,
+    pub recovery: Recovery,
+}
+
+impl Situation {
+    /// A situation without findings.
+    pub(super) fn new(phase: Phase, why: impl Into<String>) -> Self {
+        Self {
+            phase,
+            why: why.into(),
+            suspicion: None,
+            wait_limit: None,
+            failure: None,
+            primary_adopting: false,
+            primary_stepped_down: false,
+            switchover_wanted: false,
+            next_primary: None,
+            approved_loss: None,
+            view_recovery: None,
+            standby_missing: false,
+            standbys_to_replace: Vec::new(),
+            next_standby: None,
+            may_delete_all_pods: false,
+            unused_volumes: BTreeSet::new(),
+            // These two default to the safe values until the phase is final.
+            keep_all_volumes: Some("the cluster has not been assessed".into()),
+            view_may_be_stale: true,
+        }
+    }
+
+    /// Whether the volume of the node `name` may hold the only copy of an acknowledged write.
+    pub(crate) fn volume_may_be_needed(&self, observation: &Observation, name: &str) -> bool {
+        self.view_may_be_stale || observation.view_needs(name)
+    }
+
+    /// A failover that is delayed for at most `limit`.
+    pub(super) fn delayed(phase: Phase, why: String, limit: Micros) -> Self {
+        Self {
+            wait_limit: Some(limit),
+            ..Self::new(phase, why)
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Which nodes the primary should wait for in the current situation (V4).
+
+use std::collections::BTreeSet;
+
+use standby_api::reasons::Phase;
+use standby_core::{NodeId, View};
+
+use super::situation::Situation;
+use crate::limits;
+use crate::model::{NodeReport, Observation};
+use crate::rules::switchover::is_caught_up;
+use crate::rules::{rollout, sync_standby};
+
+/// The nodes that should become the standby, best first.
+pub(crate) fn targets(
+    observation: &Observation,
+    situation: &Situation,
+    view: &View,
+    primary: &NodeReport,
+) -> Vec<NodeId> {
+    if let Some(node) = &situation.next_standby {
+        return vec![node.clone()];
+    }
+    // While writes are blocked, any node is better than none, even one that lags or is about to be
+    // removed.
+    let writes_blocked = situation.standby_missing;
+    let accepts_surplus =
+        !sync_standby::primary_suffices(observation, view) && (writes_blocked || view.alone);
+    let mut targets = sync_standby::ranked_candidates(observation, view, Some(primary));
+    targets.retain(|node| {
+        let is_sound =
+            is_caught_up(observation, primary, node) && observation.is_active(&node.name);
+        !situation.standbys_to_replace.contains(node)
+            && (writes_blocked || is_sound)
+            && (accepts_surplus || observation.wanted(&node.name))
+    });
+    // A node that is due for replacement is chosen only if there is no other. Otherwise two such
+    // nodes would pass the role back and forth.
+    let is_due = |node: &NodeId| rollout::is_due(observation, &node.name);
+    if !writes_blocked && !targets.iter().all(is_due) {
+        targets.retain(|node| !is_due(node));
+    }
+    targets
+}
+
+/// The pending standbys to push to the primary.
+pub(crate) fn pending_standbys(
+    observation: &Observation,
+    situation: &Situation,
+    view: &View,
+) -> BTreeSet<NodeId> {
+    let nodes = match (situation.phase, observation.live(&view.primary)) {
+        (
+            Phase::Establishing
+            | Phase::ReplacingSynchronous
+            | Phase::Alone
+            | Phase::PreparingSwitchover,
+            Some(primary),
+        ) => {
+            let mut nodes = targets(observation, situation, view, primary);
+            // If writes could resume as soon as the standby returns, a lagging node must not block
+            // them: dropping a pending standby takes a new epoch, and thus the API server (V9). The
+            // node receives committed entries anyway.
+            nodes
+                .retain(|node| !view.can_acknowledge() || is_caught_up(observation, primary, node));
+            nodes
+        }
+        // Pushing the pending standbys together with the promotion saves a round trip in a
+        // failover.
+        (Phase::Adopting, _) if !view.can_acknowledge() => {
+            sync_standby::ranked_candidates(observation, view, None)
+        }
+        _ => Vec::new(),
+    };
+    nodes
+        .into_iter()
+        .take(limits::PENDING_STANDBYS_MAX)
+        .collect()
+}

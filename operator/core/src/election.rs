@@ -1,0 +1,311 @@
+//! Leader election among operator replicas, as a pure function of the Lease last observed.
+//!
+//! A lease is timed on the local monotonic clock from when this replica saw it change; the holder's
+//! wall clock is ignored. Leadership only keeps two operators from working against each other.
+//! Safety depends on the views alone.
+//!
+//! A short lease cannot be renewed through a slow API server, which would leave no leader. A
+//! candidate whose writes time out therefore writes a longer duration into the lease, and shortens
+//! it again once responses are fast.
+
+use standby_core::Micros;
+
+use crate::limits::{
+    LEASE_CALL_MS, LEASE_DOUBLINGS_MAX, LEASE_QUICK_WRITES, LEASE_STRETCH_KEPT_MS,
+};
+
+/// The election's timing. The holder steps down before another replica may take over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseTimes {
+    /// A lease that has not changed for this long may be taken over.
+    pub duration: Micros,
+    /// The holder steps down if it has not renewed for this long. Must be less than `duration`.
+    pub renew_deadline: Micros,
+    /// The interval between renewals.
+    pub renew_every: Micros,
+    /// The polling interval after a failed call and while another replica holds the lease.
+    pub retry_every: Micros,
+}
+
+impl Default for LeaseTimes {
+    fn default() -> Self {
+        Self {
+            duration: Micros::from_millis(3_000),
+            renew_deadline: Micros::from_millis(2_200),
+            renew_every: Micros::from_millis(1_000),
+            retry_every: Micros::from_millis(500),
+        }
+    }
+}
+
+/// An invalid combination of lease times.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LeaseTimesError {
+    /// A time is zero, which would cause a busy loop.
+    #[error("--{flag} is 0: it must be 1 or more")]
+    Zero {
+        /// The name of the flag.
+        flag: &'static str,
+    },
+    /// The holder would not have time to step down.
+    #[error(
+        "--lease-renew-every-ms {renew} must be below --lease-renew-deadline-ms {deadline}, and that below \
+         --lease-duration-ms {duration}"
+    )]
+    Order {
+        /// The renewal interval, in milliseconds.
+        renew: u64,
+        /// The renewal deadline, in milliseconds.
+        deadline: u64,
+        /// The lease duration, in milliseconds.
+        duration: u64,
+    },
+}
+
+impl LeaseTimes {
+    /// Checks that the holder can step down before another replica takes over, and that there is a
+    /// pause between API requests.
+    pub fn check(&self) -> Result<(), LeaseTimesError> {
+        for (flag, time) in [
+            ("lease-duration-ms", self.duration),
+            ("lease-renew-deadline-ms", self.renew_deadline),
+            ("lease-renew-every-ms", self.renew_every),
+            ("lease-retry-every-ms", self.retry_every),
+        ] {
+            if time.as_millis() == 0 {
+                return Err(LeaseTimesError::Zero { flag });
+            }
+        }
+        if self.renew_every < self.renew_deadline && self.renew_deadline < self.duration {
+            return Ok(());
+        }
+        Err(LeaseTimesError::Order {
+            renew: self.renew_every.as_millis(),
+            deadline: self.renew_deadline.as_millis(),
+            duration: self.duration.as_millis(),
+        })
+    }
+}
+
+/// The number of times the election's timing is doubled for a slow API server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Stretch(u32);
+
+impl Stretch {
+    const MAX: Self = Self(LEASE_DOUBLINGS_MAX);
+
+    fn of(self, time: Micros) -> Micros {
+        Micros(time.0.saturating_mul(1 << self.0))
+    }
+
+    /// The timeout of one call. It leaves the leader time for another attempt before its deadline.
+    fn call_timeout(self, times: &LeaseTimes) -> Micros {
+        Micros(self.of(times.renew_deadline).0 / 3).max(Micros::from_millis(LEASE_CALL_MS))
+    }
+
+    fn doubled(self) -> Self {
+        Self(self.0 + 1).min(Self::MAX)
+    }
+
+    /// Halves the stretch if a call that lasted `took` would still fit into the timeout twice.
+    fn relaxed(self, times: &LeaseTimes, took: Micros) -> Self {
+        let half = Self(self.0.saturating_sub(1));
+        if took.plus(took) <= half.call_timeout(times) {
+            half
+        } else {
+            self
+        }
+    }
+}
+
+/// The kind of an API call on the lease. Admission webhooks delay only writes, so each kind has its
+/// own timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// Reads the lease.
+    Read,
+    /// Acquires, renews or releases the lease.
+    Write,
+}
+
+/// The lease as read from the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObservedLease {
+    /// The holder's identity. Empty if the lease was released.
+    pub holder: String,
+    /// The `resourceVersion`, which changes with every renewal.
+    pub version: String,
+    /// The duration that the holder asked for.
+    pub duration: Micros,
+    /// When this replica first saw this version.
+    pub changed: Micros,
+}
+
+/// One replica's election state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Election {
+    /// The lease as last observed. `None` if the object does not exist yet.
+    pub observed: Option<ObservedLease>,
+    /// When this replica's last successful write was *sent*. Other replicas time the lease from a
+    /// later moment.
+    renewed: Option<Micros>,
+    reads: Stretch,
+    /// Never grows while this replica leads, so its deadline stays below the duration in whichever
+    /// of its writes the others have seen.
+    writes: Stretch,
+    /// The number of consecutive writes that would have succeeded with half the stretch.
+    fast_writes: u32,
+    /// When a write last timed out.
+    last_write_timeout: Micros,
+}
+
+impl Election {
+    /// Records an observation of the lease. Seeing the same version again does not restart its
+    /// timer.
+    pub fn observe(&mut self, holder: &str, version: &str, duration: Micros, now: Micros) {
+        let same = self
+            .observed
+            .as_ref()
+            .filter(|lease| lease.version == version);
+        self.observed = Some(ObservedLease {
+            holder: holder.to_owned(),
+            version: version.to_owned(),
+            duration,
+            changed: same.map_or(now, |lease| lease.changed),
+        });
+    }
+
+    /// Whether this replica has acquired the lease. [`evaluate`] decides when it is lost.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.renewed.is_some()
+    }
+
+    /// Records the response to a read that was sent at `sent`.
+    pub fn record_read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
+        self.reads = self.reads.relaxed(times, now.since(sent));
+        // A follower never writes, so it would not otherwise learn that writes are fast again.
+        if !self.is_leader()
+            && now.since(self.last_write_timeout).as_millis() >= LEASE_STRETCH_KEPT_MS
+        {
+            self.writes = Stretch::default();
+        }
+    }
+
+    /// Records a successful write by this replica that was sent at `sent`.
+    pub fn record_write(
+        &mut self,
+        me: &str,
+        version: &str,
+        times: &LeaseTimes,
+        sent: Micros,
+        now: Micros,
+    ) {
+        self.observe(me, version, self.duration(times), now);
+        self.renewed = Some(sent);
+        let relaxed = self.writes.relaxed(times, now.since(sent));
+        self.fast_writes = if relaxed < self.writes {
+            self.fast_writes + 1
+        } else {
+            0
+        };
+        if self.fast_writes == LEASE_QUICK_WRITES {
+            (self.writes, self.fast_writes) = (relaxed, 0);
+        }
+    }
+
+    /// Records that a call timed out. A leader's timeouts are not extended: if only its own path to
+    /// the API server is slow, another replica should lead.
+    pub fn record_timeout(&mut self, call: Call, now: Micros) {
+        match call {
+            _ if self.is_leader() => {}
+            Call::Read => self.reads = self.reads.doubled(),
+            Call::Write => (self.writes, self.last_write_timeout) = (self.writes.doubled(), now),
+        }
+    }
+
+    /// The timeout for the next call of this kind.
+    #[must_use]
+    pub fn call_timeout(&self, call: Call, times: &LeaseTimes) -> Micros {
+        match call {
+            Call::Read => self.reads.call_timeout(times),
+            Call::Write => self.writes.call_timeout(times),
+        }
+    }
+
+    /// The lease duration to request in the next write.
+    #[must_use]
+    pub fn duration(&self, times: &LeaseTimes) -> Micros {
+        self.writes.of(times.duration)
+    }
+
+    /// How much longer this replica may lead without renewing. `None` if it is not the leader.
+    #[must_use]
+    pub fn remaining(&self, times: &LeaseTimes, now: Micros) -> Option<Micros> {
+        let age = now.since(self.renewed?);
+        Some(self.writes.of(times.renew_deadline).since(age))
+    }
+}
+
+/// A replica's next step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Try to acquire the lease now, conditional on the version last observed.
+    Acquire,
+    /// This replica leads and must renew now.
+    Renew,
+    /// This replica leads.
+    Lead {
+        /// The time until the next renewal.
+        wait: Micros,
+    },
+    /// Another replica leads.
+    Follow {
+        /// The time until the next poll.
+        wait: Micros,
+    },
+    /// This replica can no longer be sure that it leads, and must stop all leader work.
+    Lost,
+}
+
+/// Decides the next step for the replica `me`.
+#[must_use]
+pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) -> Verdict {
+    let holds = election
+        .observed
+        .as_ref()
+        .is_some_and(|lease| lease.holder == me);
+    if let Some(renewed) = election.renewed {
+        let age = now.since(renewed);
+        if !holds || age >= election.writes.of(times.renew_deadline) {
+            return Verdict::Lost;
+        }
+        if age >= times.renew_every {
+            return Verdict::Renew;
+        }
+        return Verdict::Lead {
+            wait: times.renew_every.since(age),
+        };
+    }
+    let Some(lease) = &election.observed else {
+        return Verdict::Acquire;
+    };
+    // A lease in this replica's own name is left from its previous term, so there is no holder to
+    // wait for.
+    if lease.holder.is_empty() || holds {
+        return Verdict::Acquire;
+    }
+    let unchanged = now.since(lease.changed);
+    // Clamp the duration so that a bad value cannot block the election forever.
+    let longest = Stretch::MAX.of(times.duration);
+    let duration = lease.duration.clamp(times.duration, longest);
+    if unchanged >= duration {
+        return Verdict::Acquire;
+    }
+    Verdict::Follow {
+        wait: times.retry_every.min(duration.since(unchanged)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

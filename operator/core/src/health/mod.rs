@@ -1,0 +1,11 @@
+//! Health evaluation of nodes from a single observation. Each verdict carries a human-readable
+//! reason.
+
+pub(crate) mod connectivity;
+pub(crate) mod disk;
+pub(crate) mod eligibility;
+pub(crate) mod primary;
+mod readers;
+pub(crate) mod standby;
+
+pub use readers::may_read;

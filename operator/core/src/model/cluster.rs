@@ -1,0 +1,110 @@
+//! The parts of a `StandbyCluster` that the planner needs.
+
+use standby_api::{Deletion, Durability, FailoverMode, StandbyCluster};
+use standby_core::detect::Thresholds;
+use standby_core::{ClusterId, Micros};
+
+use crate::resources::{meta, pod};
+use crate::spec::policy::Policy;
+use crate::spec::requests::Requests;
+use crate::spec::validate::ValidatedCluster;
+
+/// The desired state of a cluster.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct ClusterFacts {
+    /// The name of the `StandbyCluster`.
+    pub name: String,
+    /// The namespace of the `StandbyCluster`.
+    pub namespace: String,
+    /// The cluster ID stored on the volumes.
+    pub id: ClusterId,
+    /// The object's `metadata.generation`.
+    pub generation: i64,
+    /// The names of the pods that should exist, in ordinal order.
+    pub wanted: Vec<String>,
+    /// The cluster is being deleted.
+    pub deleting: bool,
+    /// Volumes outlive the cluster.
+    pub retain_volumes: bool,
+    /// `durability: Available`: the primary may acknowledge writes alone when no standby is left
+    /// (V7).
+    pub may_go_alone: bool,
+    /// `failover.mode: Automatic`.
+    pub automatic: bool,
+    /// The failure detector's thresholds.
+    pub thresholds: Thresholds,
+    /// How long a pod's host may be down before the pod is replaced.
+    pub replace_after: Micros,
+    /// How long writes may wait before the write path counts as stuck.
+    pub stuck_write_timeout: Micros,
+    /// User requests from annotations.
+    pub requests: Requests,
+    /// Placement preferences, maintenance windows and the failover rate limit.
+    pub policy: Policy,
+    /// `spec.hibernated`: no pods should run.
+    pub hibernated: bool,
+    /// A view was recorded for this object at some time, or that cannot be ruled out.
+    pub had_view: bool,
+    /// What pods and PVCs should match.
+    pub desired: DesiredResources,
+}
+
+/// What pods and PVCs should match under the current spec.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DesiredResources {
+    /// Hash of the spec fields that affect pods (annotation `standby.dev/built-from`).
+    pub built_from: String,
+    /// The requested volume size.
+    pub storage_bytes: u64,
+}
+
+/// Combines `cluster`, the last valid spec, with the current metadata and status of `object`.
+#[must_use]
+pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> ClusterFacts {
+    let requests = object.metadata.annotations.as_ref().map(Requests::read);
+    // Honor `Retain` even in an edit that is invalid elsewhere: its author relies on it, and
+    // deleting a volume cannot be undone.
+    let retain = object.spec.storage.deletion_policy == Deletion::Retain;
+    ClusterFacts {
+        name: cluster.name.clone(),
+        namespace: cluster.namespace.clone(),
+        id: cluster.id.clone(),
+        // An invalid spec counts as observed too.
+        generation: object.metadata.generation.unwrap_or_default(),
+        wanted: pod_names(cluster),
+        deleting: object.metadata.deletion_timestamp.is_some(),
+        retain_volumes: cluster.storage.retain || retain,
+        may_go_alone: cluster.durability == Durability::Available,
+        automatic: cluster.failover_mode == FailoverMode::Automatic,
+        thresholds: Thresholds {
+            phi: f64::from(cluster.detection.phi),
+            silence_min: cluster.detection.silence_min,
+            silence_max: cluster.detection.silence_max,
+        },
+        replace_after: cluster.replace_after,
+        stuck_write_timeout: cluster.detection.stuck_writes,
+        requests: requests.unwrap_or_default(),
+        policy: cluster.policy.clone(),
+        hibernated: cluster.hibernated,
+        // The status keeps the epoch after the view object is lost.
+        had_view: object
+            .status
+            .as_ref()
+            .is_none_or(|status| status.epoch.is_some()),
+        desired: DesiredResources {
+            built_from: pod::built_from(cluster),
+            storage_bytes: cluster.storage.size_bytes,
+        },
+    }
+}
+
+fn pod_names(cluster: &ValidatedCluster) -> Vec<String> {
+    (1_u32..)
+        .take(cluster.instances)
+        .map(|ordinal| meta::pod_name(&cluster.name, ordinal))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

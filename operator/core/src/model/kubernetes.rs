@@ -1,0 +1,157 @@
+//! Pods, PVCs and hosts as the API server reports them.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
+
+/// The state of a pod's node container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Container {
+    /// The ID of the running container.
+    pub running: Option<String>,
+    /// The IDs of containers reported as terminated: the previous one, and the current one if it
+    /// has exited.
+    pub terminated: BTreeSet<String>,
+    /// The current container has exited and has not been restarted.
+    pub exited: bool,
+    /// The container runtime's reason for the exit.
+    pub exit_reason: String,
+    /// The container's last output, if it exited with an error.
+    pub termination_message: String,
+}
+
+impl Container {
+    /// Whether the container runs or has ever run in this pod.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        self.running.is_some() || self.exited || !self.terminated.is_empty()
+    }
+
+    /// Whether the node exited because its volume belongs to another cluster.
+    pub(crate) fn found_foreign_volume(&self) -> bool {
+        self.termination_message.contains(FOREIGN_VOLUME_MESSAGE)
+    }
+}
+
+/// The state of a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodFacts {
+    /// The pod's UID.
+    pub uid: String,
+    /// The pod's IP address.
+    pub ip: Option<String>,
+    /// The host that the pod is scheduled on.
+    pub host: Option<String>,
+    /// The zone of that host.
+    pub zone: Option<String>,
+    /// The pod's phase is `Failed` or `Succeeded`, so it will never run again.
+    pub finished: bool,
+    /// The node container.
+    pub container: Container,
+    /// When this operator first saw the pod being deleted.
+    pub deleting_since: Option<Micros>,
+    /// Since when this operator has seen the host ready. Meaningful only while it is ready.
+    pub host_ready_since: Micros,
+    /// Since when this operator has seen the pod wait for a ready host to set up its volumes or
+    /// network. No container can start meanwhile.
+    pub sandbox_pending_since: Option<Micros>,
+    /// The kubelet reports the pod as ready.
+    pub ready: bool,
+    /// The value of the label `standby.dev/role`.
+    pub role_label: Option<String>,
+    /// The spec hash that the pod was created with (annotation `standby.dev/built-from`).
+    pub built_from: Option<String>,
+    /// The host accepts no new pods: it is cordoned or about to be removed.
+    pub cordoned: bool,
+    /// When this operator first saw the pod.
+    pub since: Micros,
+    /// The pod's `creationTimestamp`.
+    pub created_at: Option<Timestamp>,
+    /// Kubernetes' reason why the pod is not running yet. Empty if it runs or no reason is given.
+    pub waiting_reason: String,
+    /// The volume whose node affinity was copied into the pod.
+    pub pinned_volume: Option<String>,
+}
+
+impl PodFacts {
+    /// Whether Kubernetes reports the pod or its current container as terminated.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.finished || self.container.exited
+    }
+
+    /// Whether the scheduler has tried to place the pod and found no host.
+    pub(crate) fn is_unschedulable(&self) -> bool {
+        self.host.is_none() && !self.waiting_reason.is_empty()
+    }
+}
+
+/// The state of a PVC.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct PvcFacts {
+    /// The PVC's UID.
+    pub uid: String,
+    /// The PVC is being deleted, or will be because its owner is gone.
+    pub deleting: bool,
+    /// The `StandbyCluster` owns the PVC, so they are deleted together.
+    pub owned: bool,
+    /// The name of the bound volume.
+    pub volume: Option<String>,
+    /// The volume's node affinity has been read. Until then the volume counts as bound to the host
+    /// it was provisioned for.
+    pub topology_known: bool,
+    /// The only host on which the volume can be used, if there is such a restriction.
+    pub bound_to_host: Option<String>,
+    /// The state of that host, tracked even while no pod runs on it.
+    pub volume_host: HostFacts,
+    /// The pod is on a cordoned host, and another host appears able to run it with this volume.
+    /// This only approximates the scheduler.
+    pub schedulable_elsewhere: bool,
+    /// The bound volume no longer exists in Kubernetes.
+    pub lost: bool,
+    /// The requested size, or zero if unknown.
+    pub requested_bytes: u64,
+    /// Whether the storage class allows volume expansion. `None` until the class has been read.
+    pub expandable: Option<bool>,
+    /// Since when, by Kubernetes' clock, the expanded volume has waited for a remount to resize its
+    /// file system.
+    pub resize_pending_since: Option<Timestamp>,
+}
+
+impl PvcFacts {
+    /// Whether the PVC is neither being deleted nor lost.
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.deleting && !self.lost
+    }
+}
+
+/// The state of a host (a Kubernetes Node).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HostFacts {
+    /// No host is assigned yet, or its state is unknown.
+    #[default]
+    Unknown,
+    /// The host is ready.
+    Ready,
+    /// The host has not been ready since this time.
+    NotReady(Micros),
+    /// The Node object has been missing since this time.
+    Gone(Micros),
+}
+
+impl HostFacts {
+    /// Whether the host is not ready or gone.
+    pub(crate) fn is_down(self) -> bool {
+        matches!(self, Self::NotReady(_) | Self::Gone(_))
+    }
+
+    /// How long the host has been down, or zero if it is not.
+    #[must_use]
+    pub fn downtime(self, now: Micros) -> Micros {
+        match self {
+            Self::NotReady(since) | Self::Gone(since) => now.since(since),
+            Self::Unknown | Self::Ready => Micros(0),
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! The planner's inputs and outputs as plain data. Timestamps of type `Micros` are on the
+//! operator's monotonic clock.
+
+mod action;
+mod cluster;
+mod event;
+mod kubernetes;
+mod moment;
+mod observation;
+mod phase;
+mod precondition;
+mod report;
+
+pub use action::{Action, Deferred, PlannedAction};
+pub use cluster::{ClusterFacts, DesiredResources, cluster_facts};
+pub use event::Event;
+pub use kubernetes::{Container, HostFacts, PodFacts, PvcFacts};
+pub use moment::Moment;
+pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
+pub use phase::{PhaseExt, phase_exits};
+pub use precondition::{Precondition, Recovery, check_record};
+pub use report::{LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};

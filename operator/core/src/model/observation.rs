@@ -1,0 +1,254 @@
+//! A snapshot of everything that the operator knows about one cluster.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use standby_api::DataLoss;
+use standby_core::detect::Loss;
+use standby_core::{Micros, NodeId, View};
+
+use super::cluster::ClusterFacts;
+use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
+use super::report::NodeReport;
+
+/// The state of the view object in the API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recorded {
+    /// The object has not been read yet, or the API server is not responding.
+    Unknown,
+    /// The object does not exist.
+    Absent,
+    /// The object holds this view.
+    View(View),
+}
+
+/// The state of the operator's control stream to a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum Stream {
+    /// There is no pod to dial.
+    #[default]
+    None,
+    /// Reports are arriving, or the silence is still within the thresholds.
+    Alive,
+    /// The failure detector considers the stream lost.
+    Lost(Loss),
+}
+
+/// Everything known about one node.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct NodeFacts {
+    /// The node's pod.
+    pub pod: Option<PodFacts>,
+    /// The node's PVC.
+    pub pvc: Option<PvcFacts>,
+    /// The PVC was created for this `StandbyCluster` object, not adopted from an earlier one
+    /// (annotation `standby.dev/cluster-id`).
+    pub pvc_created_for_cluster: bool,
+    /// The pod's host.
+    pub host: HostFacts,
+    /// The control stream to the node.
+    pub stream: Stream,
+    /// The last report that this operator received, which may be stale.
+    pub report: Option<NodeReport>,
+}
+
+impl NodeFacts {
+    /// The last report, if the stream is alive and the report can therefore be acted on.
+    #[must_use]
+    pub fn live(&self) -> Option<&NodeReport> {
+        match self.stream {
+            Stream::Alive => self.report.as_ref(),
+            Stream::None | Stream::Lost(_) => None,
+        }
+    }
+
+    /// The pod, unless it is being deleted.
+    #[must_use]
+    pub fn active_pod(&self) -> Option<&PodFacts> {
+        self.pod.as_ref().filter(|pod| pod.deleting_since.is_none())
+    }
+
+    /// Whether the node has a pod, and neither the pod nor the volume is being deleted or lost.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        self.active_pod().is_some() && !self.is_losing_volume()
+    }
+
+    /// Whether the volume is lost or its PVC is being deleted.
+    #[must_use]
+    pub fn is_losing_volume(&self) -> bool {
+        self.pvc.as_ref().is_some_and(|pvc| !pvc.is_usable())
+    }
+
+    /// Whether the PVC is being deleted and only the pod keeps the volume in existence.
+    #[must_use]
+    pub fn holds_deleted_pvc(&self) -> bool {
+        self.pod.is_some() && self.pvc.as_ref().is_some_and(|pvc| pvc.deleting)
+    }
+
+    /// How long the pod's host, or the host that the volume is bound to, has been down. Zero if
+    /// neither is.
+    #[must_use]
+    pub fn host_downtime(&self, now: Micros) -> Micros {
+        let volume_host = self
+            .pvc
+            .as_ref()
+            .map_or(HostFacts::Unknown, |pvc| pvc.volume_host);
+        self.host.downtime(now).max(volume_host.downtime(now))
+    }
+
+    /// Whether the host that the volume is bound to, or else the pod's host, has been deleted.
+    #[must_use]
+    pub fn host_gone(&self) -> bool {
+        let volume_host = self.pvc.as_ref().map(|pvc| pvc.volume_host);
+        let known = volume_host.filter(|host| *host != HostFacts::Unknown);
+        matches!(known.unwrap_or(self.host), HostFacts::Gone(_))
+    }
+}
+
+/// The failure domains that two pods share. A lower value means better isolation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Colocation {
+    /// The pods run on the same host.
+    pub same_host: bool,
+    /// The pods run in the same zone.
+    pub same_zone: bool,
+}
+
+/// One cluster at one point in time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Observation {
+    /// The desired state.
+    pub cluster: ClusterFacts,
+    /// Wall-clock time, for maintenance windows and for comparison with Kubernetes timestamps.
+    pub wall: Timestamp,
+    /// The view object.
+    pub recorded: Recorded,
+    /// Every approved loss of acknowledged writes, oldest first.
+    pub losses: Vec<DataLoss>,
+    /// Every node that exists or should exist, by pod name.
+    pub nodes: BTreeMap<String, NodeFacts>,
+}
+
+/// The role that `view` assigns to the node `name`.
+#[must_use]
+pub fn role_in(view: Option<&View>, name: &str) -> standby_api::NodeRole {
+    match view {
+        Some(view) if view.primary.name == name => standby_api::NodeRole::Primary,
+        Some(view) if view.synchronous.iter().any(|node| node.name == name) => {
+            standby_api::NodeRole::Synchronous
+        }
+        _ => standby_api::NodeRole::Replica,
+    }
+}
+
+impl Observation {
+    /// The recorded view, if there is one.
+    #[must_use]
+    pub fn view(&self) -> Option<&View> {
+        match &self.recorded {
+            Recorded::View(view) => Some(view),
+            Recorded::Unknown | Recorded::Absent => None,
+        }
+    }
+
+    /// The node with this pod name.
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<&NodeFacts> {
+        self.nodes.get(name)
+    }
+
+    /// The pod with this name, even if it is being deleted.
+    pub(crate) fn pod(&self, name: &str) -> Option<&PodFacts> {
+        self.node(name)?.pod.as_ref()
+    }
+
+    /// The live report of `node`. Both the name and the volume must match.
+    #[must_use]
+    pub fn live(&self, node: &NodeId) -> Option<&NodeReport> {
+        self.live_by_name(&node.name)
+            .filter(|report| report.node == *node)
+    }
+
+    /// The live report of the pod `name`, whichever volume it runs on.
+    pub(crate) fn live_by_name(&self, name: &str) -> Option<&NodeReport> {
+        self.node(name)?.live()
+    }
+
+    /// The live report of the recorded view's primary.
+    pub(crate) fn live_primary(&self) -> Option<&NodeReport> {
+        self.live(&self.view()?.primary)
+    }
+
+    /// The reports of all reachable nodes.
+    pub(crate) fn live_reports(&self) -> impl Iterator<Item = &NodeReport> {
+        self.nodes.values().filter_map(NodeFacts::live)
+    }
+
+    /// The last report of every node, including nodes that are now unreachable.
+    pub(crate) fn last_reports(&self) -> impl Iterator<Item = &NodeReport> {
+        self.nodes
+            .values()
+            .filter_map(|facts| facts.report.as_ref())
+    }
+
+    /// Whether the node `name` exists and [is active](NodeFacts::is_active).
+    pub(crate) fn is_active(&self, name: &str) -> bool {
+        self.node(name).is_some_and(NodeFacts::is_active)
+    }
+
+    /// Whether the administrator has fenced the node `name`.
+    pub(crate) fn is_fenced(&self, name: &str) -> bool {
+        self.cluster.requests.fences(name)
+    }
+
+    /// Whether the recorded view lists the node `name` as a synchronous standby.
+    pub(crate) fn is_standby(&self, name: &str) -> bool {
+        self.view()
+            .is_some_and(|view| view.synchronous.iter().any(|node| node.name == name))
+    }
+
+    /// Whether the recorded view needs the node `name`, whose volume may then hold the only copy of
+    /// a write. True for every node while no view is known.
+    pub(crate) fn view_needs(&self, name: &str) -> bool {
+        self.view().is_none_or(|view| view.needs(name))
+    }
+
+    /// The pod's rank under `failover.preference`. Lower is better.
+    #[must_use]
+    pub fn preference_rank(&self, name: &str) -> (usize, usize) {
+        let zone = self.pod(name).and_then(|pod| pod.zone.as_deref());
+        self.cluster.policy.rank(name, zone)
+    }
+
+    /// The failure domains that two pods share.
+    #[must_use]
+    pub fn colocation(&self, one: &str, other: &str) -> Colocation {
+        let (Some(one), Some(other)) = (self.pod(one), self.pod(other)) else {
+            return Colocation::default();
+        };
+        let same = |a: &Option<String>, b: &Option<String>| a.is_some() && a == b;
+        Colocation {
+            same_host: same(&one.host, &other.host),
+            same_zone: same(&one.zone, &other.zone),
+        }
+    }
+
+    /// Whether the node `name` is within `spec.instances`.
+    #[must_use]
+    pub fn wanted(&self, name: &str) -> bool {
+        self.cluster.wanted.iter().any(|wanted| wanted == name)
+    }
+
+    /// The nodes within `spec.instances`, followed by surplus nodes that still have a pod. A
+    /// surplus node may still be the primary.
+    #[must_use]
+    pub fn wanted_or_running(&self) -> Vec<String> {
+        let surplus = self
+            .nodes
+            .iter()
+            .filter(|(name, facts)| facts.active_pod().is_some() && !self.wanted(name))
+            .map(|(name, _)| name);
+        self.cluster.wanted.iter().chain(surplus).cloned().collect()
+    }
+}

@@ -1,0 +1,239 @@
+//! The status report that a node sends to the operator.
+
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
+
+use crate::limits;
+
+/// The role that a node reports for itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeRole {
+    /// The node has no role yet.
+    #[default]
+    Unassigned,
+    /// The node replicates from the primary.
+    Follower,
+    /// The node is the primary of its view.
+    Primary,
+    /// The view names the node as primary, but an earlier run of its process adopted that view
+    /// (V3).
+    Restarted,
+    /// The node was primary and stepped down in this epoch (V8).
+    SteppedDown,
+}
+
+/// A follower as the primary sees it.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "mirrors the control protocol"
+)]
+pub struct Peer {
+    /// The follower's identity.
+    pub node: NodeId,
+    /// The follower is connected.
+    pub connected: bool,
+    /// The highest index that the follower has made durable in this epoch.
+    pub durable: Index,
+    /// Time since the follower's last message.
+    pub silent: Micros,
+    /// The failure detector's suspicion level. Zero if the primary does not report it.
+    pub phi: f64,
+    /// The primary waits for this follower before it commits.
+    pub awaited: bool,
+    /// The follower is in sync (V4).
+    pub complete: bool,
+    /// The follower is resyncing from a snapshot.
+    pub in_snapshot: bool,
+}
+
+/// The state of a follower's connection to the primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkState {
+    /// Not reported.
+    #[default]
+    Unknown,
+    /// Messages are arriving.
+    Up,
+    /// No messages are arriving.
+    Silent,
+    /// The connection was refused.
+    Refused,
+    /// The other end replied that it is not the primary.
+    NotPrimary,
+}
+
+/// The primary as a follower sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct PrimaryLink {
+    /// The state of the connection.
+    pub state: LinkState,
+    /// Time since the primary's last message.
+    pub silent: Micros,
+    /// The failure detector's suspicion level.
+    pub phi: f64,
+    /// How long the commit index has not advanced while writes are waiting.
+    pub commits_stuck: Micros,
+}
+
+/// What is blocking writes on the primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteStall {
+    /// How long writes have waited.
+    pub waiting: Micros,
+    /// The primary's own disk has not finished syncing.
+    pub local_disk: bool,
+    /// The followers that have not acknowledged.
+    pub nodes: Vec<NodeId>,
+}
+
+/// One status report from a node.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "mirrors the control protocol"
+)]
+pub struct NodeReport {
+    /// When the report arrived.
+    pub at: Micros,
+    /// The UID of the pod that the operator dialed.
+    pub pod_uid: String,
+    /// The node's identity.
+    pub node: NodeId,
+    /// The cluster that the node's volume belongs to.
+    pub cluster_id: ClusterId,
+    /// Identifies this run of the node's process.
+    pub run: String,
+    /// The node's role.
+    pub role: NodeRole,
+    /// The highest view that the node has stored.
+    pub view: Option<View>,
+    /// The position of the last log entry.
+    pub last: Position,
+    /// The highest index synced to disk.
+    pub durable: Index,
+    /// The highest index that the node knows to be committed.
+    pub commit: Index,
+    /// The highest index applied to the state machine.
+    pub applied: Index,
+    /// The node serves writes and linearizable reads.
+    pub serving: bool,
+    /// The node has stepped down and every standby is in sync (V8).
+    pub drained: bool,
+    /// The node is shutting down and asks for a switchover first.
+    pub wants_switchover: bool,
+    /// The followers, if the node is primary.
+    pub peers: Vec<Peer>,
+    /// The connection to the primary, if the node is a follower.
+    pub link: Option<PrimaryLink>,
+    /// What is blocking commits, if anything.
+    pub stall: Option<WriteStall>,
+    /// How long the state machine has been applying the same entries. Zero unless that is unusually
+    /// long.
+    pub applying: Micros,
+    /// How long the log has been waiting for the disk. Zero unless that is unusually long.
+    pub syncing: Micros,
+    /// Why the node refuses to take part in replication. Empty if it takes part.
+    pub refusal: String,
+    /// The refusal concerns the view or its primary, which may lack entries that this node knows to
+    /// be committed (V11). This node has those entries and may be primary in a later view.
+    pub refuses_view: bool,
+    /// This run has neither been primary nor had its log checked by a recent primary, so a loss of
+    /// data on its disk would still be undetected (V11).
+    pub log_unconfirmed: bool,
+    /// The switchover target that a client asked this primary for (etcd's `MoveLeader`).
+    pub wants_switchover_to: Option<String>,
+    /// The size of the volume.
+    pub disk_total_bytes: u64,
+    /// The free space on the volume.
+    pub disk_free_bytes: u64,
+    /// The node rejects writes because its disk is full.
+    pub disk_full: bool,
+    /// The node rejects writes because the database has reached its quota.
+    pub quota_reached: bool,
+    /// The version of the node binary.
+    pub version: String,
+}
+
+impl NodeReport {
+    /// Whether this node, which is complete in `view`, may have lost log entries undetected (V11).
+    /// Confirmation by a primary of a much earlier epoch does not count, because that primary does
+    /// not know what was acknowledged since.
+    #[must_use]
+    pub fn log_may_be_truncated(&self, view: &View) -> bool {
+        self.log_unconfirmed || self.last.epoch.next() < view.epoch
+    }
+
+    /// The epoch of the highest view that the node has stored, or zero.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        self.view.as_ref().map_or(Epoch(0), |view| view.epoch)
+    }
+
+    /// Whether the node refuses to take part in replication, for any reason.
+    pub(crate) fn refuses(&self) -> bool {
+        !self.refusal.is_empty()
+    }
+
+    /// Whether the node refuses because of its own volume. A later view does not clear such a
+    /// refusal.
+    pub(crate) fn refuses_own_volume(&self) -> bool {
+        self.refuses() && !self.refuses_view
+    }
+
+    /// The highest index that, going by this report, may have been acknowledged to a client.
+    pub(crate) fn highest_possibly_acknowledged(&self, view: &View) -> Index {
+        if view.complete.contains(&self.node) {
+            self.commit.max(self.last.index)
+        } else {
+            self.commit
+        }
+    }
+
+    /// Whether this report could change a plan made from `previous`. Normal progress of indexes and
+    /// clocks cannot. A condition with a timeout, such as a silence or a stall, always can.
+    #[must_use]
+    pub fn differs_significantly(&self, previous: &Self) -> bool {
+        let limit = Micros::from_millis(limits::SILENT_PEER_MS);
+        let is_silent = |peer: &Peer| peer.awaited && peer.connected && peer.silent >= limit;
+        let link_degraded =
+            |link: PrimaryLink| link.state != LinkState::Up || link.commits_stuck > Micros(0);
+        let may_time_out = self.stall.is_some()
+            || self.applying > Micros(0)
+            || self.peers.iter().any(is_silent)
+            || self.link.is_some_and(link_degraded);
+        may_time_out || self.without_progress() != previous.without_progress()
+    }
+
+    /// A copy with the fields that change in normal operation zeroed.
+    fn without_progress(&self) -> Self {
+        let mut report = self.clone();
+        report.at = Micros(0);
+        report.last = Position::START;
+        report.durable = Index(0);
+        report.commit = Index(0);
+        // The first applied entry is significant: it makes the node eligible for the read Services.
+        report.applied = report.applied.min(Index(1));
+        report.disk_free_bytes = 0;
+        report.link = report.link.map(|link| PrimaryLink {
+            state: link.state,
+            ..Default::default()
+        });
+        for peer in &mut report.peers {
+            peer.durable = Index(0);
+            peer.silent = Micros(0);
+            peer.phi = 0.0;
+        }
+        report
+    }
+
+    /// This primary's entry for the follower `node`.
+    #[must_use]
+    pub fn peer(&self, node: &NodeId) -> Option<&Peer> {
+        self.peers.iter().find(|peer| peer.node == *node)
+    }
+
+    /// How many committed entries `peer` has not yet made durable.
+    pub(crate) fn lag_of(&self, peer: &Peer) -> u64 {
+        self.commit.0.saturating_sub(peer.durable.0)
+    }
+}

@@ -1,0 +1,161 @@
+//! The result of planning.
+
+use std::fmt;
+
+use standby_api::reasons::{EventReason, Phase};
+use standby_core::{Micros, View};
+
+use super::options::ManualOption;
+use super::requests::RequestVerdict;
+use crate::limits;
+use crate::model::{Action, Deferred, Event, PlannedAction, Precondition};
+use crate::rules::candidates::CandidateVerdict;
+use crate::rules::rollout::RolloutStep;
+
+/// COMPAT: use [`Event`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "COMPAT")]
+pub struct Notice {
+    pub reason: &'static str,
+    pub warning: bool,
+    pub message: String,
+}
+
+/// What to do about one cluster, and why.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Plan {
+    /// The cluster's phase.
+    pub phase: Phase,
+    /// Why the cluster is in this phase.
+    pub why: String,
+    /// The actions to apply, in order. Once a view is recorded, the remaining actions are obsolete
+    /// and the cluster is planned again.
+    pub actions: Vec<PlannedAction>,
+    /// If the cluster is paused, the actions that would otherwise be applied.
+    pub withheld: Option<Vec<PlannedAction>>,
+    /// The Events to emit.
+    pub events: Vec<Event>,
+    /// COMPAT: use `events`.
+    pub notices: Vec<Notice>,
+    /// Steps that are waiting for some condition.
+    pub deferred: Vec<Deferred>,
+    /// For each node, whether it could be promoted now.
+    pub candidates: Vec<CandidateVerdict>,
+    /// The outcome of each user request.
+    pub requests: Vec<RequestVerdict>,
+    /// What the administrator can do, if manual intervention is needed.
+    pub options: Vec<ManualOption>,
+    /// The next step of the rolling update.
+    pub rollout: RolloutStep,
+    /// The number of pods that a drain must leave ready. `None` means no limit.
+    pub min_available: Option<usize>,
+    /// Reconcile again after this long even if nothing changes.
+    pub requeue_after: Micros,
+}
+
+impl Plan {
+    pub(super) fn new(phase: Phase, why: String) -> Self {
+        Self {
+            phase,
+            why,
+            actions: Vec::new(),
+            withheld: None,
+            events: Vec::new(),
+            notices: Vec::new(), // COMPAT
+            deferred: Vec::new(),
+            candidates: Vec::new(),
+            requests: Vec::new(),
+            options: Vec::new(),
+            rollout: RolloutStep::Done,
+            min_available: None,
+            requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
+        }
+    }
+
+    pub(super) fn act(&mut self, action: Action, why: impl Into<String>) {
+        let why = why.into();
+        self.actions.push(PlannedAction { action, why });
+    }
+
+    /// Adds an Event with the default type of `reason`.
+    pub(super) fn emit(&mut self, reason: EventReason, message: impl Into<String>) {
+        self.events.push(Event::new(reason, message));
+    }
+
+    pub(super) fn defer(&mut self, what: String, why: String) {
+        self.deferred.push(Deferred { what, why });
+    }
+
+    /// Requeues after `delay` at the latest.
+    pub(super) fn requeue_within(&mut self, delay: Micros) {
+        let delay = delay.max(Micros::from_millis(limits::REPLAN_MIN_MS));
+        self.requeue_after = self.requeue_after.min(delay);
+    }
+
+    /// Returns whether `elapsed` has reached `limit`. If it has not, requeues for the time when it
+    /// will.
+    pub(super) fn wait_for(&mut self, elapsed: Micros, limit: Micros) -> bool {
+        if elapsed < limit {
+            self.requeue_within(limit.since(elapsed));
+        }
+        elapsed >= limit
+    }
+
+    pub(super) fn deletes_a_pod(&self) -> bool {
+        self.actions
+            .iter()
+            .any(|planned| matches!(planned.action, Action::DeletePod { .. }))
+    }
+
+    pub(super) fn deletes_pvc(&self, name: &str) -> bool {
+        self.actions.iter().any(
+            |planned| matches!(&planned.action, Action::DeletePvc { node, .. } if node == name),
+        )
+    }
+
+    /// The view to record, if any.
+    #[must_use]
+    pub fn view_to_record(&self) -> Option<(&View, &Precondition)> {
+        self.actions
+            .iter()
+            .find_map(|planned| match &planned.action {
+                Action::RecordView { next, precondition } => Some((next, precondition)),
+                _ => None,
+            })
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}: {}", self.phase, self.why)?;
+        for PlannedAction { action, why } in &self.actions {
+            writeln!(f, "- {action}\n    because {why}")?;
+        }
+        for event in &self.events {
+            writeln!(f, "! {} {}: {}", event.kind, event.reason, event.message)?;
+        }
+        for PlannedAction { action, why } in self.withheld.iter().flatten() {
+            writeln!(f, "(withheld) {action}\n    because {why}")?;
+        }
+        for Deferred { what, why } in &self.deferred {
+            writeln!(f, "(later) {what}\n    because {why}")?;
+        }
+        for request in &self.requests {
+            let (name, value) = (&request.name, &request.value);
+            writeln!(
+                f,
+                "> {name} {value}: {:?}: {}",
+                request.outcome, request.reason
+            )?;
+        }
+        for option in &self.options {
+            let node = option.node.as_deref().unwrap_or("-");
+            writeln!(f, "? {} {node}: {}", option.action, option.cost)?;
+        }
+        for verdict in &self.candidates {
+            let mark = if verdict.promotable { "+" } else { "-" };
+            writeln!(f, "{mark} {}: {}", verdict.name, verdict.why)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,246 @@
+//! Plans the creation and deletion of pods and PVCs. A PVC that may hold the only copy of an
+//! acknowledged write is never deleted.
+
+use standby_api::reasons::{EventReason, Phase};
+
+use super::planner::Planner;
+use crate::model::{Action, NodeFacts, PodFacts, PvcFacts, role_in};
+use crate::rules::{rollout, sync_standby};
+
+const POD_FINISHED: &str = "it has ended and will not run again";
+
+impl Planner<'_> {
+    pub(super) fn plan_pods_and_volumes(&mut self) {
+        let observation = self.ctx.observation;
+        match self.situation.phase {
+            Phase::Deleting => return self.release_cluster(),
+            Phase::Hibernating | Phase::Hibernated => return self.hibernate_pods(),
+            _ => {}
+        }
+        let missing = NodeFacts::default();
+        for name in &observation.cluster.wanted {
+            let facts = observation.node(name).unwrap_or(&missing);
+            self.ensure_node(name, facts);
+            self.replace_stuck_pod(name, facts);
+        }
+        for (name, facts) in &observation.nodes {
+            if !observation.wanted(name) {
+                self.plan_surplus_node(name, facts);
+            }
+            self.update_role_label(name, facts);
+        }
+        self.plan_rollout();
+    }
+
+    fn release_cluster(&mut self) {
+        let observation = self.ctx.observation;
+        let nodes: Vec<String> = observation
+            .nodes
+            .iter()
+            .filter(|(_, facts)| facts.pvc.is_some())
+            .map(|(name, _)| name.clone())
+            .collect();
+        if observation.cluster.retain_volumes && !nodes.is_empty() {
+            self.plan.act(
+                Action::RetainPvcs { nodes },
+                "storage.deletionPolicy is Retain",
+            );
+        }
+        self.plan
+            .act(Action::Release, "the cluster is being deleted");
+    }
+
+    /// Deletes every pod once the primary has stepped down. The PVCs and the view are kept.
+    fn hibernate_pods(&mut self) {
+        for (name, facts) in &self.ctx.observation.nodes {
+            self.apply_deletion_policy(name, facts);
+            let Some(pod) = &facts.pod else { continue };
+            if pod.deleting_since.is_some() {
+                self.await_termination(name, facts);
+            } else if facts.is_losing_volume() && self.volume_may_be_needed(name) {
+                let message = format!(
+                    "{name} does not sleep: its volume claim is being deleted, and its pod is all \
+                     that keeps a volume that may be needed"
+                );
+                self.plan.emit(EventReason::VolumeTerminating, message);
+            } else if self.situation.may_delete_all_pods {
+                self.plan
+                    .act(Action::delete_pod(name, pod), "spec.hibernated is true");
+            }
+        }
+    }
+
+    /// Ensures that a node has a usable PVC and a pod that can run.
+    fn ensure_node(&mut self, name: &str, facts: &NodeFacts) {
+        let Some(pvc) = &facts.pvc else {
+            let node = name.to_owned();
+            self.plan
+                .act(Action::CreatePvc { node }, "the node has no claim");
+            if facts.pod.is_none() {
+                self.create_pod(name, "the node has no pod");
+            }
+            return;
+        };
+        if !pvc.is_usable() {
+            return self.replace_lost_volume(name, facts, pvc);
+        }
+        self.apply_deletion_policy(name, facts);
+        self.expand_pvc(name, pvc);
+        let Some(pod) = &facts.pod else {
+            return self.create_pod(name, "the node has no pod");
+        };
+        if pod.deleting_since.is_some() {
+            self.await_termination(name, facts);
+        } else if pod.finished {
+            self.plan.act(Action::delete_pod(name, pod), POD_FINISHED);
+        } else if has_stale_volume_affinity(pod, pvc) {
+            let why = "it finds no host, and was made for another volume, or before it had one";
+            self.plan.act(Action::delete_pod(name, pod), why);
+        } else {
+            self.handle_refused_volume(name, facts);
+            self.warn_pod_stuck_starting(name, pod);
+            self.handle_lost_host(name, facts, pod);
+        }
+    }
+
+    fn create_pod(&mut self, name: &str, why: &str) {
+        let node = name.to_owned();
+        self.plan.act(Action::CreatePod { node }, why);
+    }
+
+    /// Plans for a node above `spec.instances`. It keeps running while the cluster may need it, and
+    /// is then removed.
+    fn plan_surplus_node(&mut self, name: &str, facts: &NodeFacts) {
+        if facts.active_pod().is_none() {
+            self.await_termination(name, facts);
+        }
+        match self.situation.phase {
+            // A wanted node may be waiting for the capacity that this one occupies.
+            Phase::AwaitingNodes if self.situation.unused_volumes.contains(name) => {
+                if let Some(pod) = facts.active_pod() {
+                    let why = "it is above spec.instances, and its volume never had a view";
+                    self.plan.act(Action::delete_pod(name, pod), why);
+                }
+            }
+            // Its volume may hold the highest epoch (V10), so it runs until it has reported.
+            Phase::AwaitingNodes | Phase::RecoveryBlocked => {
+                if facts.pvc.is_some() {
+                    self.ensure_node(name, facts);
+                    self.replace_broken_surplus_pod(name, facts);
+                } else if let Some(pod) = facts.active_pod().filter(|pod| pod.host.is_none()) {
+                    let why = "it is above spec.instances, and has neither a volume nor a host";
+                    self.plan.act(Action::delete_pod(name, pod), why);
+                }
+            }
+            // Without a current view, it is unknown which nodes are needed.
+            Phase::ViewUnknown | Phase::FirstView | Phase::Recovering => {}
+            _ if self.ctx.observation.view_needs(name) => {
+                self.keep_surplus_node_running(name, facts);
+                self.replace_broken_surplus_pod(name, facts);
+            }
+            _ => self.remove_surplus_node(name, facts),
+        }
+    }
+
+    /// Keeps a surplus node running while it is in the complete set, since other nodes may have
+    /// lost writes that it has.
+    fn keep_surplus_node_running(&mut self, name: &str, facts: &NodeFacts) {
+        let Some(pvc) = facts.pvc.as_ref().filter(|pvc| pvc.is_usable()) else {
+            return;
+        };
+        if let Some(pod) = facts.active_pod().filter(|pod| pod.finished) {
+            self.plan.act(Action::delete_pod(name, pod), POD_FINISHED);
+        } else if facts.pod.is_none() {
+            self.create_pod(
+                name,
+                "it is above spec.instances, but the view names it as complete",
+            );
+        }
+        self.expand_pvc(name, pvc);
+    }
+
+    /// Surplus nodes take no part in rolling updates, but a pod that does not run is still
+    /// recreated from the current spec.
+    fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
+        match rollout::due(self.ctx.observation, name) {
+            Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
+                self.plan.act(Action::delete_pod(name, due.pod), due.why())
+            }
+            _ => self.replace_stuck_pod(name, facts),
+        }
+    }
+
+    /// Removes a surplus node that the view does not need. That view must be known to be current:
+    /// one restored from a backup may name the wrong nodes as complete.
+    fn remove_surplus_node(&mut self, name: &str, facts: &NodeFacts) {
+        let (observation, situation) = (self.ctx.observation, self.situation);
+        let Some(view) = observation.view() else {
+            return;
+        };
+        // It may have the only copy of committed entries that the primary lacks (V11). An Event
+        // reports that.
+        let refuses_primary = facts.live().is_some_and(|report| report.refuses_view);
+        if refuses_primary || situation.keep_all_volumes.is_some() {
+            return;
+        }
+        // It may be the best remaining copy once the complete nodes are gone.
+        if !view
+            .complete
+            .iter()
+            .any(|node| observation.is_active(&node.name))
+        {
+            return;
+        }
+        // A primary that acknowledges alone may still need it as a standby.
+        let is_settled = situation.phase == Phase::Healthy
+            || (situation.phase == Phase::Alone
+                && sync_standby::primary_suffices(observation, view));
+        if !is_settled {
+            return;
+        }
+        if let Some(pod) = facts.active_pod() {
+            self.plan
+                .act(Action::delete_pod(name, pod), "it is above spec.instances");
+        }
+        if !observation.cluster.retain_volumes
+            && facts.pod.is_none()
+            && let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting)
+        {
+            let why = "it is above spec.instances, and storage.deletionPolicy is Delete";
+            self.plan.act(Action::delete_pvc(name, pvc), why);
+        }
+    }
+
+    fn update_role_label(&mut self, name: &str, facts: &NodeFacts) {
+        let (Some(view), Some(pod)) = (self.ctx.observation.view(), facts.active_pod()) else {
+            return;
+        };
+        let role = role_in(Some(view), name).as_str();
+        if pod.role_label.as_deref() != Some(role) {
+            let node = name.to_owned();
+            let why = format!("that is its role in epoch {}", view.epoch);
+            self.plan.act(Action::LabelPod { node, role }, why);
+        }
+    }
+
+    /// Makes the PVC's owner reference match `storage.deletionPolicy`.
+    fn apply_deletion_policy(&mut self, name: &str, facts: &NodeFacts) {
+        let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting) else {
+            return;
+        };
+        let node = name.to_owned();
+        let action = match (pvc.owned, self.ctx.observation.cluster.retain_volumes) {
+            (true, true) => Action::RetainPvcs { nodes: vec![node] },
+            (false, false) => Action::OwnPvc { node },
+            _ => return,
+        };
+        self.plan.act(action, "storage.deletionPolicy has changed");
+    }
+}
+
+/// Whether a pod is unschedulable and lacks its volume's node affinity. Either it was created
+/// before the volume existed, so the scheduler counts hosts that the volume cannot reach, or it was
+/// created for a volume that is gone.
+fn has_stale_volume_affinity(pod: &PodFacts, pvc: &PvcFacts) -> bool {
+    pod.is_unschedulable() && pod.pinned_volume != pvc.volume
+}

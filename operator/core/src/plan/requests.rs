@@ -1,0 +1,309 @@
+//! Explains the outcome of each user request. Accepted requests are carried out through the
+//! assessment, which applies the same rules.
+
+use standby_api::reasons::{Fault, Phase};
+use standby_core::{Epoch, View};
+
+use crate::assess::{Situation, ViewRecovery};
+use crate::model::{Observation, PhaseExt};
+use crate::rules::switchover::{self, Readiness};
+use crate::rules::{Context, candidates, data_loss};
+use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
+use crate::tracker::Tracker;
+
+/// The outcome of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The request is in progress or waiting for a precondition.
+    Accepted,
+    /// The cluster is in the requested state.
+    Done,
+    /// The request is malformed or unsafe.
+    Refused,
+    /// The request names a past epoch or a pod that is gone. The planner cannot tell whether it was
+    /// carried out.
+    Expired,
+}
+
+/// A request with its outcome.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestVerdict {
+    /// The annotation's name without its prefix.
+    pub name: String,
+    /// The annotation's value.
+    pub value: String,
+    /// The outcome.
+    pub outcome: Outcome,
+    /// The reason for the outcome.
+    pub reason: String,
+}
+
+/// An outcome and its reason.
+type Verdict = (Outcome, String);
+
+fn accepted(reason: impl Into<String>) -> Verdict {
+    (Outcome::Accepted, reason.into())
+}
+
+fn done(reason: impl Into<String>) -> Verdict {
+    (Outcome::Done, reason.into())
+}
+
+fn refused(reason: impl Into<String>) -> Verdict {
+    (Outcome::Refused, reason.into())
+}
+
+fn expired(reason: impl Into<String>) -> Verdict {
+    (Outcome::Expired, reason.into())
+}
+
+fn waiting(situation: &Situation) -> Verdict {
+    accepted(format!("waits: {}", situation.why))
+}
+
+/// A verdict for each request annotation on the cluster.
+pub(super) fn verdicts(ctx: Context<'_>, situation: &Situation) -> Vec<RequestVerdict> {
+    ctx.observation
+        .cluster
+        .requests
+        .given
+        .iter()
+        .filter_map(|request| {
+            let (outcome, reason) = match &request.error {
+                Some(error) => refused(error.to_string()),
+                None => verdict(ctx, situation, &request.name)?,
+            };
+            Some(RequestVerdict {
+                name: request.name.clone(),
+                value: request.value.clone(),
+                outcome,
+                reason,
+            })
+        })
+        .collect()
+}
+
+fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdict> {
+    let observation = ctx.observation;
+    let requests = &observation.cluster.requests;
+    Some(match name {
+        "switchover" => switchover(ctx, situation, requests.switchover.as_ref()?),
+        "promote" => promote(ctx, situation, requests.promote.as_ref()?),
+        "accept-data-loss" => accept_data_loss(ctx, situation, requests.accept_data_loss.as_ref()?),
+        "accept-recovery" => {
+            accept_recovery(observation, situation, requests.accept_recovery.as_ref()?)
+        }
+        "fence" => fence(observation),
+        "restart" => restart(observation),
+        "paused" if requests.paused => done("the operator changes nothing"),
+        _ => return None,
+    })
+}
+
+/// The verdict for a request that names an epoch other than the recorded one.
+fn epoch_mismatch(tracker: &Tracker, view: &View, request: &NodeRequest) -> Option<Verdict> {
+    let (recorded, requested) = (view.epoch, request.epoch);
+    if requested == recorded {
+        return None;
+    }
+    Some(if requested > recorded {
+        refused(format!(
+            "epoch must be the recorded one, {recorded}, was {requested}"
+        ))
+    } else if view.primary.name == request.node || switched_over_in(tracker, requested) {
+        done(format!(
+            "{} is primary in epoch {recorded}",
+            view.primary.name
+        ))
+    } else {
+        past_epoch(requested, recorded)
+    })
+}
+
+fn past_epoch(requested: Epoch, recorded: Epoch) -> Verdict {
+    expired(format!(
+        "epoch {requested} is past: the recorded one is {recorded}"
+    ))
+}
+
+/// Whether the last promotion was a switchover that began in `epoch`, or in the next epoch after
+/// its target became the standby.
+fn switched_over_in(tracker: &Tracker, epoch: Epoch) -> bool {
+    tracker.failover.as_ref().is_some_and(|last| {
+        last.reason == Fault::Switchover
+            && last.recorded.is_some()
+            && (last.from == epoch || last.from == epoch.next())
+    })
+}
+
+fn switchover(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) -> Verdict {
+    let observation = ctx.observation;
+    let Some(view) = observation.view() else {
+        return refused("no view is recorded yet");
+    };
+    if switchover::active_request(observation, view) != Some(request)
+        && let Some(verdict) = epoch_mismatch(ctx.tracker, view, request)
+    {
+        return verdict;
+    }
+    match situation.phase {
+        Phase::SwitchingOver | Phase::PreparingSwitchover | Phase::FailingOver => {
+            return accepted(&situation.why);
+        }
+        Phase::Adopting | Phase::Establishing | Phase::DroppingPendingStandby => {
+            return waiting(situation);
+        }
+        _ => {}
+    }
+    let wanted = match switchover::check_request(observation, view, request) {
+        Ok(wanted) => wanted,
+        Err(why) => return refused(why),
+    };
+    let Some(primary) = observation.live(&view.primary) else {
+        return refused(format!("the cluster is not healthy: {}", situation.why));
+    };
+    let is_healthy = situation.phase == Phase::Healthy;
+    match switchover::readiness(ctx, view, primary, &wanted, is_healthy) {
+        Readiness::Ready | Readiness::NeedsStandby(_) => accepted(wanted.why),
+        Readiness::Blocked(why) if is_healthy => refused(why),
+        Readiness::Blocked(why) => refused(format!("{why}: {}", situation.why)),
+    }
+}
+
+fn promote(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) -> Verdict {
+    let Some(view) = ctx.observation.view() else {
+        return refused("no view is recorded yet");
+    };
+    if let Some(verdict) = epoch_mismatch(ctx.tracker, view, request) {
+        return verdict;
+    }
+    let name = &request.node;
+    let is_target = situation
+        .next_primary
+        .as_ref()
+        .is_some_and(|node| node.name == *name);
+    match situation.phase {
+        Phase::FailingOver if is_target => accepted(&situation.why),
+        Phase::SwitchingOver => accepted(&situation.why),
+        Phase::Adopting | Phase::Confirming | Phase::Starting => waiting(situation),
+        phase if phase.has_stable_primary() => refused(format!(
+            "the primary works ({}): use standby.dev/switchover={name}@{}",
+            situation.why, view.epoch
+        )),
+        _ => match candidates::verdicts(ctx)
+            .iter()
+            .find(|candidate| candidate.name == *name)
+        {
+            Some(candidate) => refused(format!("{name}: {}", candidate.why)),
+            None => refused(format!("there is no node {name}")),
+        },
+    }
+}
+
+fn accept_data_loss(
+    ctx: Context<'_>,
+    situation: &Situation,
+    approval: &DataLossApproval,
+) -> Verdict {
+    let observation = ctx.observation;
+    let next_epoch = i64::try_from(approval.epoch)
+        .unwrap_or(i64::MAX)
+        .saturating_add(1);
+    if observation
+        .losses
+        .iter()
+        .any(|loss| loss.epoch == next_epoch && loss.node == approval.node)
+    {
+        return done(format!(
+            "{} was promoted in epoch {next_epoch}",
+            approval.node
+        ));
+    }
+    if situation.approved_loss.is_some() {
+        return accepted(&situation.why);
+    }
+    let Some(view) = observation.view() else {
+        return refused("no view is recorded");
+    };
+    if approval.epoch < view.epoch.0 {
+        return past_epoch(Epoch(approval.epoch), view.epoch);
+    }
+    match data_loss::check_loss_approval(ctx, view, approval) {
+        Err(why) => refused(why),
+        Ok(_) => refused(format!("nothing needs it now: {}", situation.why)),
+    }
+}
+
+fn accept_recovery(
+    observation: &Observation,
+    situation: &Situation,
+    approval: &RecoveryApproval,
+) -> Verdict {
+    let Some(ViewRecovery { highest, recovery }) = &situation.view_recovery else {
+        let epoch = i64::try_from(approval.epoch).unwrap_or(i64::MAX);
+        let was_used = observation
+            .losses
+            .iter()
+            .any(|loss| loss.epoch > epoch && loss.by == approval.by);
+        return if was_used {
+            done("the view was continued")
+        } else {
+            expired(format!("no view has to be recovered: {}", situation.why))
+        };
+    };
+    if recovery.approval.is_some() {
+        return accepted(&situation.why);
+    }
+    match data_loss::check_recovery_approval(observation, approval, highest, recovery.loses_up_to) {
+        Err(why) => refused(why),
+        Ok(()) => refused(format!("nobody could go on: {}", situation.why)),
+    }
+}
+
+fn fence(observation: &Observation) -> Verdict {
+    let fenced = &observation.cluster.requests.fenced;
+    let unknown: Vec<&str> = fenced
+        .iter()
+        .map(String::as_str)
+        .filter(|name| observation.node(name).is_none())
+        .collect();
+    if !unknown.is_empty() {
+        return refused(format!("there is no node {}", unknown.join(", ")));
+    }
+    let Some(view) = observation.view() else {
+        return accepted("no view is recorded yet");
+    };
+    let remaining_roles: Vec<String> = fenced
+        .iter()
+        .filter_map(|name| {
+            if view.primary.name == *name {
+                Some(format!("{name} is still primary"))
+            } else {
+                observation
+                    .is_standby(name)
+                    .then(|| format!("{name} is still synchronous"))
+            }
+        })
+        .collect();
+    if remaining_roles.is_empty() {
+        done("no fenced node has a role")
+    } else {
+        accepted(remaining_roles.join("; "))
+    }
+}
+
+fn restart(observation: &Observation) -> Verdict {
+    let remaining: Vec<&str> = observation
+        .cluster
+        .requests
+        .restart
+        .iter()
+        .filter(|(name, uid)| observation.pod(name).is_some_and(|pod| pod.uid == *uid))
+        .map(|(name, _)| name.as_str())
+        .collect();
+    if remaining.is_empty() {
+        expired("none of these pods is there any more")
+    } else {
+        accepted(format!("still to be replaced: {}", remaining.join(", ")))
+    }
+}

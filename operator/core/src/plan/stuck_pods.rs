@@ -1,0 +1,168 @@
+//! Replaces broken pods outside the order of a rolling update, which would never reach them because
+//! it waits for a healthy cluster. Their volumes are not touched.
+
+use standby_api::reasons::EventReason;
+use standby_core::Micros;
+
+use super::planner::Planner;
+use crate::health::connectivity::primary_reaches;
+use crate::limits;
+use crate::model::{
+    Action, HostFacts, LinkState, NodeFacts, NodeRole, Observation, Peer, PodFacts, Recorded,
+};
+use crate::rules::{Context, rollout};
+
+impl Planner<'_> {
+    /// Deletes a pod that has been broken for a long time, if a new one might work.
+    pub(super) fn replace_stuck_pod(&mut self, name: &str, facts: &NodeFacts) {
+        if let Some(pod) = facts.active_pod()
+            && let Some((since, why)) = broken_since(self.ctx, name, facts, pod)
+            && self.wait_since(since, limits::POD_STUCK_MS)
+            && !self.plan.deletes_a_pod()
+        {
+            self.plan.act(Action::delete_pod(name, pod), why);
+        }
+    }
+
+    /// Warns about a pod whose ready host does not set it up. If the host was reinstalled under its
+    /// old name, the volume that Kubernetes is waiting for is gone. But a network or driver failure
+    /// looks the same, so nothing is deleted.
+    pub(super) fn warn_pod_stuck_starting(&mut self, name: &str, pod: &PodFacts) {
+        if let (Some(host), Some(since)) = (&pod.host, pod.sandbox_pending_since)
+            && self.wait_since(since, limits::POD_STUCK_MS)
+        {
+            let message = format!(
+                "{name} does not start on host {host}, which is ready: `kubectl describe pod \
+                 {name}` says why; if the host was set up anew and the volume is gone, delete \
+                 the claim {name}"
+            );
+            self.plan.emit(EventReason::PodStuckStarting, message);
+        }
+    }
+}
+
+/// Since when and how the pod has been broken in a way that a new pod might fix.
+fn broken_since(
+    ctx: Context<'_>,
+    name: &str,
+    facts: &NodeFacts,
+    pod: &PodFacts,
+) -> Option<(Micros, &'static str)> {
+    if let Some(since) = crash_looping_since(facts, pod) {
+        return Some((since, "its container has ended again and again for long"));
+    }
+    // The other cases justify a replacement only if the pod is due for one anyway.
+    rollout::due(ctx.observation, name).filter(|due| !due.role_only)?;
+    if let Some(since) = disconnected_since(ctx.observation, name, pod) {
+        return Some((
+            since,
+            "it has not heard the primary for long, and there is a newer specification",
+        ));
+    }
+    if let Some(since) = unreachable_since(ctx, name, facts, pod) {
+        return Some((
+            since,
+            "nobody has heard it for long, and there is a newer specification",
+        ));
+    }
+    let since = blocked_by_full_disk_since(ctx, facts, pod)?;
+    Some((
+        since,
+        "its disk is full, a standby is missing, and its pod is due",
+    ))
+}
+
+/// Since when the container has kept exiting without ever reporting.
+///
+/// This excludes a node whose volume belongs to another cluster, which would fail again, and one
+/// whose PVC is being deleted, because only the pod preserves that volume.
+fn crash_looping_since(facts: &NodeFacts, pod: &PodFacts) -> Option<Micros> {
+    let pvc = facts.pvc.as_ref();
+    let is_host_bound = pvc.is_none_or(|pvc| pvc.bound_to_host.is_some() || !pvc.topology_known);
+    // Such a pod keeps the cordoned host, and the volume on it, from being removed.
+    let protects_host = pod.cordoned && is_host_bound;
+    let is_crash_looping = facts.is_active()
+        && pod.container.exited
+        && facts.live().is_none()
+        && facts.host == HostFacts::Ready
+        && !pod.container.found_foreign_volume()
+        && !protects_host;
+    is_crash_looping.then(|| silent_since(facts, pod))
+}
+
+/// When the pod last reported, or else when it was first seen. Time during which its host was down
+/// does not count, so the pod gets a chance to start afterward.
+fn silent_since(facts: &NodeFacts, pod: &PodFacts) -> Micros {
+    let last_report = facts
+        .report
+        .as_ref()
+        .filter(|report| report.pod_uid == pod.uid);
+    let reported_at = last_report.map_or(Micros(0), |report| report.at);
+    reported_at.max(pod.since).max(pod.host_ready_since)
+}
+
+/// Since when a node that reports to the operator has been unable to reach the primary, which is
+/// working without it. The cause may be the network or an incompatible protocol.
+fn disconnected_since(observation: &Observation, name: &str, pod: &PodFacts) -> Option<Micros> {
+    let report = observation.live_by_name(name)?;
+    let primary = observation.live_primary()?;
+    let is_resyncing = |peer: &Peer| peer.node.name == name && peer.connected && peer.in_snapshot;
+    if primary.role != NodeRole::Primary
+        || primary_reaches(observation, name)
+        || primary.peers.iter().any(is_resyncing)
+    {
+        return None;
+    }
+    let link = report.link.filter(|link| link.state != LinkState::Up)?;
+    let last_message = Micros(report.at.0.saturating_sub(link.silent.0));
+    Some(last_message.max(pod.since))
+}
+
+/// Since when neither the operator nor the primary has reached the pod. Such a pod acknowledges
+/// nothing.
+fn unreachable_since(
+    ctx: Context<'_>,
+    name: &str,
+    facts: &NodeFacts,
+    pod: &PodFacts,
+) -> Option<Micros> {
+    let (observation, tracker) = (ctx.observation, ctx.tracker);
+    if facts.live().is_some() || facts.host != HostFacts::Ready {
+        return None;
+    }
+    let last_contact = match observation.live_primary() {
+        Some(primary) if primary.role != NodeRole::Primary => return None,
+        Some(_) if primary_reaches(observation, name) => return None,
+        // Writes have been waiting for it at least this long.
+        Some(_) if observation.view_needs(name) => tracker.timers.standby_missing.started_at()?,
+        Some(_) => tracker
+            .catching_up
+            .get(name)
+            .map_or(Micros(0), |contact| contact.last),
+        None if observation.recorded == Recorded::Absent && !observation.cluster.had_view => {
+            Micros(0)
+        }
+        // It may be the primary, and still be serving other nodes.
+        None => return None,
+    };
+    Some(last_contact.max(silent_since(facts, pod)))
+}
+
+/// Since when the cluster has lacked a standby while this follower's disk is full. Its file system
+/// may need a remount to grow.
+fn blocked_by_full_disk_since(
+    ctx: Context<'_>,
+    facts: &NodeFacts,
+    pod: &PodFacts,
+) -> Option<Micros> {
+    facts
+        .live()
+        .filter(|report| report.disk_full && report.role == NodeRole::Follower)?;
+    let timers = &ctx.tracker.timers;
+    let without_standby = if ctx.observation.view()?.alone {
+        timers.in_epoch
+    } else {
+        timers.standby_missing
+    };
+    Some(without_standby.started_at()?.max(pod.since))
+}

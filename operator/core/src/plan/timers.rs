@@ -1,0 +1,88 @@
+//! Starts and stops the tracker's timers to match the assessed situation.
+
+use standby_api::reasons::{Fault, Phase};
+use standby_core::{Micros, View};
+
+use crate::assess::{Situation, failover};
+use crate::model::Observation;
+use crate::rules::rollout::{self, RolloutStep};
+use crate::rules::{Context, sync_standby};
+use crate::tracker::{Failover, Tracker};
+
+pub(super) fn update(
+    tracker: &mut Tracker,
+    observation: &Observation,
+    situation: &Situation,
+    now: Micros,
+) {
+    let Some(view) = observation.view() else {
+        return;
+    };
+    let ctx = Context {
+        observation,
+        tracker,
+        now,
+    };
+    let (phase, failure) = (situation.phase, situation.failure.as_ref());
+    let healthy = matches!(
+        phase,
+        Phase::Healthy | Phase::PreparingSwitchover | Phase::SwitchingOver
+    );
+    let disrupted = failure.is_some()
+        || situation.primary_stepped_down
+        || matches!(phase, Phase::Suspected | Phase::SwitchingOver);
+    let adopting = situation.primary_adopting || phase == Phase::Adopting;
+    let better_isolated = sync_standby::swap_for_isolation(observation, view).is_some();
+    let awaiting_longer_log =
+        failure.is_some_and(|failure| failover::is_awaiting_longer_log(ctx, view, failure));
+
+    let timers = &mut tracker.timers;
+    for (timer, holds) in [
+        (&mut timers.healthy, healthy),
+        (&mut timers.better_isolated_standby, better_isolated),
+        (&mut timers.suspicion, situation.suspicion.is_some()),
+        (&mut timers.primary_disrupted, disrupted),
+        (&mut timers.primary_failed, failure.is_some()),
+        (&mut timers.awaiting_longer_log, awaiting_longer_log),
+        (&mut timers.standby_missing, situation.standby_missing),
+        (&mut timers.stepped_down, situation.primary_stepped_down),
+        (&mut timers.adopting, adopting),
+    ] {
+        timer.update(holds, view.epoch, now);
+    }
+    track_blocked_rollout(tracker, observation, now);
+    track_failover(tracker, situation, view, now);
+}
+
+fn track_blocked_rollout(tracker: &mut Tracker, observation: &Observation, now: Micros) {
+    let previous = tracker.rollout_blocked_on.take();
+    if let RolloutStep::Waiting { on: Some(node), .. } = rollout::next_step(observation) {
+        let unchanged = previous.filter(|(name, _)| *name == node);
+        tracker.rollout_blocked_on = unchanged.or(Some((node, now)));
+    }
+}
+
+fn track_failover(tracker: &mut Tracker, situation: &Situation, view: &View, now: Micros) {
+    let (Phase::FailingOver | Phase::SwitchingOver, Some(target)) =
+        (situation.phase, &situation.next_primary)
+    else {
+        return;
+    };
+    let (reason, why) = match &situation.failure {
+        Some(failure) => (failure.fault, failure.why.clone()),
+        None => (Fault::Switchover, situation.why.clone()),
+    };
+    tracker.failover_decided(Failover {
+        from: view.epoch,
+        reason,
+        why,
+        old: view.primary.name.clone(),
+        new: target.name.clone(),
+        noticed: tracker.timers.primary_disrupted.started_at().unwrap_or(now),
+        detected: tracker.timers.primary_failed.started_at().unwrap_or(now),
+        recorded: None,
+        promoted: None,
+        published: None,
+        synchronous: None,
+    });
+}

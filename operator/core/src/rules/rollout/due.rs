@@ -1,0 +1,155 @@
+//! Which pods are due for replacement, and why.
+
+use std::time::Duration;
+
+use crate::limits;
+use crate::model::{NodeFacts, Observation, PodFacts, PvcFacts};
+
+/// Why a pod must be replaced, most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    /// The user requested a restart.
+    Requested,
+    /// The host is cordoned and about to be drained.
+    Cordoned,
+    /// The pod was created from an older spec.
+    Outdated,
+    /// The volume was expanded, and the file system needs a remount to grow.
+    ResizePending,
+}
+
+impl Cause {
+    /// Whether the replacement waits for a maintenance window. By requesting a restart or draining
+    /// a host, the user has already chosen the time.
+    pub(super) fn waits_for_window(self) -> bool {
+        matches!(self, Self::Outdated | Self::ResizePending)
+    }
+}
+
+/// A node whose pod is due for replacement.
+pub(crate) struct Due<'a> {
+    pub(super) name: &'a str,
+    facts: &'a NodeFacts,
+    pub pod: &'a PodFacts,
+    pub(super) cause: Cause,
+    /// The pod stays on its cordoned host, and only its role moves to another node.
+    pub role_only: bool,
+    /// The pod also needs an update, but a replacement could not be scheduled.
+    pub(super) update_blocked: bool,
+    /// The kubelet will restart the container, and a replacement pod might do worse.
+    pub may_recover: bool,
+}
+
+impl Due<'_> {
+    pub(crate) fn why(&self) -> String {
+        let name = self.name;
+        match self.cause {
+            Cause::Requested => format!("a person ordered the restart of {name}"),
+            Cause::Cordoned => {
+                let host = self.pod.host.as_deref().unwrap_or("of the pod");
+                format!("{name} is on host {host}, which is cordoned")
+            }
+            Cause::Outdated => format!("{name} was made from an earlier specification"),
+            Cause::ResizePending => {
+                format!("the volume of {name} has grown, and is to be mounted anew")
+            }
+        }
+    }
+
+    /// Whether nothing runs in the pod or will start by itself, so that replacing it disrupts
+    /// nothing.
+    pub(crate) fn is_dead(&self) -> bool {
+        !self.role_only && !self.may_recover && is_not_running(self.facts)
+    }
+}
+
+/// Whether the node's pod is due for replacement or its host is about to be drained. Such a node
+/// should hold no role that another can take.
+pub(crate) fn is_due(observation: &Observation, name: &str) -> bool {
+    due(observation, name).is_some()
+}
+
+/// The pending replacement of the pod `name`, if there is one.
+pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
+    let facts = observation.node(name)?;
+    // A pod or volume that is being deleted is already being replaced.
+    let pod = facts.active_pod().filter(|_| facts.is_active())?;
+    let pvc = facts.pvc.as_ref();
+    let requested = observation.cluster.requests.restarts(name, &pod.uid);
+    let outdated = pod.built_from.as_deref() != Some(&observation.cluster.desired.built_from);
+    let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
+    let cause = if requested {
+        Cause::Requested
+    } else if pod.cordoned {
+        Cause::Cordoned
+    } else if outdated {
+        Cause::Outdated
+    } else if resize_pending {
+        Cause::ResizePending
+    } else {
+        return None;
+    };
+    // A replacement would wait for the cordoned host. The current pod, working or not, also keeps
+    // that host and its volume from being removed.
+    let role_only = cause == Cause::Cordoned && !may_leave_host(observation, facts);
+    let just_exited = pod.container.exited && pod.waiting_reason.is_empty();
+    Some(Due {
+        name,
+        facts,
+        pod,
+        cause,
+        role_only,
+        update_blocked: role_only && (outdated || resize_pending),
+        may_recover: !requested
+            && !pod.finished
+            && pod.container.has_started()
+            && (just_exited || updated_pod_is_failing(observation, name)),
+    })
+}
+
+/// Whether a pod may be deleted so that it is rescheduled on another host.
+fn may_leave_host(observation: &Observation, facts: &NodeFacts) -> bool {
+    // Whether a replacement can be scheduled is known only after the pod is gone. That risk is not
+    // taken with either of the last two nodes while it is running.
+    let wanted = observation.cluster.wanted.iter();
+    let unfenced = wanted.filter(|name| !observation.is_fenced(name)).count();
+    let is_essential = unfenced < 3 && !is_not_running(facts);
+    let can_move = |pvc: &PvcFacts| pvc.bound_to_host.is_none() && pvc.schedulable_elsewhere;
+    !is_essential && facts.pvc.as_ref().is_some_and(can_move)
+}
+
+/// Whether another pod with the current spec is failing for a reason other than its host. A spec
+/// that stalls the rollout must not spread to pods whose container exited only briefly.
+fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
+    let current = Some(&observation.cluster.desired.built_from);
+    let is_failing = |facts: &NodeFacts| {
+        let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
+        let pod = facts.active_pod().filter(|_| facts.is_active());
+        let is_updated = pod.is_some_and(|pod| pod.built_from.as_ref() == current);
+        is_updated && facts.live().is_none() && !facts.host.is_down() && !volume_host.is_down()
+    };
+    observation
+        .nodes
+        .iter()
+        .any(|(other, facts)| other != name && is_failing(facts))
+}
+
+/// Whether the volume was expanded under a running pod and the online resize has timed out. A pod
+/// created after the expansion has already remounted the volume, so replacing it would not help.
+fn needs_remount(observation: &Observation, pvc: &PvcFacts, pod: &PodFacts) -> bool {
+    let timeout = Duration::from_millis(limits::FILE_SYSTEM_RESIZE_MS);
+    pvc.resize_pending_since.is_some_and(|since| {
+        let waited = Duration::try_from(observation.wall.duration_since(since));
+        pod.container.running.is_some()
+            && pod.created_at.is_some_and(|created_at| created_at < since)
+            && waited.is_ok_and(|waited| waited >= timeout)
+    })
+}
+
+/// Whether Kubernetes and the operator agree that no process runs in the pod.
+pub(super) fn is_not_running(facts: &NodeFacts) -> bool {
+    facts.live().is_none()
+        && facts
+            .active_pod()
+            .is_some_and(|pod| pod.is_terminated() || pod.container.running.is_none())
+}

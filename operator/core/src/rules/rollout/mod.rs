@@ -1,0 +1,15 @@
+//! Rolling updates: which pod is replaced next, and how many pods a drain must leave running.
+//!
+//! At most one node is taken out of service at a time, and only while all the others are healthy.
+//! Replicas go first, then the standby once another node has replaced it, and the primary last
+//! after a switchover. The next step is derived on every reconcile, so a new operator resumes a
+//! rollout midway.
+
+mod availability;
+mod due;
+mod step;
+
+pub(crate) use availability::{check_may_disrupt, min_available};
+pub(crate) use due::{due, is_due};
+pub use step::RolloutStep;
+pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};

@@ -1,0 +1,236 @@
+//! Chooses the next step of a rolling update.
+
+use standby_core::View;
+
+use super::availability::Serving;
+use super::due::{Cause, Due, due, is_due};
+use crate::model::Observation;
+use crate::spec::policy::MayMove;
+
+/// The next step of a rolling update.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum RolloutStep {
+    /// No pod needs replacing, or replacing it would not help.
+    #[default]
+    Done,
+    /// Some pods need replacing, but none can be replaced now.
+    Waiting {
+        /// The number of pods left to replace.
+        left: usize,
+        /// The node that the rollout is waiting for, if any.
+        on: Option<String>,
+        /// Why the rollout is waiting.
+        why: String,
+    },
+    /// Replace this pod now. It holds no role that another node could take.
+    Replace {
+        /// The node name.
+        node: String,
+        /// The UID of the pod to delete.
+        uid: String,
+        /// The pod is not working, so deleting it disrupts nothing.
+        dead: bool,
+        /// The number of pods left to replace, including this one.
+        left: usize,
+        /// Why the pod is being replaced.
+        why: String,
+    },
+    /// Move this node's role to another node first.
+    Demote {
+        /// The node name.
+        node: String,
+        /// The node is the synchronous standby. Otherwise it is the primary.
+        synchronous: bool,
+        /// The number of pods left to replace, including this one.
+        left: usize,
+        /// Why the pod is being replaced.
+        why: String,
+    },
+}
+
+impl RolloutStep {
+    /// The number of pods left to replace.
+    #[must_use]
+    pub fn left(&self) -> usize {
+        match self {
+            Self::Done => 0,
+            Self::Waiting { left, .. } | Self::Replace { left, .. } | Self::Demote { left, .. } => {
+                *left
+            }
+        }
+    }
+
+    /// Whether the step changes the cluster now.
+    pub(crate) fn is_disruptive(&self) -> bool {
+        matches!(self, Self::Replace { .. } | Self::Demote { .. })
+    }
+
+    fn waiting(left: usize, on: Option<&str>, why: String) -> Self {
+        if left == 0 {
+            return Self::Done;
+        }
+        let on = on.map(str::to_owned);
+        Self::Waiting { left, on, why }
+    }
+
+    fn replace(due: &Due<'_>, left: usize) -> Self {
+        Self::replacement(due, false, left)
+    }
+
+    fn replace_dead(due: &Due<'_>, left: usize) -> Self {
+        Self::replacement(due, true, left)
+    }
+
+    fn replacement(due: &Due<'_>, dead: bool, left: usize) -> Self {
+        Self::Replace {
+            node: due.name.to_owned(),
+            uid: due.pod.uid.clone(),
+            dead,
+            left,
+            why: due.why(),
+        }
+    }
+
+    fn demote(due: &Due<'_>, view: &View, left: usize) -> Self {
+        Self::Demote {
+            node: due.name.to_owned(),
+            synchronous: view.primary.name != due.name,
+            left,
+            why: due.why(),
+        }
+    }
+}
+
+/// Chooses the next step.
+pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
+    let wanted = &observation.cluster.wanted;
+    // Most urgent first, then highest ordinal first, as in a scale-down.
+    let mut queue: Vec<Due<'_>> = wanted
+        .iter()
+        .rev()
+        .filter_map(|name| due(observation, name))
+        .collect();
+    queue.sort_by_key(|due| due.cause);
+    if queue.is_empty() {
+        return RolloutStep::Done;
+    }
+    let left = queue
+        .iter()
+        .filter(|due| !due.role_only || due.update_blocked)
+        .count();
+    if let Some(due) = queue.iter().find(|due| due.is_dead()) {
+        return RolloutStep::replace_dead(due, left);
+    }
+    if let MayMove::NotBefore(next) = observation.cluster.policy.may_move(observation.wall) {
+        queue.retain(|due| !due.cause.waits_for_window());
+        if queue.is_empty() {
+            let next = next.map_or("there is none".into(), |at| format!("from {at} on"));
+            let why = format!("for the next maintenance window ({next})");
+            return RolloutStep::waiting(left, None, why);
+        }
+    }
+    let Some(serving) = Serving::of(observation) else {
+        return RolloutStep::waiting(left, None, "the primary is not in its role".into());
+    };
+    let mut unstable = wanted
+        .iter()
+        .filter_map(|name| Some((name, serving.check_stable(name).err()?)));
+    if let Some((name, why)) = unstable.next() {
+        // If the user asked to restart the only unhealthy node, waiting for it to recover is
+        // pointless.
+        let is_requested = |due: &&Due<'_>| due.name == name && due.cause == Cause::Requested;
+        return match queue.iter().find(is_requested) {
+            Some(due) if serving.view.primary.name != *name && unstable.next().is_none() => {
+                RolloutStep::replace_dead(due, left)
+            }
+            _ => RolloutStep::waiting(left, Some(name), format!("{name}: {why}")),
+        };
+    }
+    choose_by_role(observation, serving.view, &queue, left).unwrap_or_else(|| {
+        let why = match queue.iter().find(|due| due.update_blocked) {
+            Some(due) if queue.iter().all(|due| due.role_only) => {
+                format!("{}, and its pod stays until it is evicted", due.why())
+            }
+            _ => "no other node can take over".into(),
+        };
+        RolloutStep::waiting(left, None, why)
+    })
+}
+
+/// With every node stable, picks a replica, or else the standby, or else the primary.
+fn choose_by_role(
+    observation: &Observation,
+    view: &View,
+    queue: &[Due<'_>],
+    left: usize,
+) -> Option<RolloutStep> {
+    if let Some(replica) = queue
+        .iter()
+        .find(|due| !due.role_only && !view.needs(due.name))
+    {
+        return Some(RolloutStep::replace(replica, left));
+    }
+    let wanted = &observation.cluster.wanted;
+    let spares: Vec<&String> = wanted
+        .iter()
+        .filter(|name| !view.needs(name) && !observation.is_fenced(name))
+        .collect();
+    for standby in queue.iter().filter(|due| observation.is_standby(due.name)) {
+        let has_updated_spare = spares.iter().any(|name| !is_due(observation, name));
+        if has_updated_spare || (!standby.role_only && !spares.is_empty()) {
+            return Some(RolloutStep::demote(standby, view, left));
+        }
+        if !standby.role_only {
+            return Some(RolloutStep::replace(standby, left));
+        }
+    }
+    let primary = queue.iter().find(|due| view.primary.name == due.name)?;
+    if wanted.len() == 1 {
+        return (!primary.role_only).then(|| RolloutStep::replace(primary, left));
+    }
+    let has_successor = view
+        .synchronous
+        .iter()
+        .any(|node| !primary.role_only || !is_due(observation, &node.name));
+    has_successor.then(|| RolloutStep::demote(primary, view, left))
+}
+
+/// Why the rollout needs the node `name` to leave its role now, if it does.
+pub(crate) fn demotion_reason(observation: &Observation, name: &str) -> Option<String> {
+    match next_step(observation) {
+        RolloutStep::Demote { node, why, .. } if node == name => Some(why),
+        _ => None,
+    }
+}
+
+/// Why a working node is about to lose its pod or volume, apart from a rolling update.
+pub(crate) fn leaving_reason(observation: &Observation, name: &str) -> Option<String> {
+    let facts = observation.node(name)?;
+    let pvc = facts.pvc.as_ref();
+    if facts
+        .pod
+        .as_ref()
+        .is_some_and(|pod| pod.deleting_since.is_some())
+    {
+        Some(format!("pod {name} is being deleted"))
+    } else if pvc.is_some_and(|pvc| pvc.deleting) {
+        Some(format!("the volume claim of {name} is being deleted"))
+    } else if pvc.is_some_and(|pvc| pvc.lost) {
+        Some(format!("the volume of {name} is lost"))
+    } else if !observation.wanted(name) {
+        Some(format!("{name} is above spec.instances"))
+    } else {
+        None
+    }
+}
+
+/// Why a healthy standby should be replaced, without urgency.
+pub(crate) fn standby_leaving_reason(observation: &Observation, name: &str) -> Option<String> {
+    leaving_reason(observation, name)
+        .or_else(|| demotion_reason(observation, name))
+        .or_else(|| {
+            observation
+                .is_fenced(name)
+                .then(|| format!("{name} is fenced"))
+        })
+}

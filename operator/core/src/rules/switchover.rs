@@ -1,0 +1,373 @@
+//! Switchovers (V8): why a healthy primary should hand off its role, to which node, and whether
+//! that is possible now. Requests, fences, shutdowns, rolling updates and placement preferences are
+//! all weighed here.
+
+use standby_api::names;
+use standby_core::{NodeId, View};
+
+use super::candidates::{self, Vacancy};
+use super::context::Context;
+use super::rollout;
+use crate::health::connectivity::{no_report_reason, peer_alive};
+use crate::health::disk;
+use crate::health::eligibility::{Obstacle, first_obstacle};
+use crate::health::standby::{self, StandbyHealth};
+use crate::limits;
+use crate::model::{NodeFacts, NodeReport, NodeRole, Observation};
+use crate::spec::policy::MayMove;
+use crate::spec::requests::NodeRequest;
+
+/// What triggers a switchover, in order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    /// The primary is fenced. It steps down even if no node can take over.
+    Fenced,
+    /// The primary's process, pod or volume is about to go away.
+    Leaving,
+    /// The user or a client requested it.
+    Requested,
+    /// The primary's pod is the next to be replaced, by a restart, a rolling update or a drain.
+    Rollout,
+    /// `failover.preference` ranks another node higher.
+    Preference,
+}
+
+impl Trigger {
+    /// Whether the primary can keep its role for as long as the switchover is not possible.
+    pub(crate) fn can_wait(self) -> bool {
+        !matches!(self, Self::Fenced | Self::Leaving)
+    }
+}
+
+/// A switchover that should happen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Switchover {
+    pub trigger: Trigger,
+    pub why: String,
+    /// The pod to promote. `None` means the best candidate.
+    pub target: Option<String>,
+}
+
+/// Whether a switchover can start now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    /// A standby can take over immediately.
+    Ready,
+    /// This node must become the standby first.
+    NeedsStandby(NodeId),
+    /// The switchover is not possible now, for this reason.
+    Blocked(String),
+}
+
+/// The switchover that the primary of `view` should perform, if any.
+pub(crate) fn wanted(ctx: Context<'_>, view: &View) -> Option<Switchover> {
+    let observation = ctx.observation;
+    let name = &view.primary.name;
+    let to_any = |trigger, why| Switchover {
+        trigger,
+        why,
+        target: None,
+    };
+    if observation.is_fenced(name) {
+        return Some(to_any(Trigger::Fenced, format!("{name} is fenced")));
+    }
+    let facts = observation.node(name)?;
+    primary_leaving_reason(observation, name, facts)
+        .map(|why| to_any(Trigger::Leaving, why))
+        .or_else(|| check_request(observation, view, active_request(observation, view)?).ok())
+        .or_else(|| requested_by_client(observation, view))
+        .or_else(|| {
+            rollout::demotion_reason(observation, name).map(|why| to_any(Trigger::Rollout, why))
+        })
+        .or_else(|| to_preferred_node(ctx, view))
+}
+
+fn primary_leaving_reason(
+    observation: &Observation,
+    name: &str,
+    facts: &NodeFacts,
+) -> Option<String> {
+    if facts.live().is_some_and(|report| report.wants_switchover) {
+        return Some(format!("{name} is told to end and asks for a switchover"));
+    }
+    // Moving off a volume that is being deleted must not leave a view that cannot acknowledge
+    // writes.
+    let only_volume_is_leaving = facts.active_pod().is_some() && facts.is_losing_volume();
+    if only_volume_is_leaving && !has_pair_without(observation, name) {
+        return None;
+    }
+    rollout::leaving_reason(observation, name)
+}
+
+/// Whether at least two nodes other than `name` are active and reachable.
+fn has_pair_without(observation: &Observation, name: &str) -> bool {
+    let others = observation
+        .cluster
+        .wanted
+        .iter()
+        .filter(|other| *other != name)
+        .filter_map(|other| observation.node(other))
+        .filter(|facts| facts.is_active() && facts.live().is_some());
+    others.count() >= 2
+}
+
+/// The switchover or promote request that applies in `view`.
+///
+/// A request applies in the epoch it names. A switchover request also applies in the next epoch if
+/// its target is the standby there. Making it the standby took that epoch, and the primary cannot
+/// have changed, because a new primary is first recorded without a standby (V4).
+pub(crate) fn active_request<'a>(
+    observation: &'a Observation,
+    view: &View,
+) -> Option<&'a NodeRequest> {
+    let requests = &observation.cluster.requests;
+    let names_standby = |request: &NodeRequest| observation.is_standby(&request.node);
+    let switchover = requests.switchover.as_ref().filter(|request| {
+        request.epoch == view.epoch
+            || (request.epoch.next() == view.epoch && names_standby(request))
+    });
+    let promote = requests
+        .promote
+        .as_ref()
+        .filter(|request| request.epoch == view.epoch && names_standby(request));
+    switchover.or(promote)
+}
+
+/// Turns a request into a switchover, or explains why its target is not valid.
+pub(crate) fn check_request(
+    observation: &Observation,
+    view: &View,
+    request: &NodeRequest,
+) -> Result<Switchover, String> {
+    let name = &request.node;
+    let target = if name == names::SWITCHOVER_ANY {
+        None
+    } else if view.primary.name == *name {
+        return Err(format!("{name} is primary already"));
+    } else {
+        check_target(observation, view, name)?;
+        Some(name.clone())
+    };
+    Ok(Switchover {
+        trigger: Trigger::Requested,
+        why: format!("a person asked for {name} in epoch {}", request.epoch),
+        target,
+    })
+}
+
+/// A switchover to a standby that a client requested through etcd's `MoveLeader`.
+fn requested_by_client(observation: &Observation, view: &View) -> Option<Switchover> {
+    let name = observation
+        .live(&view.primary)?
+        .wants_switchover_to
+        .as_ref()?;
+    let is_valid = observation.is_standby(name) && check_target(observation, view, name).is_ok();
+    is_valid.then(|| Switchover {
+        trigger: Trigger::Requested,
+        why: format!("a client asked for {name}"),
+        target: Some(name.clone()),
+    })
+}
+
+/// Checks that the node `name` may be chosen as the next primary, and returns its report. Its log
+/// is not considered.
+pub(super) fn check_target<'a>(
+    observation: &'a Observation,
+    view: &View,
+    name: &str,
+) -> Result<&'a NodeReport, String> {
+    let Some(facts) = observation.node(name) else {
+        return Err(format!("there is no node {name}"));
+    };
+    if !observation.wanted(name) {
+        return Err(format!("{name} is above spec.instances"));
+    }
+    if observation.is_fenced(name) {
+        return Err(format!("{name} is fenced"));
+    }
+    if !facts.is_active() {
+        return Err(format!("{name} is being deleted"));
+    }
+    let Some(report) = facts.live() else {
+        return Err(format!(
+            "{name} cannot be reached: {}",
+            no_report_reason(facts)
+        ));
+    };
+    let obstacles = [
+        Obstacle::Refuses,
+        Obstacle::ShuttingDown,
+        Obstacle::NotMemberOf(&view.cluster_id),
+    ];
+    match first_obstacle(observation, report, &obstacles) {
+        Some(obstacle) => Err(obstacle.describe(name, report)),
+        None => Ok(report),
+    }
+}
+
+fn to_preferred_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
+    let name = preferred_node(ctx.observation, view)?;
+    preference_delay(ctx, name).is_none().then(|| Switchover {
+        trigger: Trigger::Preference,
+        why: preference_reason(view, name),
+        target: Some(name.to_owned()),
+    })
+}
+
+pub(crate) fn preference_reason(view: &View, preferred: &str) -> String {
+    let primary = &view.primary.name;
+    format!("failover.preference puts {preferred} before {primary}")
+}
+
+/// The highest-ranked node under `failover.preference` that outranks the primary and could take
+/// over.
+pub(crate) fn preferred_node<'a>(observation: &'a Observation, view: &View) -> Option<&'a str> {
+    if !observation.cluster.policy.has_preference() {
+        return None;
+    }
+    let primary = observation.live(&view.primary)?;
+    let primary_rank = observation.preference_rank(&view.primary.name);
+    let can_take_over = |report: &NodeReport| {
+        report.role == NodeRole::Follower
+            && !report.disk_full
+            && (view.synchronous.contains(&report.node)
+                || is_caught_up(observation, primary, &report.node))
+    };
+    observation
+        .nodes
+        .keys()
+        .map(String::as_str)
+        .filter(|name| observation.preference_rank(name) < primary_rank)
+        .filter(|name| check_target(observation, view, name).is_ok_and(can_take_over))
+        // A node that is due for replacement would have to switch over again at once.
+        .filter(|name| !rollout::is_due(observation, name))
+        .min_by_key(|name| observation.preference_rank(name))
+}
+
+/// Why the switchover to the preferred node `name` has to wait, if it does.
+pub(crate) fn preference_delay(ctx: Context<'_>, name: &str) -> Option<String> {
+    let Context {
+        observation,
+        tracker,
+        now,
+    } = ctx;
+    let policy = &observation.cluster.policy;
+    // A node that failed recently may fail again, and each round interrupts writes twice.
+    let last_failed = tracker.last_failed.get(name);
+    let failed_recently = last_failed.is_some_and(|at| now.since(*at) < policy.limit.within);
+    Some(match policy.may_move(observation.wall) {
+        MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
+        MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
+        MayMove::Yes if failed_recently => format!("{name} failed as primary not long ago"),
+        MayMove::Yes
+            if tracker.recent_suspicion_failovers(observation, now) >= policy.limit.count =>
+        {
+            "the failovers of late have reached failover.limit".into()
+        }
+        MayMove::Yes if !ctx.has_lasted(tracker.timers.healthy, limits::PREFERRED_AFTER_MS) => {
+            format!(
+                "the cluster has to be healthy for {} s first",
+                limits::PREFERRED_AFTER_MS / 1_000
+            )
+        }
+        MayMove::Yes => return None,
+    })
+}
+
+/// Whether a follower is close enough to the primary to be waited for without stalling writes.
+pub(crate) fn is_caught_up(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
+    if observation
+        .live(node)
+        .is_some_and(|report| disk::is_hung(observation, report))
+    {
+        return false;
+    }
+    primary.peer(node).is_some_and(|peer| {
+        peer_alive(observation, peer)
+            && !peer.in_snapshot
+            && primary.lag_of(peer) <= limits::CAUGHT_UP_LAG_ENTRIES_MAX
+    })
+}
+
+/// Whether `switchover` can start now. `is_healthy` means that nothing else is wrong with the
+/// cluster.
+pub(crate) fn readiness(
+    ctx: Context<'_>,
+    view: &View,
+    primary: &NodeReport,
+    switchover: &Switchover,
+    is_healthy: bool,
+) -> Readiness {
+    let observation = ctx.observation;
+    if switchover.trigger.can_wait()
+        && let Some(why) = reason_to_postpone(ctx, view, primary, switchover)
+    {
+        return Readiness::Blocked(why);
+    }
+    let can_take_over = |node: &NodeId| {
+        standby::evaluate(observation, primary, node) == StandbyHealth::Healthy
+            && rollout::standby_leaving_reason(observation, &node.name).is_none()
+    };
+    let Some(name) = &switchover.target else {
+        return if view.synchronous.iter().any(can_take_over) {
+            Readiness::Ready
+        } else {
+            Readiness::Blocked("no synchronous node can take over".into())
+        };
+    };
+    if let Some(node) = view.synchronous.iter().find(|node| node.name == *name) {
+        return if can_take_over(node) {
+            Readiness::Ready
+        } else {
+            Readiness::Blocked(format!("{name} does not answer as it should"))
+        };
+    }
+    let Some(report) = observation.live_by_name(name) else {
+        return Readiness::Blocked(format!("{name} cannot be reached"));
+    };
+    if !is_healthy {
+        return Readiness::Blocked("the cluster is not healthy".into());
+    }
+    if !is_caught_up(observation, primary, &report.node) {
+        let detail = match primary.peer(&report.node) {
+            Some(peer) if peer.in_snapshot => "it is being filled".to_owned(),
+            Some(peer) => format!("it is {} entries behind", primary.lag_of(peer)),
+            None => "it does not follow the primary".to_owned(),
+        };
+        return Readiness::Blocked(format!("{name} has not caught up: {detail}"));
+    }
+    Readiness::NeedsStandby(report.node.clone())
+}
+
+/// Why a switchover would leave the cluster worse off than the current primary does.
+fn reason_to_postpone(
+    ctx: Context<'_>,
+    view: &View,
+    primary: &NodeReport,
+    switchover: &Switchover,
+) -> Option<String> {
+    let standby = view.synchronous.first().map(|node| &node.name);
+    if let Some(name) = switchover.target.as_ref().or(standby)
+        && ctx
+            .observation
+            .live_by_name(name)
+            .is_some_and(|target| target.disk_full)
+        && !primary.disk_full
+    {
+        // The target would reject the writes that this primary accepts.
+        return Some(format!("the disk of {name} is full"));
+    }
+    // The standby has no more than a rolled-back primary, so no node could be promoted after a
+    // step-down.
+    let evidence = candidates::rollback_evidence(ctx, view, primary)?;
+    Some(format!("{}: {evidence}", view.primary.name))
+}
+
+/// The node to promote after the primary of `view` has stepped down: the switchover's target if
+/// possible, otherwise the best candidate.
+pub(crate) fn successor(ctx: Context<'_>, view: &View) -> Option<NodeId> {
+    let successors = candidates::successors(ctx, view, Vacancy::SteppedDown);
+    let target = wanted(ctx, view).and_then(|switchover| switchover.target);
+    let target = target.and_then(|name| successors.iter().find(|node| node.name == name));
+    target.or(successors.first()).cloned()
+}

@@ -1,0 +1,70 @@
+//! The one-line summary in `status.phase`.
+
+use standby_api::reasons::Phase;
+
+use super::conditions::out_of_space;
+use super::fields::truncate;
+use super::inputs::Inputs;
+use crate::plan::RolloutStep;
+
+/// The length limit of the summary, in characters.
+const HEADLINE_LENGTH_MAX: usize = 250;
+
+/// Summarizes the cluster's state. `unhealthy` lists the wanted nodes that are not healthy.
+pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
+    let plan = inputs.plan;
+    if plan.withheld.is_some() {
+        return "Paused".into();
+    }
+    let progress = rollout_progress(&plan.rollout);
+    let summary = match plan.phase {
+        Phase::Healthy if out_of_space(inputs.observation).is_some() => {
+            "Writes are refused for want of space"
+        }
+        Phase::Healthy => match (&progress, unhealthy) {
+            (Some(progress), _) => progress,
+            (None, []) => "Cluster in healthy state",
+            (None, _) => &format!("Waiting for {}", unhealthy.join(", ")),
+        },
+        Phase::Alone => "Degraded: a single copy acknowledges writes",
+        Phase::ViewUnknown => "Reading the recorded view",
+        Phase::AwaitingNodes => "Setting up: waiting for the nodes",
+        Phase::FirstView => "Setting up the primary",
+        Phase::Recovering => "Continuing a lost view",
+        Phase::RecoveryBlocked => "Waiting for user action: a view was lost",
+        Phase::Adopting => "Waiting for the primary to take its role",
+        Phase::Establishing => "Setting up the synchronous standby",
+        Phase::ReplacingSynchronous => "Replacing the synchronous standby",
+        Phase::DroppingPendingStandby => "Replacing a node that does not keep up",
+        Phase::PreparingSwitchover => "Preparing a switchover",
+        Phase::SwitchingOver => "Switchover in progress",
+        Phase::PrimaryFenced => "The primary is fenced and nobody can take over",
+        Phase::Suspected => "The operator alone has lost the primary",
+        Phase::Confirming => "Primary failed: hearing the nodes",
+        Phase::FailoverThrottled => "Primary lost again: waiting until that is certain",
+        Phase::FailingOver => "Failing over",
+        Phase::Starting => "Starting the nodes that have everything",
+        Phase::FailoverBlocked => "Primary failed and nobody can be promoted",
+        Phase::AwaitingManualFailover => "Waiting for user action: the primary failed",
+        Phase::Hibernating => "Hibernating",
+        Phase::Hibernated => "Hibernated",
+        Phase::Deleting => "Deleting",
+    };
+    truncate(summary, HEADLINE_LENGTH_MAX)
+}
+
+/// The progress of a rolling update. `None` if there is none, or if it is not waiting for a
+/// particular node.
+fn rollout_progress(step: &RolloutStep) -> Option<String> {
+    let left = step.left();
+    let pods = if left == 1 { "pod" } else { "pods" };
+    match step {
+        RolloutStep::Replace { node, .. } | RolloutStep::Demote { node, .. } => Some(format!(
+            "Rolling change: {node} is next, {left} {pods} left"
+        )),
+        RolloutStep::Waiting { on: Some(node), .. } => Some(format!(
+            "Rolling change: waiting for {node}, {left} {pods} left"
+        )),
+        RolloutStep::Waiting { on: None, .. } | RolloutStep::Done => None,
+    }
+}

@@ -1,0 +1,108 @@
+//! The per-node rows in `status.nodes`.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::NodeStatus;
+
+use super::fields::{saturating_i64, truncate_text};
+use super::inputs::Inputs;
+use crate::health::disk;
+use crate::model::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
+
+pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
+    inputs
+        .observation
+        .nodes
+        .iter()
+        .map(|(name, facts)| row(inputs, name, facts))
+        .collect()
+}
+
+fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
+    let observation = inputs.observation;
+    let previous = inputs
+        .previous
+        .and_then(|status| status.nodes.iter().find(|row| row.name == name));
+    let verdict = inputs
+        .plan
+        .candidates
+        .iter()
+        .find(|verdict| verdict.name == name);
+    let (healthy, reason) = match check_health(observation, facts) {
+        Ok(activity) => (true, activity.to_owned()),
+        Err(problem) => (false, problem),
+    };
+    let unchanged_since = previous
+        .filter(|row| row.healthy == healthy)
+        .and_then(|row| row.since.clone());
+    let (report, pod) = (facts.report.as_ref(), facts.pod.as_ref());
+    NodeStatus {
+        name: name.to_owned(),
+        volume: report.map(|report| report.node.volume.0.clone()),
+        role: role_in(observation.view(), name),
+        host: pod.and_then(|pod| pod.host.clone()),
+        zone: pod.and_then(|pod| pod.zone.clone()),
+        applied_index: report.map(|report| saturating_i64(report.applied.0)),
+        // An unreachable node's commit index is kept, so that the next operator knows what may be
+        // lost.
+        commit_index: report
+            .map(|report| saturating_i64(report.commit.0))
+            .or_else(|| previous?.commit_index),
+        lag: report
+            .zip(observation.live_primary())
+            .map(|(report, primary)| {
+                saturating_i64(primary.commit.0.saturating_sub(report.applied.0))
+            }),
+        healthy,
+        reason: truncate_text(&reason),
+        since: unchanged_since.or(Some(Time(inputs.moment.wall))),
+        promotable: verdict.is_some_and(|verdict| verdict.promotable),
+        promotable_reason: truncate_text(verdict.map_or("not judged", |verdict| &verdict.why)),
+    }
+}
+
+/// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
+fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static str, String> {
+    let pod = facts.pod.as_ref().ok_or("it has no pod")?;
+    let Some(report) = facts.live() else {
+        // Why the container is not running is more useful than the resulting connection error.
+        return Err(match &facts.stream {
+            Stream::Lost(_) if pod.container.exited => {
+                format!("its container has ended ({})", pod.container.exit_reason)
+            }
+            _ if !pod.waiting_reason.is_empty() => pod.waiting_reason.clone(),
+            Stream::Lost(loss) => loss.to_string().lines().next().unwrap_or("lost").to_owned(),
+            Stream::None | Stream::Alive => "it has not reported yet".into(),
+        });
+    };
+    if report.refuses() {
+        return Err(report.refusal.clone());
+    }
+    if report.disk_full {
+        return Err(format!(
+            "its disk is full: {} bytes free",
+            report.disk_free_bytes
+        ));
+    }
+    if disk::is_hung(observation, report) {
+        return Err("its disk hangs".into());
+    }
+    let problem = match report.role {
+        NodeRole::Primary if report.quota_reached => {
+            "it refuses writes: its state has reached its quota"
+        }
+        NodeRole::Primary if report.serving => return Ok("it accepts writes"),
+        NodeRole::Primary => "it is primary and may not serve yet",
+        NodeRole::SteppedDown => "it has stepped down",
+        NodeRole::Restarted => "it restarted and waits for a new view",
+        NodeRole::Unassigned if observation.view().is_none() => "it waits for the first view",
+        NodeRole::Unassigned => "it has not adopted a view",
+        NodeRole::Follower => match report.link.map(|link| link.state) {
+            Some(LinkState::Up) => return Ok("it follows the primary"),
+            Some(LinkState::Refused) => "the primary refuses its connection",
+            Some(LinkState::NotPrimary) => "whom it follows is not primary",
+            Some(LinkState::Silent) => "it does not hear the primary",
+            Some(LinkState::Unknown) | None => "it does not follow yet",
+        },
+    };
+    Err(problem.into())
+}

@@ -1,0 +1,56 @@
+//! Strips numbers from messages to deduplicate Events and status writes.
+
+use standby_api::StandbyClusterStatus;
+
+/// Removes the numbers from a message, so that messages that differ only in a duration or a count
+/// compare equal. A number must be a separate word to be recognized.
+#[must_use]
+pub fn strip_numbers(text: &str) -> String {
+    let words: Vec<&str> = text
+        .split_whitespace()
+        .filter(|word| !is_number(word))
+        .collect();
+    words.join(" ")
+}
+
+/// Whether a word is a number, ignoring surrounding punctuation. Pod names and dates are not.
+fn is_number(word: &str) -> bool {
+    let digits = word.trim_matches(|c: char| !c.is_ascii_digit());
+    !digits.is_empty()
+        && digits.chars().all(|c| c.is_ascii_digit() || c == '.')
+        && !word.contains('-')
+}
+
+/// Whether two statuses differ in more than indexes and durations, so that the new one should be
+/// written at once. Each write triggers a reconcile, so a status that changed on every reconcile
+/// would be written in an endless loop.
+#[must_use]
+pub fn differs(one: &StandbyClusterStatus, other: &StandbyClusterStatus) -> bool {
+    without_progress(one) != without_progress(other)
+}
+
+fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
+    let mut status = status.clone();
+    for row in &mut status.nodes {
+        row.applied_index = None;
+        row.commit_index = None;
+        row.lag = None;
+        row.reason = strip_numbers(&row.reason);
+        row.promotable_reason = strip_numbers(&row.promotable_reason);
+    }
+    for condition in &mut status.conditions {
+        condition.message = strip_numbers(&condition.message);
+    }
+    for step in &mut status.next {
+        step.why = strip_numbers(&step.why);
+    }
+    for option in &mut status.options {
+        option.cost = strip_numbers(&option.cost);
+    }
+    status.why = status.why.as_deref().map(strip_numbers);
+    status.phase = status.phase.as_deref().map(strip_numbers);
+    status
+}
+
+#[cfg(test)]
+mod tests;
