@@ -1,7 +1,7 @@
 //! Which nodes the read Services may route to.
 
 use standby_core::Index;
-use standby_operator_core::readers::may_read;
+use standby_operator_core::health::may_read;
 
 use crate::support::{ObservationExt, healthy_view, observed};
 

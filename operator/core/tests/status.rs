@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
-use standby_operator_core::detect::Loss;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{Observation, Recorded, Stream};
+use standby_core::detect::Loss;
+use standby_operator_core::model::{Moment, Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
-use standby_operator_core::status::{Moment, differs, status};
+use standby_operator_core::status::{differs, status};
+use standby_operator_core::tracker::Tracker;
 
 use crate::support::{ObservationExt, healthy_view, id, manual_sections, observed};
 
@@ -177,8 +177,8 @@ fn failover_is_listed_with_the_times_of_its_steps() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.pod_of(1).container.exited = true;
-    let noticed = Micros::from_millis(10_000);
-    let _ = plan(&observation, &mut tracker, noticed);
+    let eventd = Micros::from_millis(10_000);
+    let _ = plan(&observation, &mut tracker, eventd);
     let promoted = healthy_view().promote(id(2));
     tracker.view_recorded(&promoted, Micros::from_millis(10_012));
     tracker.endpoint_published("db-2", Micros::from_millis(10_020));
@@ -209,7 +209,7 @@ fn hibernated_cluster_is_neither_ready_nor_stalled() {
     for facts in observation.nodes.values_mut() {
         facts.pod = None;
         facts.report = None;
-        facts.stream = standby_operator_core::observe::Stream::None;
+        facts.stream = standby_operator_core::model::Stream::None;
     }
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.phase.as_deref(), Some("Hibernated"));
@@ -362,7 +362,7 @@ fn epoch_is_kept_when_the_view_is_lost() {
 fn failed_primary_in_manual_mode_is_unavailable_and_offers_a_restart() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.automatic = false;
-    observation.report_of(1).stall = Some(standby_operator_core::observe::WriteStall {
+    observation.report_of(1).stall = Some(standby_operator_core::model::WriteStall {
         waiting: Micros::from_millis(3_000),
         local_disk: true,
         nodes: Vec::new(),
@@ -381,7 +381,7 @@ fn hung_disk_is_reported_even_without_a_failover() {
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False DiskHangs");
     assert_eq!(status.nodes[2].reason, "its disk hangs");
-    assert!(!standby_operator_core::readers::may_read(
+    assert!(!standby_operator_core::health::may_read(
         &observation,
         "db-3"
     ));

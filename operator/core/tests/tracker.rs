@@ -1,12 +1,11 @@
 //! What the tracker remembers about primaries, and when that proves one has stopped (V5).
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use standby_api::reasons::Fault;
 use standby_api::{FailoverStatus, FailoverSteps};
 use standby_core::{Micros, View};
-use standby_operator_core::judge::FailureReason;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{NodeRole, Observation};
-use standby_operator_core::status::Moment;
+use standby_operator_core::model::{Moment, NodeRole, Observation};
+use standby_operator_core::tracker::Tracker;
 
 use crate::support::{ObservationExt, healthy_view, id, observed};
 
@@ -79,7 +78,7 @@ fn failovers_on_suspicion_are_restored_from_the_status() {
         now: NOW,
         wall: "2026-03-01T12:00:00Z".parse().expect("valid timestamp"),
     };
-    let row = |fault: FailureReason, time: &str| FailoverStatus {
+    let row = |fault: Fault, time: &str| FailoverStatus {
         epoch: 3,
         fault: fault.to_string(),
         reason: String::new(),
@@ -91,10 +90,10 @@ fn failovers_on_suspicion_are_restored_from_the_status() {
     };
     let mut tracker = Tracker::default();
     let rows = [
-        row(FailureReason::WritePathStuck, "2026-03-01T11:59:59Z"),
-        row(FailureReason::Unreachable, "2026-03-01T11:59:00Z"),
-        row(FailureReason::PodGone, "2026-03-01T11:59:30Z"),
-        row(FailureReason::Unreachable, "2026-03-01T11:00:00Z"),
+        row(Fault::WritePathStuck, "2026-03-01T11:59:59Z"),
+        row(Fault::Unreachable, "2026-03-01T11:59:00Z"),
+        row(Fault::PodGone, "2026-03-01T11:59:30Z"),
+        row(Fault::Unreachable, "2026-03-01T11:00:00Z"),
     ];
     let status = standby_api::StandbyClusterStatus {
         failovers: rows.into(),

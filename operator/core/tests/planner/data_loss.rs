@@ -1,14 +1,15 @@
 //! The options offered when failover is blocked, and data-loss approvals.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, Micros, Position, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    HostFacts, LinkState, Observation, PodFacts, Recorded, Stream,
+use standby_operator_core::model::{
+    HostFacts, LinkState, Observation, PodFacts, Precondition, Recorded, Stream,
 };
-use standby_operator_core::orders::Requests;
-use standby_operator_core::plan::{Outcome, Phase, Plan, Precondition, plan};
+use standby_operator_core::plan::{Outcome, Plan, plan};
+use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::tracker::Tracker;
 
 use super::{LATE, request_outcome, steady_plan};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
@@ -90,9 +91,10 @@ fn forced_promotion_needs_an_approval_that_covers_the_loss() {
     );
     assert!(
         accepted
-            .notices
+            .events
             .iter()
-            .any(|n| n.reason == "DataLossAccepted" && n.warning)
+            .any(|n| n.reason.as_str() == "DataLossAccepted"
+                && n.kind == standby_api::reasons::EventType::Warning)
     );
 }
 
@@ -136,7 +138,11 @@ fn manual_mode_allows_forced_promotion_of_a_lagging_node() {
     observation.pod_of(2).container.exited = false;
     let waits = steady_plan(&observation);
     assert_eq!(waits.phase, Phase::AwaitingManualFailover);
-    let actions: Vec<&str> = waits.options.iter().map(|choice| choice.action).collect();
+    let actions: Vec<&str> = waits
+        .options
+        .iter()
+        .map(|choice| choice.action.as_str())
+        .collect();
     assert_eq!(actions, ["promote", "restart", "acceptDataLoss"]);
     observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(120));
     assert_eq!(
@@ -155,7 +161,11 @@ fn lone_primary_can_be_abandoned_only_when_no_follower_reaches_it() {
     let mut observation = observed(Some(view));
     observation.lose(1);
     observation.annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, &approval(10));
-    let offered = |plan: &Plan| plan.options.iter().any(|it| it.action == "acceptDataLoss");
+    let offered = |plan: &Plan| {
+        plan.options
+            .iter()
+            .any(|it| it.action.as_str() == "acceptDataLoss")
+    };
     let suspected = steady_plan(&observation);
     assert_eq!(suspected.phase, Phase::Suspected);
     assert!(
@@ -218,7 +228,7 @@ fn recovery_onto_a_lagging_node_needs_an_approval_that_names_the_loss() {
     let offered = blocked
         .options
         .iter()
-        .find(|it| it.action == "acceptRecovery");
+        .find(|it| it.action.as_str() == "acceptRecovery");
     let offered = offered.expect("the option is offered");
     assert!(offered.cost.starts_with("LOSES up to "), "{}", offered.cost);
     let at_risk = offered.loses_up_to.expect("the option states the loss");
@@ -253,7 +263,7 @@ fn unreachable_primary_and_standby_yield_wait_and_restart_options() {
         .iter()
         .map(|choice| {
             let node = choice.node.as_deref();
-            (choice.action, node, choice.cost.as_str())
+            (choice.action.as_str(), node, choice.cost.as_str())
         })
         .collect();
     assert_eq!(
@@ -298,7 +308,7 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
     let restart = plan
         .options
         .iter()
-        .find(|choice| choice.action == "restart");
+        .find(|choice| choice.action.as_str() == "restart");
     let restart = restart.expect("the option is offered");
     assert_eq!(
         restart.command.as_deref(),
@@ -314,7 +324,7 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
     let waits = blocked
         .options
         .iter()
-        .find(|choice| choice.action == "wait");
+        .find(|choice| choice.action.as_str() == "wait");
     let waits = waits.expect("the option is offered");
     assert_eq!(waits.command.as_deref(), Some("kubectl delete node host-2"));
     assert!(waits.cost.contains("off for good"), "{}", waits.cost);
@@ -324,7 +334,12 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
 fn assert_offers_forced_promotion(observation: &Observation) {
     let blocked = steady_plan(observation);
     assert_eq!(blocked.phase, Phase::FailoverBlocked, "{blocked}");
-    let offers = |action| blocked.options.iter().any(|choice| choice.action == action);
+    let offers = |action| {
+        blocked
+            .options
+            .iter()
+            .any(|choice| choice.action.as_str() == action)
+    };
     assert!(offers("acceptDataLoss"), "{blocked}");
 }
 
@@ -363,6 +378,11 @@ fn primary_stays_failed_while_its_replacement_pod_is_unreachable() {
     tracker.observe(&observation, LATE);
     let blocked = plan(&observation, &mut tracker, LATE);
     assert_eq!(blocked.phase, Phase::FailoverBlocked, "{blocked}");
-    let offers = |action| blocked.options.iter().any(|choice| choice.action == action);
+    let offers = |action| {
+        blocked
+            .options
+            .iter()
+            .any(|choice| choice.action.as_str() == action)
+    };
     assert!(offers("acceptDataLoss"), "{blocked}");
 }

@@ -1,8 +1,9 @@
 //! Nodes whose disks are hung or full while their processes keep reporting.
 
+use standby_api::reasons::Phase;
 use standby_core::Micros;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::plan::{Phase, plan};
+use standby_operator_core::plan::plan;
+use standby_operator_core::tracker::Tracker;
 
 use super::NOW;
 use crate::support::{ObservationExt, deletes_pods, healthy_view, id, observed};

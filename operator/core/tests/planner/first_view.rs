@@ -1,9 +1,10 @@
 //! Before the first view: which nodes must report, and which are removed (V10).
 
+use standby_api::reasons::Phase;
 use standby_core::FOREIGN_VOLUME_MESSAGE;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{Container, NodeFacts, Observation, PodFacts, Stream};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_operator_core::model::{Action, Container, NodeFacts, Observation, PodFacts, Stream};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::{Change, NOW};
 use crate::support::{ObservationExt, healthy_view, observed};

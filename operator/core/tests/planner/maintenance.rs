@@ -2,12 +2,13 @@
 
 use jiff::{Timestamp, ToSpan};
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Micros, View};
 use standby_operator_core::limits::{FILE_SYSTEM_RESIZE_MS, POD_STUCK_MS};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{Container, HostFacts, LinkState, Observation, Stream};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
-use standby_operator_core::policy::Window;
+use standby_operator_core::model::{Action, Container, HostFacts, LinkState, Observation, Stream};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::spec::policy::Window;
+use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, planned};
 use crate::support::{ObservationExt, TEMPLATE, cluster_id, healthy_view, id, observed, peer};
@@ -446,7 +447,7 @@ fn last_copy_that_refuses_a_lost_primary_is_offered_a_restart_first() {
     let offered = |observation: &Observation| -> Vec<&str> {
         let options = planned(observation).options.into_iter();
         let of_last = options.filter(|one| one.node.as_deref() == Some("db-3"));
-        of_last.map(|one| one.action).collect()
+        of_last.map(|one| one.action.as_str()).collect()
     };
     let mut observation = observed(Some(healthy_view().promote(id(1))));
     observation.lose(1);
@@ -454,7 +455,7 @@ fn last_copy_that_refuses_a_lost_primary_is_offered_a_restart_first() {
     assert_eq!(offered(&observation), ["acceptDataLoss"]);
     observation.refuse_primary(3);
     assert_eq!(offered(&observation), ["restart"]);
-    observation.recorded = standby_operator_core::observe::Recorded::Absent;
+    observation.recorded = standby_operator_core::model::Recorded::Absent;
     assert!(offered(&observation).contains(&"restart"));
 }
 
@@ -464,13 +465,13 @@ fn damaged_primary_counts_as_lost_and_the_last_copy_keeps_its_pod() {
     observation.lose(2);
     observation.refuse_primary(3);
     let report = observation.report_of(1);
-    report.role = standby_operator_core::observe::NodeRole::Restarted;
+    report.role = standby_operator_core::model::NodeRole::Restarted;
     report.refusal = "the commit log is damaged".into();
     report.peers.clear();
     observation.pvc_of(3).deleting = true;
     let blocked = planned(&observation);
     let first = &blocked.options[0];
-    assert_eq!((first.action, &first.command), ("restart", &None));
+    assert_eq!((first.action.as_str(), &first.command), ("restart", &None));
     assert!(
         first.cost.starts_with("DO NOT delete pod db-3"),
         "{blocked}"

@@ -18,9 +18,9 @@ mod view_recovery;
 mod volume_discard;
 
 use standby_core::Micros;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::Observation;
-use standby_operator_core::plan::{Action, Outcome, Plan, plan};
+use standby_operator_core::model::{Action, Observation};
+use standby_operator_core::plan::{Outcome, Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use crate::support::ObservationExt;
 

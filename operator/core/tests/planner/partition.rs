@@ -1,9 +1,10 @@
 //! A primary that the operator can reach, but no other node can.
 
+use standby_api::reasons::Phase;
 use standby_core::{Micros, View};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{LinkState, Observation};
-use standby_operator_core::plan::{Phase, Plan, plan};
+use standby_operator_core::model::{LinkState, Observation};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::Change;
 use crate::support::{ObservationExt, healthy_view, id, observed};

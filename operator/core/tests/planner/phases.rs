@@ -1,12 +1,13 @@
 //! The phase, actions and reasons of the plan in each basic situation.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, Micros, View, VolumeId};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    HostFacts, LinkState, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
+use standby_operator_core::model::{
+    Action, HostFacts, LinkState, NodeRole, Observation, PvcFacts, Recorded, Stream, WriteStall,
 };
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, planned};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};

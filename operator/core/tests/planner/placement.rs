@@ -1,11 +1,12 @@
 //! Preferred placement of the primary and the standby.
 
+use standby_api::reasons::Phase;
 use standby_core::{Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::Observation;
-use standby_operator_core::plan::{Phase, plan};
-use standby_operator_core::policy::{Policy, Window};
+use standby_operator_core::model::Observation;
+use standby_operator_core::plan::plan;
+use standby_operator_core::spec::policy::{Policy, Window};
+use standby_operator_core::tracker::Tracker;
 
 use super::switchover::{requested, steps_down};
 use super::{LATE, steady_plan};
@@ -58,7 +59,7 @@ fn standby_on_the_primary_host_is_replaced_by_one_elsewhere() {
     let mut tracker = Tracker::default();
     tracker.observe(&observation, LATE);
     assert_eq!(plan(&observation, &mut tracker, LATE).phase, Phase::Healthy);
-    let later = LATE.plus(Micros::from_millis(limits::FARTHER_AFTER_MS));
+    let later = LATE.plus(Micros::from_millis(limits::BETTER_ISOLATION_AFTER_MS));
     let prepared = plan(&observation, &mut tracker, later);
     assert_eq!(prepared.phase, Phase::ReplacingSynchronous, "{prepared}");
     for peer in &mut observation.report_of(1).peers {

@@ -1,16 +1,16 @@
 //! Nodes that refuse their primary (V11) or their own view (V3).
 
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, View};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{NodeRole, Observation};
-use standby_operator_core::plan::Phase;
-use standby_operator_core::status::{Moment, status};
+use standby_operator_core::model::{Moment, NodeRole, Observation};
+use standby_operator_core::status::status;
+use standby_operator_core::tracker::Tracker;
 
 use super::safety::{deletes_pod, with_instances};
 use super::{NOW, planned};
 use crate::support::{ObservationExt, healthy_view, id, observed, up};
 
-/// `db-1` was promoted with a rolled-back volume, and `db-2` has noticed.
+/// `db-1` was promoted with a rolled-back volume, and `db-2` has eventd.
 fn rolled_back() -> Observation {
     let view = healthy_view().promote(id(1));
     let mut observation = observed(Some(view));
@@ -82,7 +82,11 @@ fn v11_refusal_by_an_incomplete_node_emits_an_event() {
     observation.report_of(3).refuses_view = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Healthy);
-    assert!(plan.notices.iter().any(|n| n.reason == "PrimaryDoubted"));
+    assert!(
+        plan.events
+            .iter()
+            .any(|n| n.reason.as_str() == "PrimaryDoubted")
+    );
 }
 
 #[test]
@@ -92,7 +96,11 @@ fn v11_surplus_node_ahead_of_the_primary_is_kept() {
     observation.report_of(3).refuses_view = true;
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::Healthy);
-    assert!(plan.notices.iter().any(|n| n.reason == "PrimaryDoubted"));
+    assert!(
+        plan.events
+            .iter()
+            .any(|n| n.reason.as_str() == "PrimaryDoubted")
+    );
     assert!(!deletes_pod(&plan, "db-3"), "{plan}");
 }
 

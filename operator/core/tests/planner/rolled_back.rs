@@ -1,10 +1,11 @@
 //! V11: volumes that were rolled back, as far as the operator can detect it.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Index, Micros};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Phase, Precondition, plan};
+use standby_operator_core::model::{LinkState, NodeRole, Observation, Precondition, Recorded};
+use standby_operator_core::plan::plan;
+use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, planned};
 use crate::support::{ObservationExt, healthy_view, id, observed, restarted_with_short_log};
@@ -250,7 +251,11 @@ fn v11_restarted_primary_does_not_truncate_a_fenced_standby_with_a_longer_log() 
     observation.report_of(2).last.index = Index(11);
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::FailoverBlocked, "{plan}");
-    assert!(plan.options.iter().any(|one| one.action == "unfence"));
+    assert!(
+        plan.options
+            .iter()
+            .any(|one| one.action.as_str() == "unfence")
+    );
     observation.lose(2);
     assert_eq!(planned(&observation).phase, Phase::FailoverBlocked);
 }

@@ -2,13 +2,14 @@
 //! otherwise deadlock.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    NodeFacts, NodeRole, Observation, PvcFacts, Recorded, WriteStall,
+use standby_operator_core::model::{
+    Action, NodeFacts, NodeRole, Observation, PvcFacts, Recorded, WriteStall,
 };
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, has_action, planned};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, pvc};
@@ -131,7 +132,11 @@ fn pod_of_a_complete_node_stays_while_its_pvc_is_being_deleted() {
         observation.node_of(1).pvc = Some(deleting);
         let plan = planned(&observation);
         assert!(!deletes_pod(&plan, "db-1"), "{plan}");
-        assert!(plan.notices.iter().any(|n| n.reason == "VolumeEnding"));
+        assert!(
+            plan.events
+                .iter()
+                .any(|n| n.reason.as_str() == "VolumeEnding")
+        );
         if !alone {
             assert_eq!(plan.phase, Phase::SwitchingOver, "a switchover comes first");
         }

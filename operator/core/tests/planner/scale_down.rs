@@ -2,8 +2,7 @@
 
 use standby_core::{Micros, View};
 use standby_operator_core::limits::POD_STUCK_MS;
-use standby_operator_core::observe::{Container, HostFacts, Observation};
-use standby_operator_core::plan::Action;
+use standby_operator_core::model::{Action, Container, HostFacts, Observation};
 
 use super::maintenance::{deleted, deleted_by, on_unresponsive_host};
 use super::{NOW, planned};
@@ -112,7 +111,7 @@ fn only_a_useless_node_is_offered_for_deletion_to_free_a_host() {
         let mut options = plan
             .options
             .into_iter()
-            .filter(|it| it.action == "makeRoom");
+            .filter(|it| it.action.as_str() == "makeRoom");
         options.next().map(|it| it.node.unwrap_or("a host".into()))
     };
     let offered = |observation: &Observation| offered_after(observation, POD_STUCK_MS);

@@ -1,8 +1,8 @@
 //! Choosing, replacing and dropping synchronous standbys.
 
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Micros};
-use standby_operator_core::observe::{LinkState, Observation, Peer};
-use standby_operator_core::plan::{Action, Phase};
+use standby_operator_core::model::{Action, LinkState, Observation, Peer};
 
 use super::phases::text;
 use super::planned;

@@ -1,11 +1,12 @@
 //! Switchovers and user requests: what is executed, deferred or refused, and why.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{LinkState, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Action, Outcome, Phase, Plan, plan};
+use standby_operator_core::model::{Action, LinkState, NodeRole, Observation, Recorded};
+use standby_operator_core::plan::{Outcome, Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::{LATE, has_action, request_outcome, steady_plan};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
@@ -161,7 +162,11 @@ fn unsafe_switchover_is_refused_with_a_reason() {
             reason.contains(fragment),
             "{reason:?} does not contain {fragment:?}"
         );
-        assert!(plan.notices.iter().any(|n| n.reason == "OrderRefused"));
+        assert!(
+            plan.events
+                .iter()
+                .any(|n| n.reason.as_str() == "OrderRefused")
+        );
     };
     refused(&requested("db-1@2"), "db-1 is primary already");
     refused(&requested("db-9@2"), "there is no node db-9");
@@ -266,7 +271,7 @@ fn fenced_primary_steps_down_even_without_a_successor() {
         stopped
             .options
             .iter()
-            .any(|choice| choice.action == "unfence")
+            .any(|choice| choice.action.as_str() == "unfence")
     );
     observation.annotate(names::ANNOTATION_FENCE, "db-1,db-3");
     observation.report_of(1).drained = true;
@@ -282,7 +287,7 @@ fn switchover_to_a_fenced_node_is_refused() {
         (names::ANNOTATION_FENCE.to_owned(), "db-3".to_owned()),
     ];
     observation.cluster.requests =
-        standby_operator_core::orders::Requests::read(&annotations.into());
+        standby_operator_core::spec::requests::Requests::read(&annotations.into());
     let plan = steady_plan(&observation);
     let refused = plan
         .requests

@@ -1,12 +1,13 @@
 //! V10: a new operator waits for node reports before it trusts the recorded view.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
+use standby_core::detect::Loss;
 use standby_core::{Index, Micros, View};
-use standby_operator_core::detect::Loss;
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{NodeRole, Stream, WriteStall};
-use standby_operator_core::plan::{Action, Phase, Plan, plan};
+use standby_operator_core::model::{Action, NodeRole, Stream, WriteStall};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, has_action};
 use crate::support::{

@@ -1,11 +1,14 @@
 //! V10: the view object was restored to an older epoch, and the operator knows of a later one.
 
 use standby_api::names;
+use standby_api::reasons::Phase;
 use standby_core::{Epoch, Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{HostFacts, NodeRole, Observation, Recorded};
-use standby_operator_core::plan::{Action, Phase, Plan, PlannedAction, plan};
+use standby_operator_core::model::{
+    Action, HostFacts, NodeRole, Observation, PlannedAction, Recorded,
+};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::LATE;
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
@@ -199,7 +202,7 @@ fn lossless_approval_does_not_promote_a_restarted_node_that_may_be_behind() {
         plan_after_seeing(&observation, &later()).phase,
         Phase::RecoveryBlocked
     );
-    observation.node_of(3).stream = standby_operator_core::observe::Stream::Alive;
+    observation.node_of(3).stream = standby_operator_core::model::Stream::Alive;
     observation.report_of(3).node = standby_core::NodeId::new("db-3", "another");
     assert_eq!(
         plan_after_seeing(&observation, &later()).phase,

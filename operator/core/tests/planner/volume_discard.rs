@@ -1,10 +1,11 @@
 //! Which volumes are discarded after their hosts are lost, and when.
 
+use standby_api::reasons::Phase;
 use standby_core::{Micros, View};
 use standby_operator_core::limits;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{HostFacts, Observation, WriteStall};
-use standby_operator_core::plan::{Action, Notice, Phase, Plan, plan};
+use standby_operator_core::model::{Action, Event, HostFacts, Observation, WriteStall};
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::tracker::Tracker;
 
 use super::Change;
 use crate::support::{ObservationExt, cluster_id, deletes_pods, healthy_view, id, observed};
@@ -58,7 +59,7 @@ fn replica_volume_is_discarded_but_standby_volume_is_kept() {
     assert_eq!(discarded(&plan), ["db-3"], "{plan}");
     let expected = "db-2 waits: its volume is on host host-2, which is gone; it is kept, since the view \
                 names it among those that have every acknowledged write";
-    assert!(plan.notices.iter().any(|n| n.message == expected), "{plan}");
+    assert!(plan.events.iter().any(|n| n.message == expected), "{plan}");
 }
 
 #[test]
@@ -141,8 +142,8 @@ fn pod_that_a_ready_host_does_not_start_emits_an_event_and_keeps_its_volume() {
         pod.sandbox_pending_since = Some(Micros::from_millis(since_ms));
         let plan = planned(&observation);
         assert!(discarded(&plan).is_empty(), "{plan}");
-        let mut notices = plan.notices.iter();
-        let emitted = notices.any(|notice| notice.reason == "PodDoesNotStart");
+        let mut events = plan.events.iter();
+        let emitted = events.any(|event| event.reason.as_str() == "PodDoesNotStart");
         assert_eq!(emitted, expected, "{plan}");
     }
 }
@@ -191,8 +192,8 @@ fn refusal_protects_a_volume_after_its_pod_is_gone() {
     let kept = plan(&observation, &mut tracker, NOW);
     assert!(discarded(&kept).is_empty(), "{kept}");
     let why = "db-3 refused db-1, and may know more";
-    let expected = |notice: &Notice| notice.message.contains(why);
-    assert!(kept.notices.iter().any(expected), "{kept}");
+    let expected = |event: &Event| event.message.contains(why);
+    assert!(kept.events.iter().any(expected), "{kept}");
     // The protection ends when the node stops refusing.
     live.report_of(3).refuses_view = false;
     tracker.observe(&live, NOW);

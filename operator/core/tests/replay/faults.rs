@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 
 use proptest::prelude::*;
 use standby_api::names;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::orders::Requests;
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
+use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::tracker::Tracker;
 
 use super::Sim;
 

@@ -1,7 +1,7 @@
 //! User actions and faults that tests apply to the simulated cluster.
 
 use standby_core::Micros;
-use standby_operator_core::policy::Window;
+use standby_operator_core::spec::policy::Window;
 
 use super::{Host, Sim};
 
@@ -41,7 +41,7 @@ impl Sim {
         }
     }
 
-    /// Marks a node's PVC as lost. A process that still uses the volume does not notice.
+    /// Marks a node's PVC as lost. A process that still uses the volume does not event.
     pub(super) fn lose_volume(&mut self, name: &str) {
         if let Some(pvc) = self.pvcs.get_mut(name) {
             pvc.lost = true;

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use standby_core::Micros;
-use standby_operator_core::observe::NodeRole;
-use standby_operator_core::plan::Action;
+use standby_operator_core::model::{Action, NodeRole};
 
 use super::{Host, Pod, Process, Pvc, STEP, SWITCHOVER_STEPS, Sim, Volume};
 

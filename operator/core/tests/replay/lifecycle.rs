@@ -2,8 +2,8 @@
 //! complete node is deleted, no acknowledged write is lost, and the cluster converges to its spec.
 
 use proptest::prelude::*;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
+use standby_operator_core::tracker::Tracker;
 
 use super::{Host, Sim};
 

@@ -16,10 +16,11 @@ mod scenarios;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId, View};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::ClusterFacts;
-use standby_operator_core::plan::{Action, Phase, Plan, RolloutStep, check_record, plan};
+use standby_operator_core::model::{Action, ClusterFacts, check_record};
+use standby_operator_core::plan::{Plan, RolloutStep, plan};
+use standby_operator_core::tracker::Tracker;
 
 use crate::support as fixtures;
 
@@ -231,8 +232,12 @@ impl Sim {
             writeln!(text, "- {}\n    because {}", planned.action, planned.why)
                 .expect("write to a string");
         }
-        for notice in plan.notices.iter().filter(|notice| notice.warning) {
-            writeln!(text, "! {}: {}", notice.reason, notice.message).expect("write to a string");
+        for event in plan
+            .events
+            .iter()
+            .filter(|event| event.kind == standby_api::reasons::EventType::Warning)
+        {
+            writeln!(text, "! {}: {}", event.reason, event.message).expect("write to a string");
         }
         if let RolloutStep::Waiting { left, why, .. } = &plan.rollout {
             writeln!(text, "~ {left} to be replaced: {why}").expect("write to a string");

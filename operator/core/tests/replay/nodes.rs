@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use standby_core::{Epoch, NodeId};
-use standby_operator_core::observe::NodeRole;
+use standby_operator_core::model::NodeRole;
 
 use super::{Host, Process, Sim, Volume};
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use standby_core::detect::Loss;
 use standby_core::{
     ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, Position, View,
 };
-use standby_operator_core::detect::Loss;
-use standby_operator_core::observe::{
+use standby_operator_core::model::{
     Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
     PrimaryLink, PvcFacts, Recorded, Stream,
 };

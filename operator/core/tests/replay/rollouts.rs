@@ -1,6 +1,6 @@
 //! Rolling updates, each with a transcript in `tests/snapshots/replay`.
 
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 
 use super::Sim;
 use super::scenarios::{assert_transcript, settle_in};

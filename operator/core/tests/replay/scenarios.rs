@@ -1,9 +1,10 @@
 //! Lifecycle scenarios, most of them with a transcript in `tests/snapshots/replay`. A changed
 //! transcript means that the operator decides or explains something differently.
 
+use standby_api::reasons::Phase;
 use standby_operator_core::limits::POD_STUCK_MS;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::plan::{Phase, plan};
+use standby_operator_core::plan::plan;
+use standby_operator_core::tracker::Tracker;
 
 use super::{Host, Sim, Volume};
 use crate::support::assert_snapshot;
@@ -156,7 +157,9 @@ fn heals_after_freeing_hosts(sim: &mut Sim, pods: &[&str]) {
     sim.advance(POD_STUCK_MS);
     sim.settle();
     let options = plan(&sim.observe(), &mut sim.tracker, sim.now).options;
-    let offered = options.iter().filter(|one| one.action == "makeRoom");
+    let offered = options
+        .iter()
+        .filter(|one| one.action.as_str() == "makeRoom");
     let offered: Vec<&String> = offered.flat_map(|one| &one.node).collect();
     assert_eq!(offered, pods, "{}", sim.text);
     for pod in pods {

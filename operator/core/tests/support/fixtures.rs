@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
-use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
+use standby_core::detect::{Loss, Thresholds};
+use standby_operator_core::model::{
+    Action, ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
     NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream,
 };
-use standby_operator_core::orders::Requests;
-use standby_operator_core::plan::{Action, Plan, plan};
-use standby_operator_core::policy::Policy;
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::spec::policy::Policy;
+use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::tracker::Tracker;
 
 /// The hash of the fixture's pod spec.
 pub const TEMPLATE: &str = "1-aa";
