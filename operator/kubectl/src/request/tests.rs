@@ -512,7 +512,7 @@ fn restart_finishes_when_the_new_pods_are_healthy() {
     assert!(matches!(healthy(false), Progress::Pending(_)));
     match healthy(true) {
         Progress::Finished(finished) => {
-            assert_eq!(finished.outcome, standby_api::OrderOutcome::Done)
+            assert_eq!(finished.outcome, standby_api::OrderOutcome::Done);
         }
         Progress::Pending(last) => panic!("still pending: {last}"),
     }

@@ -8,15 +8,14 @@ use kube::ResourceExt;
 use standby_api::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
-use standby_operator_core::facts::cluster_facts;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
-    PrimaryLink, PvcFacts, Recorded, Stream, role_in,
+use standby_operator_core::model::{
+    Container, HostFacts, LinkState, Moment, NodeFacts, NodeReport, NodeRole, Observation, Peer,
+    PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts, role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
-use standby_operator_core::status::{Moment, status};
+use standby_operator_core::status::status;
+use standby_operator_core::tracker::Tracker;
 
 const NODES: [&str; 3] = ["db-1", "db-2", "db-3"];
 /// The last log index of the in-sync nodes. The replica is two entries behind.

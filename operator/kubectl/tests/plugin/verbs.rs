@@ -406,7 +406,7 @@ async fn json_output_includes_the_outcome() {
     server.with_state(|state| {
         state.script = [outcome_patch("Done", "db-1 is the primary")]
             .to_vec()
-            .into()
+            .into();
     });
     let change = json_of(&server, "switchover --to db-1 --wait -o json").await;
     assert_eq!(change["outcome"]["outcome"], "Done");
