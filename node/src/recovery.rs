@@ -174,7 +174,11 @@ mod tests {
             let (mut log, _, found) = Log::open(&volume.log_dir(), small()).expect("open");
             let applied = state_in(&volume).applied();
             let reconciled = reconcile(&mut log, &found, applied).expect("disk I/O");
-            let actual = (applied, reconciled.outline.last, reconciled.refusal.is_some());
+            let actual = (
+                applied,
+                reconciled.outline.last,
+                reconciled.refusal.is_some(),
+            );
             let expected = match done {
                 // The data is intact; after step 1 it has a new volume ID.
                 0 | 1 => (at(8, 8), at(8, 8), false),
