@@ -13,7 +13,9 @@ use standby_api::names;
 
 use super::limits;
 use super::pki::{Authority, PkiError, can_reissue, renewal_time, secret_text, write_times};
-use super::secret::{KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
+use super::secret_keys::{
+    KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE,
+};
 
 /// A step of a CA rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

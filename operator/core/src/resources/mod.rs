@@ -12,6 +12,7 @@ pub mod pki;
 pub mod pod;
 pub mod pvc;
 pub mod secret;
+pub mod secret_keys;
 pub mod service;
 pub mod view;
 

@@ -14,7 +14,7 @@ use rcgen::{
 };
 
 use super::limits;
-use super::secret::{KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
+use super::secret_keys::{KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
 use super::service::{self, Access};
 
 /// The SAN that identifies a certificate as a node's. Peers require it.

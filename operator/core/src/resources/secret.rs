@@ -8,21 +8,8 @@ use standby_api::names;
 
 use super::meta;
 use super::pki::{Authority, Issued};
+pub use super::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::spec::validate::ValidatedCluster;
-
-/// Key of the certificate in every Secret.
-pub const KEY_CERTIFICATE: &str = "tls.crt";
-/// Key of the private key in every Secret.
-pub const KEY_PRIVATE: &str = "tls.key";
-/// Key of the CA's certificate.
-pub const KEY_CA: &str = "ca.crt";
-
-/// Key, in the CA Secret, of the next CA: already trusted, but not issuing yet.
-pub const KEY_CA_NEXT: &str = "next.crt";
-/// Key of the next CA's private key.
-pub const KEY_CA_NEXT_PRIVATE: &str = "next.key";
-/// Key of the previous CA: still trusted, but no longer issuing.
-pub const KEY_CA_OLD: &str = "old.crt";
 
 /// The name of the Secret that holds the cluster's CA with its key; only the operator reads it.
 #[must_use]

@@ -1,0 +1,15 @@
+//! The data keys of a cluster's Secrets.
+
+/// Key of the certificate in every Secret.
+pub const KEY_CERTIFICATE: &str = "tls.crt";
+/// Key of the private key in every Secret.
+pub const KEY_PRIVATE: &str = "tls.key";
+/// Key of the CA's certificate.
+pub const KEY_CA: &str = "ca.crt";
+
+/// Key, in the CA Secret, of the next CA: already trusted, but not issuing yet.
+pub const KEY_CA_NEXT: &str = "next.crt";
+/// Key of the next CA's private key.
+pub const KEY_CA_NEXT_PRIVATE: &str = "next.key";
+/// Key of the previous CA: still trusted, but no longer issuing.
+pub const KEY_CA_OLD: &str = "old.crt";
