@@ -91,7 +91,9 @@ fn rendered_manifests_match_the_snapshots() {
     for values in VALUES_FILES {
         // The API crate's tests cover the CRDs.
         let yaml = render(values, &["--set", "crds.install=false"]);
-        assert_snapshot("chart", values, &yaml);
+        // Helm versions differ in the blank lines between documents.
+        let lines: Vec<&str> = yaml.lines().filter(|line| !line.is_empty()).collect();
+        assert_snapshot("chart", values, &lines.join("\n"));
     }
 }
 
