@@ -6,18 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use rand::Rng;
 use rand::rngs::StdRng;
+use standby_core::detect::{Loss, Thresholds};
 use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
-use standby_operator_core::detect::{Loss, Thresholds};
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::{
-    ClusterFacts, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation,
-    Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, WriteStall,
+use standby_operator_core::model::{
+    Action, ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
+    NodeRole, Observation, Peer, PodFacts, Precondition, PrimaryLink, PvcFacts, Recorded, Stream,
+    WriteStall, check_record,
 };
-use standby_operator_core::orders::Requests;
-use standby_operator_core::plan::{Action, Plan, Precondition, check_record, plan};
-use standby_operator_core::policy::Policy;
+use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::spec::policy::Policy;
+use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::tracker::Tracker;
 
 use crate::world::World;
 
@@ -40,7 +41,7 @@ fn cluster(available: bool) -> ClusterFacts {
         deleting: false,
         hibernated: false,
         had_view: true,
-        desired: standby_operator_core::observe::DesiredResources::default(),
+        desired: DesiredResources::default(),
         retain_volumes: false,
         may_go_alone: available,
         automatic: true,
