@@ -17,7 +17,7 @@ fn assert_safe(bounds: Bounds) {
         "{bounds}: stopped after {} states",
         result.states
     );
-    println!(
+    eprintln!(
         "{}: {} states, depth {}, {:.1} s",
         bounds.name,
         result.states,

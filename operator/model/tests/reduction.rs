@@ -37,7 +37,7 @@ fn successors(model: &Model, state: &State) -> Successors {
             Ok(next) => {
                 _ = successors
                     .states
-                    .insert(model.canonical(&next).fingerprint())
+                    .insert(model.canonical(&next).fingerprint());
             }
         }
     }

@@ -105,8 +105,8 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
             nodes: stall.nodes,
         }),
         refusal: status
-            .doubt
-            .map(|doubt| doubt.to_string())
+            .refusal
+            .map(|refusal| refusal.to_string())
             .unwrap_or_default(),
         view: status.view,
         refuses_view: false,
@@ -207,7 +207,7 @@ impl Operator {
                     break;
                 }
                 Action::PushView { await_nodes, .. } => {
-                    pending_standbys = Some(await_nodes.clone())
+                    pending_standbys = Some(await_nodes.clone());
                 }
                 _ => {}
             }

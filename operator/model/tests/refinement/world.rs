@@ -144,7 +144,7 @@ impl World {
             view: instance.disk.view.clone(),
             log: outline(&instance.disk.log),
             applied: instance.disk.applied,
-            doubt: None,
+            refusal: None,
             timing: Timing::default(),
         };
         let mut replica = Replica::new(start, self.now);
