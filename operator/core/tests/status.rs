@@ -53,7 +53,7 @@ fn exhausted_quota_makes_the_cluster_unavailable() {
         ]
     );
     let phase = status.phase.as_deref();
-    assert_eq!(phase, Some("Writes are refused for want of space"));
+    assert_eq!(phase, Some("Writes are refused: out of space"));
     assert!(status.nodes[0].reason.contains("quota"));
 }
 
@@ -155,7 +155,11 @@ fn primary_lost_only_by_the_operator_leaves_availability_unknown() {
     observation.lose(1);
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(status.conditions[1].status, "Unknown");
-    assert!(status.conditions[1].message.contains("that is no failure"));
+    assert!(
+        status.conditions[1]
+            .message
+            .contains("this is not a failure")
+    );
 }
 
 #[test]
@@ -232,7 +236,7 @@ fn rolling_update_is_reported_as_progress() {
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(
         status.phase.as_deref(),
-        Some("Rolling change: db-3 is next, 3 pods left")
+        Some("Rolling update: db-3 is next, 3 pods left")
     );
     assert_eq!(
         conditions(&status)[3..],
@@ -242,10 +246,7 @@ fn rolling_update_is_reported_as_progress() {
         ]
     );
     assert_eq!(status.next[0].action, "delete pod db-3");
-    assert_eq!(
-        status.next[0].why,
-        "db-3 was made from an earlier specification"
-    );
+    assert_eq!(status.next[0].why, "db-3 was created from an older spec");
 }
 
 #[test]
@@ -380,7 +381,7 @@ fn hung_disk_is_reported_even_without_a_failover() {
     }
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[1], "Available=False DiskHangs");
-    assert_eq!(status.nodes[2].reason, "its disk hangs");
+    assert_eq!(status.nodes[2].reason, "its disk is hung");
     assert!(!standby_operator_core::health::may_read(
         &observation,
         "db-3"

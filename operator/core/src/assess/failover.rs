@@ -74,7 +74,7 @@ pub(super) fn assess_suspected(ctx: Context<'_>, view: &View, why: String) -> Si
 pub(super) fn assess_stepped_down(ctx: Context<'_>, view: &View, drained: bool) -> Situation {
     let name = &view.primary.name;
     let Some(successor) = switchover::successor(ctx, view) else {
-        let why = format!("{name} stepped down, and nobody can take over");
+        let why = format!("{name} stepped down, and no node can take over");
         return match data_loss::approved_loss(ctx, view) {
             Some(loss) => forced_promotion(loss, &why),
             None => Situation {
@@ -96,11 +96,14 @@ pub(super) fn assess_stepped_down(ctx: Context<'_>, view: &View, drained: bool) 
             .all(is_gone);
     let timed_out = ctx.has_lasted(ctx.tracker.timers.stepped_down, limits::DRAIN_MAX_MS);
     let why = if is_last_node {
-        format!("{name} stepped down, and nobody else can take over")
+        format!("{name} stepped down, and no other node can take over")
     } else if drained {
-        format!("{name} stepped down and the synchronous node has everything")
+        format!("{name} stepped down and the standby is in sync")
     } else {
-        format!("{name} stepped down in epoch {} and drains", view.epoch)
+        format!(
+            "{name} stepped down in epoch {} and is draining",
+            view.epoch
+        )
     };
     Situation {
         next_primary: (drained || timed_out || is_last_node).then_some(successor),
@@ -212,7 +215,7 @@ fn without_promotion(ctx: Context<'_>, view: &View, best: Option<&NodeId>, why: 
         return Situation::new(Phase::AwaitingManualFailover, why);
     }
     if complete_node_is_starting(ctx, view) {
-        let why = format!("{why}; a node that has every acknowledged write is being started");
+        let why = format!("{why}; a node that has every acknowledged write is starting");
         return Situation::new(Phase::Starting, why);
     }
     let names: Vec<&str> = view
@@ -221,7 +224,7 @@ fn without_promotion(ctx: Context<'_>, view: &View, best: Option<&NodeId>, why: 
         .map(|node| node.name.as_str())
         .collect();
     let why = format!(
-        "{why}; nobody can be promoted: only {} have every acknowledged write, and none of them \
+        "{why}; no node can be promoted: only {} have every acknowledged write, and none of them \
          can take over now",
         names.join(", ")
     );
@@ -282,7 +285,7 @@ fn await_view_confirmation(ctx: Context<'_>, view: &View) -> Option<Situation> {
     let quantifier = if is_confirmed { "not every" } else { "no" };
     let why = format!(
         "{quantifier} node has confirmed epoch {} since this operator took over: {} may still \
-         tell of a later one",
+         report a later one",
         view.epoch,
         pending.join(", ")
     );
@@ -304,7 +307,7 @@ fn await_longer_log(ctx: Context<'_>, view: &View, successors: &[NodeId]) -> Opt
         return None;
     }
     let why = format!(
-        "no log is confirmed, and {} may have more than {}",
+        "no log is confirmed, and {} may have a longer log than {}",
         awaited.join(", "),
         successors.first()?.name
     );
@@ -344,7 +347,7 @@ fn throttle(ctx: Context<'_>, failure: &Failure) -> Option<Situation> {
     }
     let why = format!(
         "there were {count} failovers on suspicion within {} s, so this one waits until the \
-         suspicion has lasted {} s, or the end of the primary is proven",
+         suspicion has lasted {} s or the failure is proven",
         limit.within.as_millis() / 1_000,
         delay.as_millis() / 1_000
     );

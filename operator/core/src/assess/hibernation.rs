@@ -31,9 +31,9 @@ pub(super) fn assess(ctx: Context<'_>) -> Situation {
     let (may_delete_all_pods, progress) = match role {
         Some(NodeRole::Primary) => (false, "the primary steps down first"),
         Some(NodeRole::SteppedDown) if !drain_done => {
-            (false, "the primary has stepped down and drains")
+            (false, "the primary has stepped down and is draining")
         }
-        _ => (true, "the pods end"),
+        _ => (true, "the pods are terminating"),
     };
     let why = format!("spec.hibernated is true: {progress}; {kept}");
     Situation {

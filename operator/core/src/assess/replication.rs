@@ -32,12 +32,15 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
         Readiness::Ready => Situation::new(Phase::SwitchingOver, wanted.why),
         Readiness::NeedsStandby(target) => Situation {
             phase: Phase::PreparingSwitchover,
-            why: format!("{}; {} is made synchronous first", wanted.why, target.name),
+            why: format!(
+                "{}; {} must become the synchronous standby first",
+                wanted.why, target.name
+            ),
             next_standby: Some(target),
             ..current
         },
         Readiness::Blocked(_) if must_step_down() => {
-            let why = format!("{}, and nobody can take over: writes stop", wanted.why);
+            let why = format!("{}, and no node can take over: writes stop", wanted.why);
             Situation::new(Phase::SwitchingOver, why)
         }
         // The obstacle is reported with the request or rollout that wants the switchover.
@@ -70,18 +73,18 @@ fn improve_standby(ctx: Context<'_>, view: &View, current: Situation) -> Situati
     let timer = ctx.tracker.timers.better_isolated_standby;
     let (Swap { old, new }, advantage) =
         if let Some(swap) = sync_standby::swap_for_disk_space(observation, view) {
-            (swap, "has more room".to_owned())
+            (swap, "has more free disk space".to_owned())
         } else if ctx.has_lasted(timer, limits::BETTER_ISOLATION_AFTER_MS)
             && let Some(swap) = sync_standby::swap_for_isolation(observation, view)
         {
-            (swap, format!("is farther from {}", view.primary.name))
+            (
+                swap,
+                format!("is better isolated from {}", view.primary.name),
+            )
         } else {
             return current;
         };
-    let why = format!(
-        "{} {advantage} than {}, and takes its place",
-        new.name, old.name
-    );
+    let why = format!("{} {advantage} than {} and replaces it", new.name, old.name);
     Situation {
         standbys_to_replace: vec![old],
         next_standby: Some(new),
@@ -106,7 +109,7 @@ fn assess_durability(observation: &Observation, view: &View, primary: &NodeRepor
         Some(why) => Situation::new(Phase::DroppingPendingStandby, why),
         None => Situation::new(
             Phase::Alone,
-            format!("{} acknowledges by itself", view.primary.name),
+            format!("{} acknowledges writes alone", view.primary.name),
         ),
     }
 }

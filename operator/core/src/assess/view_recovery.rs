@@ -173,7 +173,7 @@ fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) ->
     let (phase, why) = if blockers.is_empty() {
         (
             Phase::Recovering,
-            format!("{mismatch}, and every node has been asked"),
+            format!("{mismatch}, and every node has reported"),
         )
     } else {
         blockers.sort();
@@ -205,14 +205,14 @@ fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) ->
             Some(approval) => (
                 Phase::Recovering,
                 format!(
-                    "{mismatch}; {} consented to going on although not every node was asked: \
+                    "{mismatch}; {} approved recovery although not every node has reported: \
                      {blockers}",
                     approval.by
                 ),
             ),
             None => (
                 Phase::RecoveryBlocked,
-                format!("{mismatch}; going on without loss needs every node: {blockers}"),
+                format!("{mismatch}; recovery without loss needs every node: {blockers}"),
             ),
         }
     };
@@ -288,7 +288,7 @@ fn survey(observation: &Observation, highest: &View) -> Survey {
         match facts.live() {
             Some(report) => evidence.push(format!("{name} epoch {}", report.epoch())),
             None if has_never_run(facts) => evidence.push(format!("{name} has no volume yet")),
-            None => blockers.push(format!("{name} cannot be asked")),
+            None => blockers.push(format!("{name} is unreachable")),
         }
     }
     for name in &observation.cluster.wanted {
@@ -298,7 +298,7 @@ fn survey(observation: &Observation, highest: &View) -> Survey {
     }
     for node in highest.complete.iter().chain(&highest.synchronous) {
         if observation.live(node).is_none() {
-            blockers.push(format!("{node} of epoch {} cannot be asked", highest.epoch));
+            blockers.push(format!("{node} of epoch {} is unreachable", highest.epoch));
         }
     }
     if highest.cluster_id != observation.cluster.id {
@@ -308,7 +308,7 @@ fn survey(observation: &Observation, highest: &View) -> Survey {
     for report in observation.last_reports() {
         if report.view.as_ref().is_some_and(conflicts) {
             blockers.push(format!(
-                "{} has another view of epoch {}",
+                "{} has a conflicting view of epoch {}",
                 report.node, highest.epoch
             ));
         }

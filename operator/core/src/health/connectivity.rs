@@ -49,14 +49,14 @@ pub(super) fn link_lost(observation: &Observation, link: &PrimaryLink) -> bool {
 
 pub(super) fn describe_link(link: &PrimaryLink) -> String {
     match link.state {
-        LinkState::Up => "hears it".into(),
+        LinkState::Up => "reaches it".into(),
         LinkState::Silent => {
             let silent_ms = link.silent.as_millis();
             format!("silent for {silent_ms} ms (phi {:.1})", link.phi)
         }
         LinkState::Refused => "connection refused".into(),
-        LinkState::NotPrimary => "says that it is not primary".into(),
-        LinkState::Unknown => "says nothing of it".into(),
+        LinkState::NotPrimary => "it replies that it is not primary".into(),
+        LinkState::Unknown => "no link state reported".into(),
     }
 }
 

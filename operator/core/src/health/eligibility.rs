@@ -45,7 +45,7 @@ impl Obstacle<'_> {
                 format!("{subject} refuses: {}", report.refusal)
             }
             Self::DiskHung => format!("{subject} has a hung disk"),
-            Self::ShuttingDown => format!("{subject} is told to end"),
+            Self::ShuttingDown => format!("{subject} is shutting down"),
             Self::NotMemberOf(_) => format!("{subject} belongs to another cluster"),
         }
     }

@@ -45,7 +45,7 @@ fn failed(fault: Fault, why: String) -> PrimaryHealth {
 pub(crate) fn pod_recreated(name: &str) -> Failure {
     Failure {
         fault: Fault::PodGone,
-        why: format!("the pod that {name} led in does not exist, another was made since"),
+        why: format!("the pod in which {name} was primary has been recreated"),
     }
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn evaluate(observation: &Observation, view: &View) -> PrimaryHealth 
         Stream::Lost(loss) => format!("operator: {loss}"),
         Stream::None => "operator: it has no address".to_owned(),
         Stream::Alive => {
-            let why = format!("waiting for a first report of {name}");
+            let why = format!("waiting for the first report from {name}");
             return PrimaryHealth::Adopting { why };
         }
     };
@@ -120,8 +120,8 @@ fn evaluate_unreachable(observation: &Observation, view: &View, loss: &str) -> P
     let name = &view.primary.name;
     if !view.can_acknowledge() {
         let why = format!(
-            "{name} is lost ({loss}), and in epoch {} nothing can be acknowledged, so the \
-             operator's word is enough",
+            "{name} is unreachable ({loss}), and epoch {} cannot acknowledge writes, so no \
+             confirmation is needed",
             view.epoch
         );
         return failed(Fault::Unreachable, why);
@@ -130,7 +130,7 @@ fn evaluate_unreachable(observation: &Observation, view: &View, loss: &str) -> P
     let mut confirmed = false;
     for node in &view.synchronous {
         let Some(report) = observation.live(node) else {
-            evidence.push(format!("{}: cannot be asked", node.name));
+            evidence.push(format!("{}: unreachable", node.name));
             continue;
         };
         let link = report.link.unwrap_or_default();
@@ -139,8 +139,8 @@ fn evaluate_unreachable(observation: &Observation, view: &View, loss: &str) -> P
             confirmed = true;
         } else if link.commits_stuck >= observation.cluster.stuck_write_timeout {
             let why = format!(
-                "{name} cannot be reached and its commits have not moved for {} ms, as {} sees \
-                 them",
+                "{name} is unreachable and its commit index has not advanced for {} ms, according \
+                 to {}",
                 link.commits_stuck.as_millis(),
                 node.name
             );
@@ -150,19 +150,25 @@ fn evaluate_unreachable(observation: &Observation, view: &View, loss: &str) -> P
     if view.alone
         && let Some(node) = follower_reaching_primary(observation, view)
     {
-        evidence.push(format!("{node}: hears it"));
+        evidence.push(format!("{node}: reaches it"));
     }
     let evidence = evidence.join("; ");
     if confirmed {
-        return failed(Fault::Unreachable, format!("{name} is lost ({evidence})"));
+        return failed(
+            Fault::Unreachable,
+            format!("{name} is unreachable ({evidence})"),
+        );
     }
     let is_reachable = |node| observation.live(node).is_some();
     let why = if view.alone {
-        format!("{name} is lost ({evidence}); it acknowledges alone, nobody else has everything")
+        format!(
+            "{name} is unreachable ({evidence}); it acknowledges writes alone, and no other node \
+             is in sync"
+        )
     } else if view.synchronous.iter().any(is_reachable) {
-        format!("only the operator has lost {name} ({evidence}): that is no failure")
+        format!("only the operator has lost {name} ({evidence}): this is not a failure")
     } else {
-        format!("nobody who is heard can say whether {name} works ({evidence})")
+        format!("no reachable node can confirm whether {name} is working ({evidence})")
     };
     PrimaryHealth::Suspected { why }
 }
@@ -172,7 +178,7 @@ fn evaluate_report(observation: &Observation, view: &View, report: &NodeReport) 
     let name = &view.primary.name;
     if report.node != view.primary {
         let why = format!(
-            "{name} runs on volume {}, the view names {}",
+            "{name} runs on volume {}, but the view names {}",
             report.node.volume, view.primary.volume
         );
         return failed(Fault::VolumeReplaced, why);
@@ -187,7 +193,7 @@ fn evaluate_report(observation: &Observation, view: &View, report: &NodeReport) 
     }
     if behind {
         let why = format!(
-            "{name} has adopted epoch {} and not yet {}",
+            "{name} is in epoch {} and has not adopted epoch {} yet",
             report.epoch(),
             view.epoch
         );
@@ -205,7 +211,7 @@ fn evaluate_report(observation: &Observation, view: &View, report: &NodeReport) 
             drained: report.drained,
         },
         NodeRole::Unassigned | NodeRole::Follower => {
-            let why = format!("{name} does not call itself primary yet");
+            let why = format!("{name} does not report itself as primary yet");
             PrimaryHealth::Adopting { why }
         }
         NodeRole::Primary => {
@@ -267,7 +273,7 @@ fn isolated_from_followers(
         .collect();
     let (name, names) = (&report.node.name, names.join(" and "));
     Some(format!(
-        "{name} hears no other node, and {names} have lost it"
+        "{name} reaches no other node, and {names} have lost it"
     ))
 }
 
@@ -298,9 +304,7 @@ fn stuck_write_path(observation: &Observation, view: &View, report: &NodeReport)
         && view.complete.iter().any(is_successor)
     {
         let hung_ms = report.syncing.as_millis();
-        return Some(format!(
-            "the log of {name} has stood still for {hung_ms} ms"
-        ));
+        return Some(format!("the log of {name} has been stuck for {hung_ms} ms"));
     }
 
     // An expensive entry, such as a large range delete, is slow on every node, though not equally
@@ -314,7 +318,7 @@ fn stuck_write_path(observation: &Observation, view: &View, report: &NodeReport)
             .is_some_and(|other| other.applying == Micros(0) && other.applied > report.applied)
     })?;
     Some(format!(
-        "the state of {name} has not moved for {} ms, and {} has gone on",
+        "the state machine of {name} has been stuck for {} ms, and {} has applied more",
         report.applying.as_millis(),
         standby.name
     ))

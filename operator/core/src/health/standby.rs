@@ -34,7 +34,7 @@ pub(crate) fn evaluate(
     if let Some(report) = facts.live() {
         if report.node != *node {
             return failed(format!(
-                "{name} runs on volume {}, the view names {}",
+                "{name} runs on volume {}, but the view names {}",
                 report.node.volume, node.volume
             ));
         }
@@ -45,7 +45,7 @@ pub(crate) fn evaluate(
     let timeout = observation.cluster.stuck_write_timeout;
     if blocks_writes_for(primary, node).is_some_and(|waiting| waiting >= timeout) {
         let primary = &primary.node.name;
-        return failed(format!("writes on {primary} wait for {name} in vain"));
+        return failed(format!("writes on {primary} are blocked on {name}"));
     }
     let peer = primary.peer(node);
     if !peer.is_some_and(|peer| peer_alive(observation, peer)) {
@@ -83,7 +83,7 @@ fn evaluate_lost(
         return StandbyHealth::Failed { why };
     }
     if peer.is_some_and(|peer| peer.connected) {
-        let why = format!("{primary} hears nothing from {name} although its connection stands");
+        let why = format!("{primary} receives nothing from {name} although it is connected");
         return StandbyHealth::Silent { why };
     }
     StandbyHealth::Suspected { why: lost }

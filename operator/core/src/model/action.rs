@@ -176,19 +176,19 @@ impl fmt::Display for Action {
                 Ok(())
             }
             Self::StepDown { node, epoch } => write!(f, "step down {node} in epoch {epoch}"),
-            Self::PublishEndpoint { node, address } => write!(f, "announce {node} at {address}"),
-            Self::WithdrawEndpoint => f.write_str("withdraw the read-write address"),
-            Self::CreatePvc { node } => write!(f, "create claim {node}"),
+            Self::PublishEndpoint { node, address } => write!(f, "publish {node} at {address}"),
+            Self::WithdrawEndpoint => f.write_str("withdraw the read-write endpoint"),
+            Self::CreatePvc { node } => write!(f, "create PVC {node}"),
             Self::CreatePod { node } => write!(f, "create pod {node}"),
             Self::DeletePod { node, force, .. } => {
                 let how = if *force { " by force" } else { "" };
                 write!(f, "delete pod {node}{how}")
             }
-            Self::DeletePvc { node, .. } => write!(f, "delete claim {node}"),
-            Self::ExpandPvc { node, bytes } => write!(f, "grow claim {node} to {bytes} bytes"),
-            Self::OwnPvc { node } => write!(f, "own claim {node}"),
+            Self::DeletePvc { node, .. } => write!(f, "delete PVC {node}"),
+            Self::ExpandPvc { node, bytes } => write!(f, "expand PVC {node} to {bytes} bytes"),
+            Self::OwnPvc { node } => write!(f, "own PVC {node}"),
             Self::LabelPod { node, role } => write!(f, "label pod {node} {role}"),
-            Self::RetainPvcs { nodes } => write!(f, "retain claims {}", nodes.join(", ")),
+            Self::RetainPvcs { nodes } => write!(f, "retain PVCs {}", nodes.join(", ")),
             Self::Release => f.write_str("release the view and the cluster"),
         }
     }

@@ -92,7 +92,7 @@ impl Precondition {
                 record.by.clone(),
                 record.why.clone(),
                 format!(
-                    "what was acknowledged after entry {}, up to entry {}",
+                    "writes acknowledged after entry {}, up to entry {}",
                     record.from,
                     record.loses_up_to.unwrap_or_default()
                 ),
@@ -105,7 +105,7 @@ impl Precondition {
             } => (
                 ConsentKind::Recovery,
                 "standby-operator".into(),
-                "the view object was lost or restored, and every node was asked".into(),
+                "the view object was lost or restored, and every node reported".into(),
                 format!("nothing: {}", recovery.evidence),
             ),
             Self::Recovery {
@@ -117,7 +117,7 @@ impl Precondition {
                 record.by.clone(),
                 record.why.clone(),
                 format!(
-                    "what nodes that could not be asked acknowledged; asked: {}",
+                    "writes acknowledged by unreachable nodes; reported: {}",
                     recovery.evidence
                 ),
             ),

@@ -31,8 +31,8 @@ impl Planner<'_> {
                 .plan
                 .wait_for(outage, Micros::from_millis(limits::WITHDRAW_AFTER_MS))
             {
-                let why =
-                    "the primary has failed and nobody can be promoted: refuse connections at once";
+                let why = "the primary has failed and no node can be promoted: refuse connections \
+                     at once";
                 self.plan.act(Action::WithdrawEndpoint, why);
             }
             return;

@@ -22,7 +22,7 @@ impl Planner<'_> {
         }
         if self.holds_needed_pvc(name) {
             let message =
-                format!("{name}: its pod is all that keeps a deleted claim, which may be needed");
+                format!("{name}: only its pod preserves a deleted PVC that may be needed");
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
         if !self.wait_since(since, limits::POD_TERMINATING_MAX_MS) {
@@ -31,7 +31,7 @@ impl Planner<'_> {
         if !self.hibernation_stopped_writes(name) && !self.may_force_delete(name, facts) {
             return self.warn_host_unreachable(name);
         }
-        let why = "it is being deleted and its host does not answer; by V2 and V3 its process can \
+        let why = "it is being deleted and its host is unreachable; by V2 and V3 its process can \
              acknowledge nothing once it is replaced";
         self.plan.act(Action::force_delete_pod(name, pod), why);
     }
@@ -66,7 +66,7 @@ impl Planner<'_> {
         {
             self.handle_stranded_volume(name, facts, pvc, host);
         } else if self.may_force_delete(name, facts) {
-            let why = "its host has been away, and its volume can be used elsewhere";
+            let why = "its host is down, and its volume can be used elsewhere";
             self.plan.act(Action::force_delete_pod(name, pod), why);
         } else {
             self.warn_host_unreachable(name);
@@ -83,28 +83,30 @@ impl Planner<'_> {
         host: &str,
     ) {
         let detail = if !pvc.topology_known {
-            "if it can be used on no other, which is being looked up".to_owned()
+            "and whether it can be used elsewhere is being checked".to_owned()
         } else if !facts.host_gone() {
-            "which is not ready, and may come back".to_owned()
+            "which is not ready and may come back".to_owned()
         } else if let Err(why) = self.check_may_discard(name) {
             if self.situation.unused_volumes.contains(name) {
-                format!("which is gone; no view has named it yet: delete the claim {name}")
+                format!("which is gone; no view has named it yet: delete the PVC {name}")
             } else {
-                format!("which is gone; it is kept, since {why}")
+                format!("which is gone; it is kept because {why}")
             }
         } else {
             let holders = match self.situation.phase {
-                Phase::Healthy => "others have",
+                Phase::Healthy => "other nodes have",
                 _ => "the primary has",
             };
-            let why = format!("its volume was on host {host}, which is gone; {holders} everything");
+            let why = format!(
+                "its volume was on host {host}, which is gone; {holders} every acknowledged write"
+            );
             self.plan.act(Action::delete_pvc(name, pvc), &why);
             if let Some(pod) = &facts.pod {
                 self.plan.act(Action::force_delete_pod(name, pod), why);
             }
             return;
         };
-        let message = format!("{name} waits: its volume is on host {host}, {detail}");
+        let message = format!("{name} is waiting: its volume is on host {host}, {detail}");
         self.plan.emit(EventReason::WaitingForHost, message);
     }
 
@@ -143,8 +145,8 @@ impl Planner<'_> {
 
     fn warn_host_unreachable(&mut self, name: &str) {
         let message = format!(
-            "{name} waits: its host does not answer, and its process may go on there; if the host \
-             is dead, delete its Node object"
+            "{name} is waiting: its host is unreachable, and its process may still be running \
+             there; if the host is dead, delete its Node object"
         );
         self.plan.emit(EventReason::WaitingForHost, message);
     }
@@ -156,8 +158,8 @@ impl Planner<'_> {
             && let Some(host) = &pod.host
         {
             let message = format!(
-                "{name} has been ending for long although its host is ready: its process may hang \
-                 in its disk; restart host {host}"
+                "{name} is stuck terminating although its host is ready: its process may be \
+                 blocked on its disk; restart host {host}"
             );
             self.plan.emit(EventReason::PodStuckTerminating, message);
         }

@@ -7,7 +7,7 @@ use super::planner::Planner;
 use crate::model::{Action, NodeFacts, PodFacts, PvcFacts, role_in};
 use crate::rules::{rollout, sync_standby};
 
-const POD_FINISHED: &str = "it has ended and will not run again";
+const POD_FINISHED: &str = "it has terminated and will not be restarted";
 
 impl Planner<'_> {
     pub(super) fn plan_pods_and_volumes(&mut self) {
@@ -59,8 +59,8 @@ impl Planner<'_> {
                 self.await_termination(name, facts);
             } else if facts.is_losing_volume() && self.volume_may_be_needed(name) {
                 let message = format!(
-                    "{name} does not sleep: its volume claim is being deleted, and its pod is all \
-                     that keeps a volume that may be needed"
+                    "{name} is not hibernated: its PVC is being deleted, and only its pod \
+                     preserves a volume that may be needed"
                 );
                 self.plan.emit(EventReason::VolumeTerminating, message);
             } else if self.situation.may_delete_all_pods {
@@ -75,7 +75,7 @@ impl Planner<'_> {
         let Some(pvc) = &facts.pvc else {
             let node = name.to_owned();
             self.plan
-                .act(Action::CreatePvc { node }, "the node has no claim");
+                .act(Action::CreatePvc { node }, "the node has no PVC");
             if facts.pod.is_none() {
                 self.create_pod(name, "the node has no pod");
             }
@@ -94,7 +94,8 @@ impl Planner<'_> {
         } else if pod.finished {
             self.plan.act(Action::delete_pod(name, pod), POD_FINISHED);
         } else if has_stale_volume_affinity(pod, pvc) {
-            let why = "it finds no host, and was made for another volume, or before it had one";
+            let why =
+                "it is unschedulable, and was created for another volume or before it had one";
             self.plan.act(Action::delete_pod(name, pod), why);
         } else {
             self.handle_refused_volume(name, facts);

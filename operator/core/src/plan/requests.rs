@@ -58,7 +58,7 @@ fn expired(reason: impl Into<String>) -> Verdict {
 }
 
 fn waiting(situation: &Situation) -> Verdict {
-    accepted(format!("waits: {}", situation.why))
+    accepted(format!("waiting: {}", situation.why))
 }
 
 /// A verdict for each request annotation on the cluster.
@@ -187,7 +187,7 @@ fn promote(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) -> Ve
         Phase::SwitchingOver => accepted(&situation.why),
         Phase::Adopting | Phase::Confirming | Phase::Starting => waiting(situation),
         phase if phase.has_stable_primary() => refused(format!(
-            "the primary works ({}): use standby.dev/switchover={name}@{}",
+            "the primary is working ({}): use standby.dev/switchover={name}@{}",
             situation.why, view.epoch
         )),
         _ => match candidates::verdicts(ctx)
@@ -230,7 +230,7 @@ fn accept_data_loss(
     }
     match data_loss::check_loss_approval(ctx, view, approval) {
         Err(why) => refused(why),
-        Ok(_) => refused(format!("nothing needs it now: {}", situation.why)),
+        Ok(_) => refused(format!("no approval is needed now: {}", situation.why)),
     }
 }
 
@@ -246,7 +246,7 @@ fn accept_recovery(
             .iter()
             .any(|loss| loss.epoch > epoch && loss.by == approval.by);
         return if was_used {
-            done("the view was continued")
+            done("the view was recovered")
         } else {
             expired(format!("no view has to be recovered: {}", situation.why))
         };
@@ -256,7 +256,7 @@ fn accept_recovery(
     }
     match data_loss::check_recovery_approval(observation, approval, highest, recovery.loses_up_to) {
         Err(why) => refused(why),
-        Ok(()) => refused(format!("nobody could go on: {}", situation.why)),
+        Ok(()) => refused(format!("no node could be promoted: {}", situation.why)),
     }
 }
 
@@ -302,7 +302,7 @@ fn restart(observation: &Observation) -> Verdict {
         .map(|(name, _)| name.as_str())
         .collect();
     if remaining.is_empty() {
-        expired("none of these pods is there any more")
+        expired("none of these pods exists anymore")
     } else {
         accepted(format!("still to be replaced: {}", remaining.join(", ")))
     }

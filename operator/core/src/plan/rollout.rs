@@ -30,7 +30,7 @@ impl Planner<'_> {
             RolloutStep::Waiting { left, on, why } => {
                 self.plan.defer(
                     format!("replace {left} pods, one at a time"),
-                    format!("waits: {why}"),
+                    format!("waiting: {why}"),
                 );
                 if let Some(name) = on {
                     self.handle_blocked_rollout(name, *left, why);
@@ -82,12 +82,12 @@ impl Planner<'_> {
                 .is_some_and(|due| !due.role_only && !due.may_recover);
         if !is_replaceable {
             let message = format!(
-                "a rolling change has stopped: {why}; {left} more pods stay as they are until it \
-                 works"
+                "the rolling update has stopped: {why}; {left} more pods stay as they are until \
+                 it is healthy"
             );
             self.plan.emit(EventReason::RolloutStopped, message);
         } else if !self.plan.deletes_a_pod() {
-            let why = format!("{why}; there is a newer specification");
+            let why = format!("{why}; there is a newer spec");
             self.plan.act(Action::delete_pod(name, pod), why);
         }
     }

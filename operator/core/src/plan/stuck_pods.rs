@@ -32,9 +32,9 @@ impl Planner<'_> {
             && self.wait_since(since, limits::POD_STUCK_MS)
         {
             let message = format!(
-                "{name} does not start on host {host}, which is ready: `kubectl describe pod \
-                 {name}` says why; if the host was set up anew and the volume is gone, delete \
-                 the claim {name}"
+                "{name} does not start on host {host}, which is ready: see `kubectl describe pod \
+                 {name}`; if the host was reinstalled and the volume is gone, delete the PVC \
+                 {name}"
             );
             self.plan.emit(EventReason::PodStuckStarting, message);
         }
@@ -49,26 +49,29 @@ fn broken_since(
     pod: &PodFacts,
 ) -> Option<(Micros, &'static str)> {
     if let Some(since) = crash_looping_since(facts, pod) {
-        return Some((since, "its container has ended again and again for long"));
+        return Some((
+            since,
+            "its container has been crash-looping for a long time",
+        ));
     }
     // The other cases justify a replacement only if the pod is due for one anyway.
     rollout::due(ctx.observation, name).filter(|due| !due.role_only)?;
     if let Some(since) = disconnected_since(ctx.observation, name, pod) {
         return Some((
             since,
-            "it has not heard the primary for long, and there is a newer specification",
+            "it has not reached the primary for a long time, and there is a newer spec",
         ));
     }
     if let Some(since) = unreachable_since(ctx, name, facts, pod) {
         return Some((
             since,
-            "nobody has heard it for long, and there is a newer specification",
+            "it has been unreachable for a long time, and there is a newer spec",
         ));
     }
     let since = blocked_by_full_disk_since(ctx, facts, pod)?;
     Some((
         since,
-        "its disk is full, a standby is missing, and its pod is due",
+        "its disk is full, a standby is missing, and its pod is due for replacement",
     ))
 }
 

@@ -169,7 +169,7 @@ impl<'a> Planner<'a> {
             Phase::Establishing | Phase::ReplacingSynchronous | Phase::Alone
         );
         let why = if wants_standby && await_nodes.is_empty() {
-            "every node must know the recorded view; nobody can be waited for yet"
+            "every node must know the recorded view; no node can become the standby yet"
         } else {
             PUSH_REASON
         };
@@ -205,7 +205,7 @@ impl<'a> Planner<'a> {
             self.ctx.tracker.timers.in_epoch,
             limits::READ_LEASES_EXPIRED_MS,
         ) {
-            let message = format!("{} is relieved: {}", view.primary.name, self.situation.why);
+            let message = format!("{} steps down: {}", view.primary.name, self.situation.why);
             self.plan.emit(EventReason::Switchover, message);
             self.step_down(view);
         }
@@ -294,7 +294,7 @@ impl<'a> Planner<'a> {
         }
         let (old, epoch, why) = (&view.primary.name, next.epoch, &situation.why);
         let message = if *target == view.primary {
-            format!("{old} goes on as primary in epoch {epoch}: {why}")
+            format!("{old} resumes as primary in epoch {epoch}: {why}")
         } else {
             format!(
                 "{} takes over from {old} in epoch {epoch}: {why}",
@@ -318,7 +318,7 @@ impl<'a> Planner<'a> {
             .without_loss();
         let record = loss.record.clone();
         let message = format!(
-            "{} takes over from {} in epoch {} and may lack what was acknowledged after entry {}, \
+            "{} takes over from {} in epoch {} and may lack writes acknowledged after entry {}, \
              up to entry {}: accepted by {}: {}",
             record.node,
             view.primary.name,
@@ -353,7 +353,7 @@ impl<'a> Planner<'a> {
         if let Some(node) = targets.iter().find(is_in_sync) {
             let next = view.with_synchronous(BTreeSet::from([node.clone()]));
             let why = format!(
-                "{} reports that {} has everything",
+                "{} reports that {} is in sync",
                 primary.node.name, node.name
             );
             self.plan.emit(
@@ -374,12 +374,12 @@ impl<'a> Planner<'a> {
             return;
         }
         if targets.is_empty() {
-            self.go_alone(view, "nobody else is left");
+            self.go_alone(view, "no other node is left");
         } else if self.wait_for_timer(
             self.ctx.tracker.timers.standby_missing,
             limits::ALONE_AFTER_MS,
         ) {
-            self.go_alone(view, "nobody else has everything yet");
+            self.go_alone(view, "no other node is in sync yet");
         }
     }
 
@@ -388,7 +388,7 @@ impl<'a> Planner<'a> {
             "durability is Available, and {cause} ({})",
             self.situation.why
         );
-        let message = format!("{} acknowledges alone: {why}", view.primary.name);
+        let message = format!("{} acknowledges writes alone: {why}", view.primary.name);
         let kind = match self.ctx.observation.cluster.wanted.len() {
             1 => EventType::Normal,
             _ => EventType::Warning,

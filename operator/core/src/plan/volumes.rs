@@ -42,21 +42,21 @@ impl Planner<'_> {
     pub(super) fn check_may_discard(&self, name: &str) -> Result<(), String> {
         let observation = self.ctx.observation;
         if observation.view().is_some_and(|view| view.needs(name)) {
-            return Err("the view names it among those that have every acknowledged write".into());
+            return Err("the view lists it as having every acknowledged write".into());
         }
         if let Some(why) = &self.situation.keep_all_volumes {
             return Err(why.clone());
         }
         // The node may be about to become the standby (V4).
         if primary_reaches(observation, name) {
-            return Err("the primary hears its node".into());
+            return Err("the primary still reaches its node".into());
         }
         if self.situation.phase != Phase::Healthy
             && let Some(other) = volume_discard::resync_in_progress(self.ctx, name, |other| {
                 self.plan.deletes_pvc(other)
             })
         {
-            return Err(format!("{other} is to have everything first"));
+            return Err(format!("{other} must be in sync first"));
         }
         Ok(())
     }
@@ -67,14 +67,14 @@ impl Planner<'_> {
     pub(super) fn replace_lost_volume(&mut self, name: &str, facts: &NodeFacts, pvc: &PvcFacts) {
         let (observation, situation) = (self.ctx.observation, self.situation);
         let problem = if pvc.deleting {
-            "the volume claim is being deleted"
+            "the PVC is being deleted"
         } else {
             "the volume is lost"
         };
         // A lost volume does not count as unused: its PVC would have to be deleted first.
         let is_unused = pvc.deleting && situation.unused_volumes.contains(name);
         if self.volume_may_be_needed(name) && !is_unused {
-            let message = format!("{name}: {problem}; its pod stays until others have everything");
+            let message = format!("{name}: {problem}; its pod stays until other nodes are in sync");
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
         let refuses_primary = facts
@@ -87,13 +87,14 @@ impl Planner<'_> {
             && facts.active_pod().is_some()
         {
             let message = format!(
-                "{name}: {problem}; its pod stays, for it has writes that the primary lacks (V11)"
+                "{name}: {problem}; its pod stays because it has writes that the primary lacks \
+                 (V11)"
             );
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
         let may_discard_volumes = situation.keep_all_volumes.is_none();
         if pvc.lost && !pvc.deleting && may_discard_volumes {
-            let why = "its volume is lost, and others have everything";
+            let why = "its volume is lost, and other nodes have every acknowledged write";
             self.plan.act(Action::delete_pvc(name, pvc), why);
         }
         // Kubernetes removes the PVC once no pod uses it. A later reconcile creates a new one.
@@ -110,7 +111,7 @@ impl Planner<'_> {
             let message = format!("{name}: {problem}; waiting for {blocker}");
             self.plan.emit(EventReason::VolumeTerminating, message);
         } else if !self.plan.deletes_a_pod() {
-            let why = format!("{problem}, and it waits for the pod");
+            let why = format!("{problem}, and the pod still uses it");
             self.plan.act(Action::delete_pod(name, pod), why);
         }
     }
@@ -127,15 +128,15 @@ impl Planner<'_> {
         match pvc.expandable {
             Some(true) => {
                 let node = name.to_owned();
-                let why = format!("storage.size is {bytes} bytes, the claim asks for {current}");
+                let why = format!("storage.size is {bytes} bytes, but the PVC requests {current}");
                 self.plan.act(Action::ExpandPvc { node, bytes }, why);
             }
             Some(false) => {
                 let message = format!(
                     "the volume of {name} stays at {current} bytes: its storage class does not \
-                     grow volumes (allowVolumeExpansion); have at least three nodes, delete its \
-                     claim, and once the others have everything the operator replaces its pod, \
-                     with a volume of {bytes} bytes that they fill"
+                     allow expansion (allowVolumeExpansion); with at least three nodes, delete \
+                     its PVC, and once the other nodes are in sync the operator recreates its \
+                     pod with a volume of {bytes} bytes and resyncs it"
                 );
                 self.plan.emit(EventReason::CannotExpand, message);
             }
@@ -146,7 +147,7 @@ impl Planner<'_> {
 
     /// Handles a node that refuses its volume. Another cluster's volume is never deleted, because
     /// it may hold data that is still needed. An unusable volume of this cluster is deleted once
-    /// other nodes have everything it could hold.
+    /// other nodes have every write it could hold.
     pub(super) fn handle_refused_volume(&mut self, name: &str, facts: &NodeFacts) {
         let (observation, situation) = (self.ctx.observation, self.situation);
         let (Some(pod), Some(pvc)) = (facts.active_pod(), &facts.pvc) else {
@@ -155,7 +156,7 @@ impl Planner<'_> {
         let Some(report) = facts.live() else {
             if pod.container.found_foreign_volume() {
                 let message = format!(
-                    "{name} does not start: {}; if nobody needs that volume, delete the claim \
+                    "{name} does not start: {}; if that volume is not needed, delete the PVC \
                      {name} and its pod",
                     pod.container.termination_message
                 );
@@ -166,8 +167,8 @@ impl Planner<'_> {
         // The pod itself was created for another cluster.
         if report.cluster_id != observation.cluster.id {
             let message = format!(
-                "{name} is refused: its volume belongs to cluster {}, this one is {}; if nobody \
-                 needs that volume, delete the claim {name} and its pod",
+                "{name} is refused: its volume belongs to cluster {}, and this is cluster {}; if \
+                 that volume is not needed, delete the PVC {name} and its pod",
                 report.cluster_id, observation.cluster.id
             );
             return self.plan.emit(EventReason::ForeignVolume, message);
@@ -183,7 +184,7 @@ impl Planner<'_> {
             .wait_for(pod_age, observation.cluster.replace_after)
         {
             let why = format!(
-                "it refuses ({}), and others have everything that its volume could hold",
+                "it refuses ({}), and other nodes have every write that its volume could hold",
                 report.refusal
             );
             self.plan.act(Action::delete_pvc(name, pvc), &why);

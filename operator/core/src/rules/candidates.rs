@@ -111,13 +111,16 @@ pub(crate) fn disqualification(
     }
     if let Some(name) = longest_log::fenced_node_ahead(observation, view, report) {
         return Some(format!(
-            "its log is not confirmed, and the log of {name}, which is fenced, is longer: lift \
-             that fence"
+            "its log is not confirmed, and the fenced node {name} has a longer one: unfence that \
+             node"
         ));
     }
     let mut refusing = refusing_complete_nodes(observation, view).peekable();
     if refusing.peek().is_some() && !refusing.any(|other| other.node == report.node) {
-        return Some("it may have cut acknowledged writes after a primary that lacks them".into());
+        return Some(
+            "it may have truncated acknowledged writes by following a primary that lacks them"
+                .into(),
+        );
     }
     None
 }
@@ -130,8 +133,8 @@ pub(crate) fn rollback_evidence(
 ) -> Option<String> {
     let committed = ctx.tracker.committed.missing_from(view, report)?;
     Some(format!(
-        "its log ends at {}, and entries up to {committed} were committed: its volume was put \
-         back to an earlier state (V11)",
+        "its log ends at {}, but entries up to {committed} were committed: its volume was rolled \
+         back (V11)",
         report.last.index
     ))
 }
@@ -173,7 +176,7 @@ fn evaluate(
     let outcome = if !view.complete.contains(&report.node) {
         Err(match recorded {
             Some(recorded) => format!(
-                "it runs on volume {}; the one with every acknowledged write was {}",
+                "it runs on volume {}, but the volume with every acknowledged write was {}",
                 report.node.volume, recorded.volume
             ),
             None => format!(

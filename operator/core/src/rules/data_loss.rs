@@ -149,10 +149,11 @@ pub(crate) fn check_recovery_approval(
     {
         let approved = approval
             .loses_up_to
-            .map_or_else(|| "left out".to_owned(), |approved| approved.to_string());
+            .map_or_else(|| "not set".to_owned(), |approved| approved.to_string());
         return Err(format!(
-            "losesUpTo must be at least {at_risk}, the highest entry that may be lost, since no \
-             node known to have every write acknowledged in epoch {} can go on; it was {approved}",
+            "losesUpTo must be at least {at_risk}, the highest entry that may be lost, because no \
+             node known to have every write acknowledged in epoch {} can be promoted; it was \
+             {approved}",
             highest.epoch
         ));
     }
@@ -171,7 +172,7 @@ fn check_cluster(observation: &Observation, named: &str) -> Result<(), String> {
 fn check_history_capacity(observation: &Observation) -> Result<(), String> {
     if observation.losses.len() >= names::LOSSES_MAX {
         return Err(format!(
-            "{} losses are recorded already and none is ever dropped: make a new cluster",
+            "{} losses are already recorded, and records are never dropped: create a new cluster",
             names::LOSSES_MAX
         ));
     }

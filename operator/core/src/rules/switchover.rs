@@ -88,7 +88,7 @@ fn primary_leaving_reason(
     facts: &NodeFacts,
 ) -> Option<String> {
     if facts.live().is_some_and(|report| report.wants_switchover) {
-        return Some(format!("{name} is told to end and asks for a switchover"));
+        return Some(format!("{name} is shutting down and asks for a switchover"));
     }
     // Moving off a volume that is being deleted must not leave a view that cannot acknowledge
     // writes.
@@ -143,14 +143,17 @@ pub(crate) fn check_request(
     let target = if name == names::SWITCHOVER_ANY {
         None
     } else if view.primary.name == *name {
-        return Err(format!("{name} is primary already"));
+        return Err(format!("{name} is already primary"));
     } else {
         check_target(observation, view, name)?;
         Some(name.clone())
     };
     Ok(Switchover {
         trigger: Trigger::Requested,
-        why: format!("a person asked for {name} in epoch {}", request.epoch),
+        why: format!(
+            "a switchover to {name} was requested in epoch {}",
+            request.epoch
+        ),
         target,
     })
 }
@@ -164,7 +167,7 @@ fn requested_by_client(observation: &Observation, view: &View) -> Option<Switcho
     let is_valid = observation.is_standby(name) && check_target(observation, view, name).is_ok();
     is_valid.then(|| Switchover {
         trigger: Trigger::Requested,
-        why: format!("a client asked for {name}"),
+        why: format!("a client requested a switchover to {name}"),
         target: Some(name.clone()),
     })
 }
@@ -216,7 +219,7 @@ fn to_preferred_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
 
 pub(crate) fn preference_reason(view: &View, preferred: &str) -> String {
     let primary = &view.primary.name;
-    format!("failover.preference puts {preferred} before {primary}")
+    format!("failover.preference ranks {preferred} above {primary}")
 }
 
 /// The highest-ranked node under `failover.preference` that outranks the primary and could take
@@ -258,11 +261,11 @@ pub(crate) fn preference_delay(ctx: Context<'_>, name: &str) -> Option<String> {
     Some(match policy.may_move(observation.wall) {
         MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
         MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
-        MayMove::Yes if failed_recently => format!("{name} failed as primary not long ago"),
+        MayMove::Yes if failed_recently => format!("{name} recently failed as primary"),
         MayMove::Yes
             if tracker.recent_suspicion_failovers(observation, now) >= policy.limit.count =>
         {
-            "the failovers of late have reached failover.limit".into()
+            "recent failovers have reached failover.limit".into()
         }
         MayMove::Yes if !ctx.has_lasted(tracker.timers.healthy, limits::PREFERRED_AFTER_MS) => {
             format!(
@@ -319,7 +322,7 @@ pub(crate) fn readiness(
         return if can_take_over(node) {
             Readiness::Ready
         } else {
-            Readiness::Blocked(format!("{name} does not answer as it should"))
+            Readiness::Blocked(format!("{name} is not a healthy standby"))
         };
     }
     let Some(report) = observation.live_by_name(name) else {
@@ -330,7 +333,7 @@ pub(crate) fn readiness(
     }
     if !is_caught_up(observation, primary, &report.node) {
         let detail = match primary.peer(&report.node) {
-            Some(peer) if peer.in_snapshot => "it is being filled".to_owned(),
+            Some(peer) if peer.in_snapshot => "it is resyncing".to_owned(),
             Some(peer) => format!("it is {} entries behind", primary.lag_of(peer)),
             None => "it does not follow the primary".to_owned(),
         };

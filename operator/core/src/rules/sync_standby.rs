@@ -170,13 +170,16 @@ pub(crate) fn failing_pending_standby(
             .filter(|report| report.refuses())
         {
             return Some(format!(
-                "{primary_name} was told to wait for {name}, which refuses: {}",
+                "{primary_name} is waiting for the pending standby {name}, which refuses: {}",
                 report.refusal
             ));
         }
         let stalled =
             blocks_writes_for(primary, &peer.node).is_some_and(|waiting| waiting >= timeout);
-        (stalled || !peer_alive(observation, peer))
-            .then(|| format!("{primary_name} was told to wait for {name}, which does not keep up"))
+        (stalled || !peer_alive(observation, peer)).then(|| {
+            format!(
+                "{primary_name} is waiting for the pending standby {name}, which does not keep up"
+            )
+        })
     })
 }

@@ -39,7 +39,7 @@ pub(crate) fn pending_nodes<'a>(ctx: Context<'a>, view: &View) -> Vec<&'a str> {
 /// Names the [`pending_nodes`] in a sentence, if there are any.
 pub(crate) fn wait_reason(ctx: Context<'_>, view: &View) -> Option<String> {
     let pending = pending_nodes(ctx, view);
-    (!pending.is_empty()).then(|| format!("{} may still tell of a later view", pending.join(", ")))
+    (!pending.is_empty()).then(|| format!("{} may still report a later view", pending.join(", ")))
 }
 
 /// Whether a node has not reported yet but may do so shortly.

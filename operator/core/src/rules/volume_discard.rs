@@ -35,7 +35,9 @@ pub(crate) fn reason_to_keep_all(ctx: Context<'_>, phase: Phase) -> Option<Strin
         ));
     }
     if let Some(node) = ctx.tracker.refusing.keys().next() {
-        return Some(format!("{node} refused {name}, and may know more"));
+        return Some(format!(
+            "{node} refused {name} and may hold writes that it lacks"
+        ));
     }
     if let Some(why) = takeover_grace::wait_reason(ctx, view) {
         return Some(why);

@@ -76,14 +76,16 @@ pub enum RequestError {
         given: String,
     },
     /// The annotation has the request prefix but an unknown name.
-    #[error("there is no such order; there are {}", orders::ALL.map(short).join(", "))]
+    #[error("unknown request; valid requests are {}", orders::ALL.map(short).join(", "))]
     Unknown,
     /// The value is neither `true` nor `false`.
     #[error("it must be \"true\" or \"false\"")]
     TrueOrFalse,
     /// The value is not JSON of the expected form.
     #[error(
-        "it must be JSON such as {{\"cluster\":\"shop/db\",\"epoch\":17,{extra_fields}\"by\":\"…\",\"why\":\"…\"}}: {problem}"
+        "it must be JSON such as \
+         {{\"cluster\":\"shop/db\",\"epoch\":17,{extra_fields}\"by\":\"…\",\"why\":\"…\"}}: \
+         {problem}"
     )]
     Json {
         /// Example fields beyond those common to all approvals.

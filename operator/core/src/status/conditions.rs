@@ -121,8 +121,8 @@ pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)
     }
     primary.quota_reached.then(|| {
         let message = format!(
-            "writes are refused: the state of {name} has reached its quota; delete what is not \
-             needed, then compact"
+            "writes are refused: the database on {name} has reached its quota; delete unneeded \
+             keys, then compact"
         );
         (Reason::QuotaReached, message)
     })
@@ -170,7 +170,7 @@ fn available(observation: &Observation, plan: &Plan) -> State {
     }
     let name = &view.primary.name;
     if disk::is_hung(observation, primary) {
-        let message = format!("writes wait: the disk of {name} hangs");
+        let message = format!("writes wait: the disk of {name} is hung");
         return Status::False.because(Reason::DiskHung, message);
     }
     // Every write waits briefly, so only a lasting stall counts.
@@ -193,8 +193,8 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
     let primary = &view.primary.name;
     if view.alone {
         let message = format!(
-            "{primary} alone has every acknowledged write; automatic failover is off until \
-             another has"
+            "only {primary} has every acknowledged write; automatic failover is off until another \
+             node is in sync"
         );
         return Status::False.because(Reason::Degraded, message);
     }
@@ -212,7 +212,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         .map(|verdict| verdict.name.as_str())
         .collect();
     if successors.is_empty() {
-        let message = format!("nobody could take over from {primary}: {}", plan.why);
+        let message = format!("no node could take over from {primary}: {}", plan.why);
         return Status::False.because(Reason::NoCandidate, message);
     }
     if plan.phase == Phase::ReplacingSynchronous {
@@ -273,10 +273,10 @@ fn stalled(inputs: Inputs<'_>) -> State {
         && let Some(option) = plan.options.first()
     {
         let (reason, problem) = match option.action {
-            ManualAction::FreeCapacity => (Reason::Unschedulable, "a node finds no host"),
+            ManualAction::FreeCapacity => (Reason::Unschedulable, "a node is unschedulable"),
             _ => (
                 Reason::PrimaryMissingCommitted,
-                "who could stand by refuses the primary",
+                "every possible standby refuses the primary",
             ),
         };
         let message = format!("{}; {problem}: see .status.options", plan.why);
@@ -287,7 +287,7 @@ fn stalled(inputs: Inputs<'_>) -> State {
         let message = format!("{} (for {} ms)", plan.why, adopting_for.as_millis());
         return Status::True.because(Reason::NotAdopted, message);
     }
-    Status::False.because(Reason::Progressing, "nothing waits for a person")
+    Status::False.because(Reason::Progressing, "no manual intervention is needed")
 }
 
 /// An invalid spec stalls the cluster regardless of its nodes. If they are stalled too, their

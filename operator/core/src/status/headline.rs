@@ -19,7 +19,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
     let progress = rollout_progress(&plan.rollout);
     let summary = match plan.phase {
         Phase::Healthy if out_of_space(inputs.observation).is_some() => {
-            "Writes are refused for want of space"
+            "Writes are refused: out of space"
         }
         Phase::Healthy => match (&progress, unhealthy) {
             (Some(progress), _) => progress,
@@ -30,7 +30,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::ViewUnknown => "Reading the recorded view",
         Phase::AwaitingNodes => "Setting up: waiting for the nodes",
         Phase::FirstView => "Setting up the primary",
-        Phase::Recovering => "Continuing a lost view",
+        Phase::Recovering => "Recovering a lost view",
         Phase::RecoveryBlocked => "Waiting for user action: a view was lost",
         Phase::Adopting => "Waiting for the primary to take its role",
         Phase::Establishing => "Setting up the synchronous standby",
@@ -38,13 +38,13 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::DroppingPendingStandby => "Replacing a node that does not keep up",
         Phase::PreparingSwitchover => "Preparing a switchover",
         Phase::SwitchingOver => "Switchover in progress",
-        Phase::PrimaryFenced => "The primary is fenced and nobody can take over",
-        Phase::Suspected => "The operator alone has lost the primary",
-        Phase::Confirming => "Primary failed: hearing the nodes",
-        Phase::FailoverThrottled => "Primary lost again: waiting until that is certain",
+        Phase::PrimaryFenced => "The primary is fenced and no node can take over",
+        Phase::Suspected => "The operator cannot reach the primary",
+        Phase::Confirming => "Primary failed: waiting for node reports",
+        Phase::FailoverThrottled => "Primary unreachable again: failover is throttled",
         Phase::FailingOver => "Failing over",
-        Phase::Starting => "Starting the nodes that have everything",
-        Phase::FailoverBlocked => "Primary failed and nobody can be promoted",
+        Phase::Starting => "Starting the in-sync nodes",
+        Phase::FailoverBlocked => "Primary failed and no node can be promoted",
         Phase::AwaitingManualFailover => "Waiting for user action: the primary failed",
         Phase::Hibernating => "Hibernating",
         Phase::Hibernated => "Hibernated",
@@ -60,10 +60,10 @@ fn rollout_progress(step: &RolloutStep) -> Option<String> {
     let pods = if left == 1 { "pod" } else { "pods" };
     match step {
         RolloutStep::Replace { node, .. } | RolloutStep::Demote { node, .. } => Some(format!(
-            "Rolling change: {node} is next, {left} {pods} left"
+            "Rolling update: {node} is next, {left} {pods} left"
         )),
         RolloutStep::Waiting { on: Some(node), .. } => Some(format!(
-            "Rolling change: waiting for {node}, {left} {pods} left"
+            "Rolling update: waiting for {node}, {left} {pods} left"
         )),
         RolloutStep::Waiting { on: None, .. } | RolloutStep::Done => None,
     }

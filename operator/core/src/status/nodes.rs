@@ -56,7 +56,7 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         reason: truncate_text(&reason),
         since: unchanged_since.or(Some(Time(inputs.moment.wall))),
         promotable: verdict.is_some_and(|verdict| verdict.promotable),
-        promotable_reason: truncate_text(verdict.map_or("not judged", |verdict| &verdict.why)),
+        promotable_reason: truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why)),
     }
 }
 
@@ -67,7 +67,10 @@ fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static
         // Why the container is not running is more useful than the resulting connection error.
         return Err(match &facts.stream {
             Stream::Lost(_) if pod.container.exited => {
-                format!("its container has ended ({})", pod.container.exit_reason)
+                format!(
+                    "its container has terminated ({})",
+                    pod.container.exit_reason
+                )
             }
             _ if !pod.waiting_reason.is_empty() => pod.waiting_reason.clone(),
             Stream::Lost(loss) => loss.to_string().lines().next().unwrap_or("lost").to_owned(),
@@ -84,14 +87,14 @@ fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static
         ));
     }
     if disk::is_hung(observation, report) {
-        return Err("its disk hangs".into());
+        return Err("its disk is hung".into());
     }
     let problem = match report.role {
         NodeRole::Primary if report.quota_reached => {
-            "it refuses writes: its state has reached its quota"
+            "it refuses writes: its database has reached its quota"
         }
         NodeRole::Primary if report.serving => return Ok("it accepts writes"),
-        NodeRole::Primary => "it is primary and may not serve yet",
+        NodeRole::Primary => "it is primary but not serving yet",
         NodeRole::SteppedDown => "it has stepped down",
         NodeRole::Restarted => "it restarted and waits for a new view",
         NodeRole::Unassigned if observation.view().is_none() => "it waits for the first view",
@@ -99,9 +102,9 @@ fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static
         NodeRole::Follower => match report.link.map(|link| link.state) {
             Some(LinkState::Up) => return Ok("it follows the primary"),
             Some(LinkState::Refused) => "the primary refuses its connection",
-            Some(LinkState::NotPrimary) => "whom it follows is not primary",
-            Some(LinkState::Silent) => "it does not hear the primary",
-            Some(LinkState::Unknown) | None => "it does not follow yet",
+            Some(LinkState::NotPrimary) => "the node it follows is not primary",
+            Some(LinkState::Silent) => "it receives nothing from the primary",
+            Some(LinkState::Unknown) | None => "it does not follow the primary yet",
         },
     };
     Err(problem.into())

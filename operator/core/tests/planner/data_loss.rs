@@ -56,7 +56,8 @@ fn blocked_failover_lists_the_options_and_their_costs() {
              until it is back",
             "wait db-2: bring db-2 back: loses nothing, if its volume is intact; writes wait until \
              it is back",
-            "acceptDataLoss db-3: LOSES up to 30 acknowledged entries, as far as is known: db-3 ends \
+            "acceptDataLoss db-3: LOSES up to 30 acknowledged entries, as far as is known: db-3 \
+             ends \
              at 90, and 120 may have been acknowledged",
         ]
     );
@@ -125,7 +126,9 @@ fn approval_is_refused_for_the_wrong_cluster_epoch_or_node() {
     let plan = steady_plan(&healthy);
     assert_eq!(plan.view_to_record(), None);
     assert!(
-        request_outcome(&plan).1.contains("nothing needs it now"),
+        request_outcome(&plan)
+            .1
+            .contains("no approval is needed now"),
         "{plan}"
     );
 }
@@ -169,7 +172,7 @@ fn lone_primary_can_be_abandoned_only_when_no_follower_reaches_it() {
     let suspected = steady_plan(&observation);
     assert_eq!(suspected.phase, Phase::Suspected);
     assert!(
-        suspected.why.contains("db-2: hears it"),
+        suspected.why.contains("db-2: reaches it"),
         "{}",
         suspected.why
     );
@@ -272,21 +275,21 @@ fn unreachable_primary_and_standby_yield_wait_and_restart_options() {
             (
                 "wait",
                 Some("db-2"),
-                "let db-2 (host host-2) be reached again: loses nothing; it has every acknowledged \
+                "restore connectivity to db-2 (host host-2): loses nothing; it has every \
+                 acknowledged \
                  write and takes over at once if db-1 has failed"
             ),
             (
                 "wait",
                 Some("db-1"),
-                "let db-1 (host host-1) be reached again: loses nothing; if it works, writes go on \
-                 meanwhile"
+                "restore connectivity to db-1 (host host-1): loses nothing; if it is working, writes continue meanwhile"
             ),
             (
                 "restart",
                 Some("db-1"),
-                "end db-1 for certain: loses nothing, if its volume is intact; if it still works, \
-                 writes stop until it or another node with every acknowledged write is back; what \
-                 going on without them costs is told then"
+                "terminate db-1: loses nothing, if its volume is intact; if it is still working, \
+                 writes stop until it or another node with every acknowledged write is back; the \
+                 cost of proceeding without them is shown then"
             ),
         ]
     );
@@ -315,7 +318,7 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
         Some("kubectl delete node host-1")
     );
     assert!(
-        restart.cost.contains("only when host host-1 is really off"),
+        restart.cost.contains("only if host host-1 is really down"),
         "{}",
         restart.cost
     );
@@ -327,7 +330,7 @@ fn unresponsive_host_is_confirmed_down_by_deleting_its_node_object() {
         .find(|choice| choice.action.as_str() == "wait");
     let waits = waits.expect("the option is offered");
     assert_eq!(waits.command.as_deref(), Some("kubectl delete node host-2"));
-    assert!(waits.cost.contains("off for good"), "{}", waits.cost);
+    assert!(waits.cost.contains("permanently down"), "{}", waits.cost);
 }
 
 /// Asserts that the primary counts as failed and that a forced promotion is offered.

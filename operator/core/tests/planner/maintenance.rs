@@ -111,7 +111,7 @@ fn outdated_pod_stays_on_a_cordoned_host_that_its_volume_cannot_leave() {
     let plan = planned(&observation);
     assert_eq!(
         plan.deferred[0].why,
-        "waits: db-3 is on host host-3, which is cordoned, and its pod stays until it is evicted"
+        "waiting: db-3 is on host host-3, which is cordoned, and its pod stays until it is evicted"
     );
 }
 
@@ -386,7 +386,7 @@ fn volume_is_not_discarded_before_its_topology_is_known() {
     (pvc.bound_to_host, pvc.volume_host) = (Some("old".into()), HostFacts::Gone(Micros(0)));
     assert_eq!(
         deleted(&observation),
-        ["delete claim db-3", "delete pod db-3 by force"]
+        ["delete PVC db-3", "delete pod db-3 by force"]
     );
     observation.pvc_of(3).topology_known = false;
     assert!(deleted(&observation).is_empty());

@@ -38,7 +38,7 @@ fn partitioned(view: View, silent_ms: u64) -> Observation {
 fn primary_partitioned_from_all_followers_is_failed_over() {
     let plan = planned(&partitioned(healthy_view(), 3_000));
     assert_eq!(plan.phase, Phase::FailingOver, "{plan}");
-    let why = "db-1 hears no other node, and db-2 and db-3 have lost it";
+    let why = "db-1 reaches no other node, and db-2 and db-3 have lost it";
     assert_eq!(plan.why, why);
     let next = plan.view_to_record().expect("a promotion").0;
     assert_eq!(next.primary, id(2));

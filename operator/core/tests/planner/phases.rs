@@ -25,7 +25,7 @@ fn healthy_cluster_only_gets_its_view_and_endpoint() {
         text(&observed(Some(healthy_view()))),
         "Healthy: db-1 acknowledges with db-2\n\
          - push, await []\n    because every node must know the recorded view\n\
-         - announce db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n"
+         - publish db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n"
     );
 }
 
@@ -81,15 +81,15 @@ fn missing_view_is_not_recovered_while_a_node_is_unreachable() {
     observation.lose(3);
     assert_eq!(
         text(&observation),
-        "RecoveryBlocked: there is no view object, but nodes have adopted epoch 2; going on \
-         without loss needs every node: db-3 cannot be asked\n\
+        "RecoveryBlocked: there is no view object, but nodes have adopted epoch 2; recovery \
+         without loss needs every node: db-3 is unreachable\n\
          - push, await []\n    because nodes need to know where their peers are\n\
-         ! Warning ActionNeeded: there is no view object, but nodes have adopted epoch 2; going on \
-         without loss needs every node: db-3 cannot be asked\n\
-         ? wait db-3: bring db-3 back, so that it can be asked: loses nothing; writes go on meanwhile \
-         where the primary works\n\
-         ? acceptRecovery db-1: MAY LOSE what was acknowledged after epoch 2 by nodes that cannot be \
-         asked (db-3); the primary that works now goes on\n"
+         ! Warning ActionNeeded: there is no view object, but nodes have adopted epoch 2; \
+         recovery without loss needs every node: db-3 is unreachable\n\
+         ? wait db-3: bring db-3 back so that it can report: loses nothing; writes continue \
+         meanwhile if the primary is working\n\
+         ? acceptRecovery db-1: MAY LOSE writes acknowledged after epoch 2 by unreachable nodes \
+         (db-3); the current primary keeps its role\n"
     );
 }
 
@@ -113,7 +113,8 @@ fn terminated_primary_fails_over_to_the_standby() {
         "FailingOver: Kubernetes reports the container of db-1 as terminated (exit code 137)\n\
          - record epoch 3 primary db-2 synchronous [] complete [db-1, db-2]\n    because \
          Kubernetes reports the container of db-1 as terminated (exit code 137)\n\
-         ! Warning Failover: db-2 takes over from db-1 in epoch 3: Kubernetes reports the container \
+         ! Warning Failover: db-2 takes over from db-1 in epoch 3: Kubernetes reports the \
+         container \
          of db-1 as terminated (exit code 137)\n"
     );
 }
@@ -126,8 +127,7 @@ fn primary_lost_only_by_the_operator_stays() {
     assert_eq!(plan.phase, Phase::Suspected);
     assert_eq!(
         plan.why,
-        "only the operator has lost db-1 (operator: connection refused; db-2: hears it): that is no \
-         failure"
+        "only the operator has lost db-1 (operator: connection refused; db-2: reaches it): this is not a failure"
     );
     assert_eq!(plan.view_to_record(), None);
 }
@@ -200,7 +200,7 @@ fn primary_with_stuck_apply_is_failed_over_once_its_standby_is_ahead() {
     observation.report_of(2).applied = Index(11);
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::FailingOver, "{plan}");
-    assert!(plan.why.contains("has not moved for 30000 ms"), "{plan}");
+    assert!(plan.why.contains("has been stuck for 30000 ms"), "{plan}");
     observation.report_of(1).applying = Micros::from_millis(29_999);
     assert_eq!(
         planned(&observation).phase,
@@ -271,11 +271,11 @@ fn switchover_steps_down_first_and_promotes_when_drained() {
     );
     assert_eq!(
         in_epoch_for(400),
-        "HandingOver: db-1 is told to end and asks for a switchover\n\
-         - step down db-1 in epoch 2\n    because db-1 is told to end and asks for a switchover\n\
+        "HandingOver: db-1 is shutting down and asks for a switchover\n\
+         - step down db-1 in epoch 2\n    because db-1 is shutting down and asks for a switchover\n\
          - push, await []\n    because every node must know the recorded view\n\
-         - announce db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n\
-         ! Normal Switchover: db-1 is relieved: db-1 is told to end and asks for a switchover\n"
+         - publish db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n\
+         ! Normal Switchover: db-1 steps down: db-1 is shutting down and asks for a switchover\n"
     );
     observation.report_of(1).role = NodeRole::SteppedDown;
     assert_eq!(planned(&observation).view_to_record(), None);
@@ -327,7 +327,7 @@ fn missing_pod_and_pvc_are_created() {
     let mut observation = observed(Some(healthy_view()));
     observation.nodes.remove("db-3");
     let text = text(&observation);
-    assert!(text.contains("- create claim db-3\n"), "{text}");
+    assert!(text.contains("- create PVC db-3\n"), "{text}");
     assert!(text.contains("- create pod db-3\n"), "{text}");
     let event = "! Normal PodCreated: create pod db-3: the node has no pod\n";
     assert!(text.contains(event), "{text}");
@@ -347,7 +347,8 @@ fn surplus_node_runs_while_the_view_needs_it() {
     (gone.pod, gone.report) = (None, None);
     gone.stream = Stream::None;
     let text = text(&observation);
-    let created = "- create pod db-3\n    because it is above spec.instances, but the view names it as \
+    let created = "- create pod db-3\n    because it is above spec.instances, but the view names \
+        it as \
                 complete\n";
     assert!(text.contains(created), "{text}");
 }

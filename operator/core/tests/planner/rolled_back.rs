@@ -17,7 +17,11 @@ fn v11_restarted_primary_missing_committed_entries_does_not_resume() {
     let plan = planned(&observation);
     assert_eq!(plan.phase, Phase::AwaitingManualFailover, "{plan}");
     assert_eq!(plan.view_to_record(), None, "{plan}");
-    assert!(plan.why.contains("its volume was put back"), "{}", plan.why);
+    assert!(
+        plan.why.contains("its volume was rolled back"),
+        "{}",
+        plan.why
+    );
     // If no other node is ahead, the primary resumes.
     observation.report_of(2).commit = Index(5);
     observation.report_of(3).commit = Index(5);
@@ -37,7 +41,10 @@ fn v11_commit_index_is_remembered_while_other_nodes_are_unreachable() {
     tracker.observe(&observation, NOW);
     let blocked = plan(&observation, &mut tracker, NOW);
     assert_eq!(blocked.view_to_record(), None, "{blocked}");
-    assert!(blocked.why.contains("its volume was put back"), "{blocked}");
+    assert!(
+        blocked.why.contains("its volume was rolled back"),
+        "{blocked}"
+    );
     // An operator that never saw the commit index has to trust the log.
     let plan = planned(&observation);
     let (next, _) = plan.view_to_record().expect("a view");
@@ -67,7 +74,10 @@ fn v11_rolled_back_standby_is_not_promoted() {
     let mut verdicts = blocked.candidates.iter();
     let verdict = verdicts.find(|verdict| verdict.name == "db-2");
     let verdict = verdict.expect("db-2 is a candidate");
-    assert!(verdict.why.contains("its volume was put back"), "{blocked}");
+    assert!(
+        verdict.why.contains("its volume was rolled back"),
+        "{blocked}"
+    );
     // A report that predates the higher commit index is no evidence of a rollback.
     let mut observation = observation;
     observation.report_of(2).at = Micros(0);
@@ -163,7 +173,8 @@ fn v11_first_node_back_after_a_full_restart_waits_for_the_other() {
         let waits = at(100, &observation);
         assert_eq!(waits.phase, Phase::Starting, "{waits}");
         assert_eq!(waits.view_to_record(), None, "{waits}");
-        let fragment = format!("no log is confirmed, and db-{other} may have more than db-{first}");
+        let fragment =
+            format!("no log is confirmed, and db-{other} may have a longer log than db-{first}");
         assert!(waits.why.contains(&fragment), "{waits}");
         let proceeds = at(140, &observation);
         let (next, _) = proceeds.view_to_record().expect("a view");
@@ -193,7 +204,7 @@ fn v11_only_copy_does_not_resume_without_its_acknowledged_writes() {
     tracker.observe(&observation, NOW);
     let plan = plan(&observation, &mut tracker, NOW);
     assert_eq!(plan.view_to_record(), None, "{plan}");
-    assert!(plan.why.contains("its volume was put back"), "{plan}");
+    assert!(plan.why.contains("its volume was rolled back"), "{plan}");
 }
 
 #[test]
@@ -266,7 +277,7 @@ fn v11_commit_index_of_a_replica_reveals_a_rollback() {
     observation.lose(2);
     let plan = planned(&observation);
     assert_eq!(plan.view_to_record(), None, "{plan}");
-    assert!(plan.why.contains("its volume was put back"), "{plan}");
+    assert!(plan.why.contains("its volume was rolled back"), "{plan}");
 }
 
 #[test]

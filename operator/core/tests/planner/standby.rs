@@ -71,7 +71,7 @@ fn lost_standby_is_replaced_by_the_replica() {
         text(&observation),
         "ReplacingSynchronous: db-1 has lost db-2; operator: connection refused\n\
          - push, await [db-3]\n    because every node must know the recorded view\n\
-         - announce db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n"
+         - publish db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n"
     );
 }
 
@@ -169,7 +169,7 @@ fn silent_standby_is_replaced_only_by_a_working_replica() {
         let plan = planned(&silent_standby(1_600, 30.0, &third));
         assert_eq!(plan.phase, Phase::Healthy, "{third:?}: {plan}");
         assert!(
-            plan.why.contains("hears nothing from db-2 although"),
+            plan.why.contains("receives nothing from db-2 although"),
             "{plan}"
         );
     }

@@ -37,11 +37,12 @@ fn switchover_to_a_replica_makes_it_synchronous_first() {
     let first = steady_plan(&observation);
     assert_eq!(
         first.to_string(),
-        "PreparingHandover: a person asked for db-3 in epoch 2; db-3 is made synchronous first\n\
+        "PreparingHandover: a switchover to db-3 was requested in epoch 2; db-3 must become the \
+         synchronous standby first\n\
          - push, await [db-3]\n    because every node must know the recorded view\n\
-         - announce db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n\
-         > switchover db-3@2: Accepted: a person asked for db-3 in epoch 2; db-3 is made \
-         synchronous first\n\
+         - publish db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n\
+         > switchover db-3@2: Accepted: a switchover to db-3 was requested in epoch 2; db-3 must \
+         become the synchronous standby first\n\
          + db-1: it is primary\n\
          + db-2: it has every acknowledged write (complete in epoch 2)\n\
          - db-3: it may lack acknowledged writes: not complete in epoch 2\n"
@@ -168,7 +169,7 @@ fn unsafe_switchover_is_refused_with_a_reason() {
                 .any(|n| n.reason.as_str() == "OrderRefused")
         );
     };
-    refused(&requested("db-1@2"), "db-1 is primary already");
+    refused(&requested("db-1@2"), "db-1 is already primary");
     refused(&requested("db-9@2"), "there is no node db-9");
     let mut lost = requested("db-3@2");
     lost.lose(3);

@@ -46,7 +46,8 @@ fn operator_that_saw_a_later_view_does_not_continue_a_restored_one() {
     let observation = restored();
     let plan = plan_after_seeing(&observation, &later());
     assert_eq!(plan.phase, Phase::RecoveryBlocked, "{plan}");
-    let fragment = "the view object is at epoch 2, but epoch 6 was recorded before; going on without loss \
+    let fragment = "the view object is at epoch 2, but epoch 6 was recorded before; recovery \
+        without loss \
                  needs every node";
     assert!(plan.why.starts_with(fragment), "{}", plan.why);
     assert_eq!(plan.view_to_record(), None);

@@ -57,8 +57,7 @@ fn replica_volume_is_discarded_but_standby_volume_is_kept() {
     let plan = planned(&without_hosts(healthy_view(), &[2, 3]));
     assert_eq!(plan.phase, Phase::ReplacingSynchronous, "{plan}");
     assert_eq!(discarded(&plan), ["db-3"], "{plan}");
-    let expected = "db-2 waits: its volume is on host host-2, which is gone; it is kept, since the view \
-                names it among those that have every acknowledged write";
+    let expected = "db-2 is waiting: its volume is on host host-2, which is gone; it is kept because the view lists it as having every acknowledged write";
     assert!(plan.events.iter().any(|n| n.message == expected), "{plan}");
 }
 
@@ -191,7 +190,7 @@ fn refusal_protects_a_volume_after_its_pod_is_gone() {
     tracker.observe(&observation, NOW);
     let kept = plan(&observation, &mut tracker, NOW);
     assert!(discarded(&kept).is_empty(), "{kept}");
-    let why = "db-3 refused db-1, and may know more";
+    let why = "db-3 refused db-1 and may hold writes that it lacks";
     let expected = |event: &Event| event.message.contains(why);
     assert!(kept.events.iter().any(expected), "{kept}");
     // The protection ends when the node stops refusing.

@@ -213,7 +213,7 @@ fn primary_that_lost_all_other_hosts_replaces_the_replica_before_the_standby() {
     sim.advance(60_000);
     settle_in(&mut sim, Phase::Healthy);
     assert_eq!((sim.pods.len(), sim.copies()), (3, 3), "{}", sim.text);
-    let deleted = |name: &str| sim.text.find(&format!("- delete claim {name}"));
+    let deleted = |name: &str| sim.text.find(&format!("- delete PVC {name}"));
     assert!(deleted("db-3") < deleted("db-2"), "{}", sim.text);
 }
 

@@ -27,7 +27,7 @@ pub(super) fn capacity_options(ctx: Context<'_>, situation: &Situation) -> Vec<M
     };
     let option = |node, advice: &str| {
         let cost =
-            format!("{pending} finds no host (kubectl describe pod {pending} says why): {advice}");
+            format!("{pending} is unschedulable (see kubectl describe pod {pending}): {advice}");
         ManualOption::new(ManualAction::FreeCapacity, node, cost)
     };
     let namespace = &observation.cluster.namespace;
@@ -35,8 +35,9 @@ pub(super) fn capacity_options(ctx: Context<'_>, situation: &Situation) -> Vec<M
     for (name, facts) in &observation.nodes {
         if is_dispensable(observation, situation, name, facts) {
             let advice = format!(
-                "only if it is for want of room, {name} can go, which is above spec.instances; \
-                 its volume stays until the cluster is healthy, and scaling up starts it again"
+                "only if the cause is lack of capacity, delete {name}, which is above \
+                 spec.instances; its volume stays until the cluster is healthy, and scaling up \
+                 starts it again"
             );
             let command = format!("kubectl delete pod {name} -n {namespace}");
             options.push(option(Some(name), &advice).with_command(command));

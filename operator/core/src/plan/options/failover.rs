@@ -24,7 +24,7 @@ pub(super) fn lossless_options(
     let mut options = Vec::new();
     for node in candidates::successors(ctx, view, Vacancy::PrimaryFailed) {
         let request = format!("{}@{}", node.name, view.epoch);
-        let cost = "loses nothing; writes go again within about a second";
+        let cost = "loses nothing; writes resume within about a second";
         options.push(ManualOption {
             epoch: Some(view.epoch.0),
             command: Some(annotate_command(
@@ -76,8 +76,8 @@ fn restore_node(
         };
         match unready_host(observation, name) {
             Some(host) => format!(
-                "{cost}; the command is for a host {host} that is off for good, and for no other: \
-                 a volume that can move is started elsewhere"
+                "{cost}; run the command only if host {host} is permanently down: a volume that \
+                 can move is then started elsewhere"
             ),
             None => cost,
         }
@@ -107,7 +107,7 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
     let caveat = if view.complete.iter().any(has_reported) {
         ""
     } else {
-        "; PERHAPS MORE: no node that had everything can be asked"
+        "; PERHAPS MORE: no node that was in sync is reachable"
     };
     let option = |report: &NodeReport| {
         let (name, last) = (&report.node.name, report.last.index);
@@ -154,7 +154,7 @@ pub(super) fn unknown_primary_options(observation: &Observation, view: &View) ->
     let mut options = Vec::new();
     for node in &view.synchronous {
         let cost = format!(
-            "let {} be reached again: loses nothing; it has every acknowledged write and takes \
+            "restore connectivity to {}: loses nothing; it has every acknowledged write and takes \
              over at once if {primary} has failed",
             with_host(&node.name)
         );
@@ -165,18 +165,18 @@ pub(super) fn unknown_primary_options(observation: &Observation, view: &View) ->
         ));
     }
     let cost = format!(
-        "let {} be reached again: loses nothing; if it works, writes go on meanwhile",
+        "restore connectivity to {}: loses nothing; if it is working, writes continue meanwhile",
         with_host(primary)
     );
     options.push(ManualOption::new(ManualAction::Wait, Some(primary), cost));
     if let Some(command) = restart_command(observation, primary) {
         let condition = unready_host(observation, primary).map_or_else(String::new, |host| {
-            format!(" (only when host {host} is really off)")
+            format!(" (only if host {host} is really down)")
         });
         let cost = format!(
-            "end {primary} for certain{condition}: loses nothing, if its volume is intact; if it \
-             still works, writes stop until it or another node with every acknowledged write is \
-             back; what going on without them costs is told then"
+            "terminate {primary}{condition}: loses nothing, if its volume is intact; if it is \
+             still working, writes stop until it or another node with every acknowledged write \
+             is back; the cost of proceeding without them is shown then"
         );
         options.push(
             ManualOption::new(ManualAction::Restart, Some(primary), cost).with_command(command),
@@ -205,7 +205,7 @@ pub(super) fn refused_primary_options(
     // One more than the existing nodes, so that at least one is new.
     let count = observation.nodes.len() + 1;
     if i32::try_from(count).is_ok_and(|count| count <= names::INSTANCES_MAX) {
-        let cost = "keeps every volume; writes go again once a new node is filled";
+        let cost = "keeps every volume; writes resume once the new node is in sync";
         let command =
             format!("kubectl scale standbycluster {cluster} -n {namespace} --replicas={count}");
         options.push(ManualOption::new(ManualAction::AddNode, None, cost).with_command(command));
@@ -215,7 +215,7 @@ pub(super) fn refused_primary_options(
     for name in refusing.into_iter().filter(is_recreated) {
         let cost = format!(
             "MAY LOSE the last copy of acknowledged writes that {} lacks: take a snapshot of the \
-             volume of {name} first; writes go again once it is filled anew",
+             volume of {name} first; writes resume once it has resynced",
             view.primary.name
         );
         // The command deletes the pod too, because the operator never deletes one that holds such a
@@ -255,10 +255,10 @@ pub(super) fn diverged_replica_options(
         let warning = deleted_pvc_warning(observation, name)
             .map_or_else(String::new, |warning| warning + "; ");
         let cost = format!(
-            "{warning}only if no node with everything comes back: {name} has writes that \
-             {primary} lacked, and can be promoted by consent once it has restarted. That LOSES \
-             all that {primary} acknowledged since their logs parted, however few entries the \
-             consent counts; restart the clients then"
+            "{warning}only if no in-sync node comes back: {name} has writes that {primary} \
+             lacked, and can be promoted with a data-loss approval once it has restarted. That \
+             LOSES all that {primary} acknowledged since their logs diverged, however few \
+             entries the approval counts; restart the clients afterward"
         );
         ManualOption::new(ManualAction::Restart, Some(name), cost)
             .with_command(restart_command(observation, name))

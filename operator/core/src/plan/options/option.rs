@@ -143,9 +143,8 @@ pub(super) fn unready_host<'a>(observation: &'a Observation, name: &str) -> Opti
 pub(super) fn deleted_pvc_warning(observation: &Observation, name: &str) -> Option<String> {
     observation.node(name)?.holds_deleted_pvc().then(|| {
         format!(
-            "DO NOT delete pod {name} or its Node object: the pod holds a deleted claim; if it \
-             does not run again, see \"A deleted claim is still needed\" in \
-             {TROUBLESHOOTING_PAGE}"
+            "DO NOT delete pod {name} or its Node object: the pod holds a deleted PVC; if it does \
+             not run again, see \"A deleted claim is still needed\" in {TROUBLESHOOTING_PAGE}"
         )
     })
 }

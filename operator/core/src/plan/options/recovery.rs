@@ -32,15 +32,15 @@ pub(super) fn recovery_options(
 
 fn restore_node(observation: &Observation, name: &str, facts: &NodeFacts) -> ManualOption {
     let caveat = if let Some(warning) = deleted_pvc_warning(observation, name) {
-        format!("; unless its volume is gone for good, {warning}")
+        format!("; unless its volume is permanently gone, {warning}")
     } else if facts.is_losing_volume() {
-        "; if its volume is gone for good, delete its claim and its pod".to_owned()
+        "; if its volume is permanently gone, delete its PVC and its pod".to_owned()
     } else {
         String::new()
     };
     let cost = format!(
-        "bring {name} back, so that it can be asked: loses nothing; writes go on meanwhile where \
-         the primary works{caveat}"
+        "bring {name} back so that it can report: loses nothing; writes continue meanwhile if the \
+         primary is working{caveat}"
     );
     ManualOption::new(ManualAction::Wait, Some(name), cost)
 }
@@ -60,13 +60,12 @@ fn approve_recovery(
     );
     let primary = observation.live(&highest.primary);
     let outlook = if primary.is_some_and(|report| report.role == NodeRole::Primary) {
-        "; the primary that works now goes on"
+        "; the current primary keeps its role"
     } else {
         ""
     };
     let cost = format!(
-        "{}MAY LOSE what was acknowledged after epoch {epoch} by nodes that cannot be asked \
-         ({}){outlook}",
+        "{}MAY LOSE writes acknowledged after epoch {epoch} by unreachable nodes ({}){outlook}",
         known_loss(observation, situation, recovery),
         unaccounted_nodes(observation, highest).join(", ")
     );

@@ -30,7 +30,7 @@ impl<'a> Serving<'a> {
     pub(super) fn check_stable(self, name: &str) -> Result<(), String> {
         self.check_working(name)?;
         if !self.observation.is_active(name) {
-            return Err("its volume is about to go".into());
+            return Err("its volume is lost or being deleted".into());
         }
         Ok(())
     }
@@ -61,7 +61,7 @@ impl<'a> Serving<'a> {
         }
         if report.node == view.primary {
             if report.role != NodeRole::Primary || !report.serving {
-                return Err("it is primary and does not serve yet".into());
+                return Err("it is primary but not serving yet".into());
             }
             return Ok(());
         }
@@ -73,7 +73,7 @@ impl<'a> Serving<'a> {
             .ok_or("it does not follow the primary yet")?;
         let lag = primary.lag_of(peer);
         if peer.in_snapshot || lag > limits::CAUGHT_UP_LAG_ENTRIES_MAX {
-            return Err(format!("it is being filled, {lag} entries behind"));
+            return Err(format!("it is catching up, {lag} entries behind"));
         }
         Ok(())
     }

@@ -44,14 +44,14 @@ impl Due<'_> {
     pub(crate) fn why(&self) -> String {
         let name = self.name;
         match self.cause {
-            Cause::Requested => format!("a person ordered the restart of {name}"),
+            Cause::Requested => format!("a restart of {name} was requested"),
             Cause::Cordoned => {
                 let host = self.pod.host.as_deref().unwrap_or("of the pod");
                 format!("{name} is on host {host}, which is cordoned")
             }
-            Cause::Outdated => format!("{name} was made from an earlier specification"),
+            Cause::Outdated => format!("{name} was created from an older spec"),
             Cause::ResizePending => {
-                format!("the volume of {name} has grown, and is to be mounted anew")
+                format!("the volume of {name} was expanded and must be remounted")
             }
         }
     }

@@ -124,7 +124,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
     if let MayMove::NotBefore(next) = observation.cluster.policy.may_move(observation.wall) {
         queue.retain(|due| !due.cause.waits_for_window());
         if queue.is_empty() {
-            let next = next.map_or("there is none".into(), |at| format!("from {at} on"));
+            let next = next.map_or("there is none".into(), |at| format!("opens at {at}"));
             let why = format!("for the next maintenance window ({next})");
             return RolloutStep::waiting(left, None, why);
         }
@@ -214,7 +214,7 @@ pub(crate) fn leaving_reason(observation: &Observation, name: &str) -> Option<St
     {
         Some(format!("pod {name} is being deleted"))
     } else if pvc.is_some_and(|pvc| pvc.deleting) {
-        Some(format!("the volume claim of {name} is being deleted"))
+        Some(format!("the PVC of {name} is being deleted"))
     } else if pvc.is_some_and(|pvc| pvc.lost) {
         Some(format!("the volume of {name} is lost"))
     } else if !observation.wanted(name) {

@@ -85,7 +85,7 @@ fn an_unknown_request_error_lists_the_valid_ones() {
     assert_eq!(requests.given[0].name, "switch-over");
     let text = error_text("standby.dev/switch-over", "db-2@17");
     assert!(
-        text.contains("no such order") && text.contains("switchover"),
+        text.contains("unknown request") && text.contains("switchover"),
         "{text}"
     );
     assert!(read("shop.example/fence", "db-1").given.is_empty());
