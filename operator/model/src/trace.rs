@@ -64,7 +64,7 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
         Action::Commit(id) => format!(
             "{}; the acknowledged log is {}",
             action_text(action, before),
-            { log(after.node(id).committed_log()) }
+            log(after.node(id).committed_log())
         ),
         Action::Adopt(id, _) if after.node(id).leads => {
             format!(
@@ -73,18 +73,16 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
                 log_of(id)
             )
         }
+        Action::Mutated(..) if after.recorded > before.recorded => {
+            format!("a mutant operator records {}", recorded())
+        }
         Action::Write(id)
+        | Action::Mutated(id, _)
         | Action::Truncate(id, _)
         | Action::Append(id, _)
         | Action::Restart(id, _)
         | Action::LoseTail(id)
         | Action::RollBack(id) => {
-            format!("{}: its log is {}", action_text(action, before), log_of(id))
-        }
-        Action::Mutated(..) if after.recorded > before.recorded => {
-            format!("a mutant operator records {}", recorded())
-        }
-        Action::Mutated(id, _) => {
             format!("{}: its log is {}", action_text(action, before), log_of(id))
         }
         _ => action_text(action, before),

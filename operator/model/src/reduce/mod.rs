@@ -52,14 +52,14 @@ impl Outlook {
             .copied()
             .unwrap_or(0);
         let epochs = model.bounds.epochs;
-        let stale = highest > state.recorded;
+        let is_stale = highest > state.recorded;
         let stays = state.budget.restores == 0 || base >= epochs;
-        let never_again = stale && state.recorded < base && base >= epochs;
+        let never_again = is_stale && state.recorded < base && base >= epochs;
         Self {
             highest,
             base,
             live: live(state, model, highest.max(state.recorded)),
-            current: state.budget.restores == 0 && !stale,
+            current: state.budget.restores == 0 && !is_stale,
             operators_done: never_again || (state.recorded >= epochs && stays),
         }
     }
