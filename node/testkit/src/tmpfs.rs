@@ -1,7 +1,7 @@
 //! A small file system for disk-full tests.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, BufReader, Read as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -41,10 +41,15 @@ impl Tmpfs {
         self.dir.path()
     }
 
-    /// Uses up `bytes` of space until [`Tmpfs::free`] is called.
+    /// Uses up `bytes` of space until [`Tmpfs::free`] is called. Stops early if the file system is
+    /// full, since a running node may be preallocating log segments at the same time.
     pub fn fill(&self, bytes: u64) -> io::Result<()> {
         let mut ballast = File::create(self.path().join(BALLAST))?;
-        io::copy(&mut io::repeat(0).take(bytes), &mut ballast).map(drop)
+        let mut zeros = BufReader::with_capacity(1 << 20, io::repeat(0).take(bytes));
+        match io::copy(&mut zeros, &mut ballast) {
+            Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Frees the space that [`Tmpfs::fill`] used.
