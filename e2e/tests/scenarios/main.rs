@@ -109,7 +109,7 @@ scenarios! {
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     api_store_restored: AllFailures.after_previous_cleanup(),
 
-    upgrade_from_release: Full.without_operator().timeout(upgrade_from_release::TIMEOUT),
+    upgrade_from_release: Full.timeout(upgrade_from_release::TIMEOUT),
 }
 
 fn main() -> ExitCode {
