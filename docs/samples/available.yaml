@@ -1,5 +1,5 @@
-# Goes on accepting writes when only the primary is left. While it is alone its status says Safe:
-# False, and losing it then loses what it alone has.
+# Keeps accepting writes when only the primary is left. Safe is then False, and losing the primary's
+# volume loses the writes that it acknowledged alone.
 apiVersion: standby.dev/v1alpha1
 kind: StandbyCluster
 metadata:

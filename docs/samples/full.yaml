@@ -1,56 +1,56 @@
-# Every field, with the default where there is one.
+# Every field, set to its default where it has one.
 apiVersion: standby.dev/v1alpha1
 kind: StandbyCluster
 metadata:
   name: db
   namespace: default
 spec:
-  # The protocol that clients speak. Cannot be changed.
+  # The client protocol. Immutable.
   interface: Etcd
-  # 1 to 9 nodes. One alone needs durability: Available.
+  # 1 to 9 nodes. A single node needs durability: Available.
   instances: 3
-  # true: the pods end; volumes and the recorded view stay.
+  # true deletes the pods and keeps the volumes and the view.
   hibernated: false
-  # Strict: with no synchronous standby left, writes wait. Available: the primary goes on alone.
+  # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
   durability: Strict
-  # Confirmed: every linearizable read asks the synchronous standby, for virtual machines that are paused at times.
+  # Confirmed checks with the standby on every linearizable read. Use it on virtual machines that get paused.
   reads: Leased
   failover:
-    # Manual: the operator raises the alarm and waits for the annotation standby.dev/promote.
+    # Manual reports the failure and waits for the annotation standby.dev/promote.
     mode: Automatic
     detection:
       heartbeatIntervalMs: 250
-      # How unlikely a silence must be before it counts.
+      # Threshold of the phi accrual failure detector.
       phi: 8
-      # Never counts below, always counts above.
+      # A shorter silence is never a failure; a longer one always is.
       silenceMinMs: 1000
       silenceMaxMs: 5000
-      # Commits that do not move for so long while writes wait: the disk is dead.
+      # The disk counts as hung when waiting writes make no progress for this long.
       stuckWritesMs: 3000
-    # Where the primary should be: pods, then zones, the best first.
+    # Preferred placement of the primary: pods, then zones, best first.
     preference:
       nodes:
         - db-1
       zones:
         - zone-a
-    # More failovers on suspicion than that within the time follow each other ever more slowly.
+    # Beyond this rate, failovers on suspicion back off exponentially.
     limit:
       count: 5
       withinMs: 600000
-    # A pod whose host is away for so long is made anew elsewhere, with its volume if that can move.
+    # A pod whose host is down for this long is recreated elsewhere, with its volume if that is movable.
     replaceAfterMs: 60000
-  # When planned moves may happen. Left out: at any time.
+  # When rolling updates and automatic switchovers may run. Default: at any time.
   maintenance:
     windows:
       - schedule: "0 3 * * 6"
         timeZone: Europe/Berlin
         durationMinutes: 120
   storage:
-    # Can grow. Volumes that are larger stay as they are.
+    # Can be increased. Volumes never shrink.
     size: 10Gi
-    # Left out: the default class. Cannot be changed.
+    # Default: the default StorageClass. Immutable.
     storageClassName: fast
-    # Retain: the volumes stay when the cluster is deleted.
+    # Retain keeps the volumes when the cluster is deleted.
     deletionPolicy: Delete
   resources:
     requests:
@@ -59,7 +59,7 @@ spec:
     limits:
       memory: 1Gi
   tls:
-    # ServerOnly: clients show no certificate. Disabled: plain.
+    # ServerOnly requires no client certificate. Disabled uses no TLS.
     client: Mutual
   placement:
     nodeSelector:
@@ -73,17 +73,17 @@ spec:
       zones: Preferred
     priorityClassName: system-cluster-critical
   services:
-    # Whether readers may be led to the synchronous standby.
+    # Whether the read-only Service includes the synchronous standby.
     readOnlyFromSynchronous: false
   networkPolicy:
     enabled: true
-    # Left out: clients may come from everywhere.
+    # Default: clients may connect from anywhere.
     clientsFrom:
       - namespaceLabels:
           kubernetes.io/metadata.name: shop
         podLabels:
           app: cart
-  # Left out: the image that belongs to the operator.
+  # Default: the operator's node image.
   image: registry.example.org/standby-node:0.1.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
@@ -93,7 +93,7 @@ spec:
     annotations:
       example.org/note: ours
   etcd:
-    # Left out: half of what the volume has beyond 528 MiB, at most 2 GiB.
+    # Default: half of the volume's size beyond 528 MiB, at most 2 GiB.
     quotaBackendBytes: 2147483648
-    # An hour. Left out: only once the quota is nearly reached. 0: only clients compact.
+    # One hour. Default: compact only near the quota. With 0, only clients compact.
     autoCompactionRetentionMs: 3600000

@@ -1,4 +1,4 @@
-# Three copies of everything: a primary, a synchronous standby, and a read replica.
+# Three copies: a primary, a synchronous standby and a read replica.
 apiVersion: standby.dev/v1alpha1
 kind: StandbyCluster
 metadata:

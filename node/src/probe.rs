@@ -255,7 +255,7 @@ mod tests {
         let families = registry().0.gather();
         let registered = families.iter().map(|family| family.name().to_owned());
         let registered: BTreeSet<String> = registered.collect();
-        let documented: BTreeSet<String> = include_str!("../../docs/operating.md")
+        let documented: BTreeSet<String> = include_str!("../../docs/monitoring.md")
             .split(|c: char| !c.is_ascii_lowercase() && c != '_')
             .filter(|word| word.starts_with("standby_node_"))
             .map(str::to_owned)

@@ -210,7 +210,7 @@ mod tests {
 
     /// The operator metric names that the manual mentions, without labels.
     fn documented() -> std::collections::BTreeSet<String> {
-        include_str!("../../docs/operating.md")
+        include_str!("../../docs/monitoring.md")
             .split(|c: char| !c.is_ascii_lowercase() && c != '_')
             .filter(|word| word.starts_with("standby_operator_"))
             .map(str::to_owned)

@@ -10,8 +10,8 @@ use standby_e2e::workload::{Load, now_us};
 use crate::runner::TestEnv;
 
 const WRITES: usize = 200;
-const GUIDE: &str = include_str!("../../../docs/not-ready.md");
-const SECTION: &str = "A deleted claim is still needed";
+const GUIDE: &str = include_str!("../../../docs/troubleshooting.md");
+const SECTION: &str = "A deleted PVC is still needed";
 const DELETE_PVC_AND_POD: &str = r#"
 kubectl delete pvc db-1 --wait=false
 kubectl patch pod db-1 -p '{"spec":{"activeDeadlineSeconds":1}}'

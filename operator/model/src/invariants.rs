@@ -1,4 +1,4 @@
-//! The safety invariants. V1 to V11 refer to the rules in `docs/architecture.md`.
+//! The safety invariants. V1 to V11 refer to the rules in `docs/dev/protocol.md`.
 
 use std::fmt;
 

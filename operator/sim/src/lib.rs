@@ -7,7 +7,7 @@
 //!
 //! A run consists of several storms of random faults. Every [`Invariant`] is checked throughout,
 //! and after each storm the cluster must heal. A [`Script`] replaces the operators and the random
-//! faults by a fixed sequence of steps. This crate is only for testing; see `docs/simulation.md`.
+//! faults by a fixed sequence of steps. This crate is only for testing; see `docs/dev/testing.md`.
 
 #![forbid(unsafe_code)]
 

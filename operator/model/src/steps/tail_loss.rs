@@ -1,5 +1,5 @@
 //! A log loses acknowledged entries (V11), and primaries and operators respond. The stored epoch is
-//! never lost, and only one log is affected; `docs/concepts.md` describes what is lost otherwise.
+//! never lost, and only one log is affected; `docs/limitations.md` describes what is lost otherwise.
 
 use super::{Action, Successors, faults};
 use crate::invariants;

@@ -1,4 +1,4 @@
-//! The properties that the simulation checks. V1 to V11 are the rules in `docs/architecture.md`.
+//! The properties that the simulation checks. V1 to V11 are the rules in `docs/dev/protocol.md`.
 //! Client responses (V5) are checked by [`crate::history`].
 
 pub mod acknowledged_is_durable;

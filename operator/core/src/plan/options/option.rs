@@ -7,7 +7,7 @@ use standby_api::names;
 use crate::model::{HostFacts, Observation};
 
 /// The page that option texts refer to.
-pub(super) const TROUBLESHOOTING_PAGE: &str = "docs/not-ready.md";
+pub(super) const TROUBLESHOOTING_PAGE: &str = "docs/troubleshooting.md";
 
 /// The kind of a [`ManualOption`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,7 +144,7 @@ pub(super) fn deleted_pvc_warning(observation: &Observation, name: &str) -> Opti
     observation.node(name)?.holds_deleted_pvc().then(|| {
         format!(
             "DO NOT delete pod {name} or its Node object: the pod holds a deleted PVC; if it does \
-             not run again, see \"A deleted claim is still needed\" in {TROUBLESHOOTING_PAGE}"
+             not run again, see \"A deleted PVC is still needed\" in {TROUBLESHOOTING_PAGE}"
         )
     })
 }
