@@ -206,7 +206,8 @@ async fn requests_are_refused_when_the_new_primary_is_unreachable() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("bind a port");
     let address = closed.local_addr().expect("local address");
     drop(closed);
-    cluster.advertise_client_url(1, &format!("http://{address}"));
+    let url = format!("http://{address}");
+    cluster.advertise_client_url(1, &url).await.expect("push");
     cluster.step_down(0).await.expect("step down");
     let held = tokio::spawn(async move { refused_here(&mut client).await });
     cluster.promote(1, true).await.expect("promote");
@@ -223,7 +224,8 @@ async fn forwarding_uses_the_scheme_of_the_advertised_url() {
     client.put("before", "", None).await.expect("acknowledged");
     // The URL requires TLS and the node has no certificates. It must not fall back to plaintext.
     let address = cluster.node(1).client_address();
-    cluster.advertise_client_url(1, &format!("https://{address}"));
+    let url = format!("https://{address}");
+    cluster.advertise_client_url(1, &url).await.expect("push");
     switch_over(&mut cluster).await;
     refused_here(&mut client).await;
 }

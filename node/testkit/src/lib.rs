@@ -248,10 +248,11 @@ impl LoopbackCluster {
         format!("{scheme}://{}", self.nodes[at].client_address())
     }
 
-    /// Advertises `url` as a node's client URL from the next push on, whether or not it is
-    /// reachable.
-    pub fn advertise_client_url(&mut self, at: usize, url: &str) {
+    /// Pushes `url` to all nodes as a node's client URL, whether or not it is reachable. The push is
+    /// immediate, because a node can learn the next view from a peer before the operator pushes it.
+    pub async fn advertise_client_url(&mut self, at: usize, url: &str) -> anyhow::Result<()> {
         self.advertised_urls.insert(at, url.to_owned());
+        self.push(&[]).await
     }
 
     /// A client connected to one node.
