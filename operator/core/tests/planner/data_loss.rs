@@ -57,8 +57,7 @@ fn blocked_failover_lists_the_options_and_their_costs() {
             "wait db-2: bring db-2 back: loses nothing, if its volume is intact; writes wait until \
              it is back",
             "acceptDataLoss db-3: LOSES up to 30 acknowledged entries, as far as is known: db-3 \
-             ends \
-             at 90, and 120 may have been acknowledged",
+             ends at 90, and 120 may have been acknowledged",
         ]
     );
     let loss = &plan.options[2];

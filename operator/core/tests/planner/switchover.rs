@@ -398,7 +398,7 @@ fn refusing_pending_standby_is_dropped_immediately() {
     let mut observation = observed(Some(healthy_view()));
     observation.report_of(1).peers[1].awaited = true;
     observation.report_of(3).refusal =
-        "the log ends before what this volume once acknowledged".into();
+        "the log ends before entries that this volume acknowledged".into();
     let plan = steady_plan(&observation);
     assert_eq!(plan.phase, Phase::DroppingPendingStandby, "{plan}");
 }

@@ -86,7 +86,7 @@ fn v10_step_down_in_a_restored_view_promotes_no_node_until_all_report() {
     observation.node_of(3).report = None;
     observation.annotate(
         names::ANNOTATION_ACCEPT_DATA_LOSS,
-        r#"{"cluster":"shop/db","epoch":2,"node":"db-1","losesUpTo":99,"by":"ann","why":"put back too"}"#,
+        r#"{"cluster":"shop/db","epoch":2,"node":"db-1","losesUpTo":99,"by":"ann","why":"also restored"}"#,
     );
     let mut tracker = Tracker::default();
     tracker.observe(&observation, NOW);

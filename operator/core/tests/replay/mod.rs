@@ -339,9 +339,9 @@ impl Sim {
 
     /// The transcript, followed by the write availability.
     fn transcript(&self) -> String {
-        let (succeeded, waited) = self.writes;
+        let (succeeded, blocked) = self.writes;
         format!(
-            "{}== writes went at {succeeded} looks and waited at {waited}\n",
+            "{}== writes succeeded in {succeeded} steps and were blocked in {blocked}\n",
             self.text
         )
     }

@@ -56,7 +56,7 @@ fn broken_image_stops_at_the_first_replica_until_it_is_fixed() {
         sim.pods.values().filter(|p| p.built_from == "bad").count(),
         1
     );
-    sim.note("the container of the standby ends, and starts again");
+    sim.note("the standby's container restarts");
     sim.crash("db-2");
     settle_in(&mut sim, Phase::Healthy);
     assert_ne!(sim.pods["db-2"].built_from, "bad", "{}", sim.text);
@@ -79,7 +79,7 @@ fn rolling_update_waits_for_its_window_but_a_requested_restart_does_not() {
     sim.set_spec_hash("2");
     settle_in(&mut sim, Phase::Healthy);
     assert!(sim.pods.values().all(|pod| pod.built_from != "2"));
-    sim.note("a person orders the restart of the primary and of db-3");
+    sim.note("the administrator requests a restart of the primary and db-3");
     let primary = sim.primary();
     sim.request_restart(&[&primary, "db-3"]);
     settle_in(&mut sim, Phase::Healthy);

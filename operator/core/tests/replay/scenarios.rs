@@ -31,7 +31,7 @@ fn bind_volumes(sim: &mut Sim) {
 #[test]
 fn rolled_back_single_node_gets_a_new_epoch() {
     let mut sim = Sim::new(1);
-    sim.note("the volume is put back while the node is down");
+    sim.note("the volume is rolled back while the node is down");
     sim.roll_back("db-1");
     settle_in(&mut sim, Phase::Alone);
     assert_transcript("rolled_back_single_node", &sim);
@@ -40,10 +40,10 @@ fn rolled_back_single_node_gets_a_new_epoch() {
 #[test]
 fn standby_that_cannot_reach_the_primary_is_replaced_and_stays_a_replica() {
     let mut sim = Sim::new(3);
-    sim.note("nothing that db-2 sends arrives at db-1 any more");
+    sim.note("traffic from db-2 to db-1 is dropped");
     sim.mute("db-2");
     settle_in(&mut sim, Phase::Healthy);
-    sim.note("it arrives again");
+    sim.note("the partition heals");
     sim.muted.clear();
     settle_in(&mut sim, Phase::Healthy);
     assert_transcript("partition_standby", &sim);
@@ -52,7 +52,7 @@ fn standby_that_cannot_reach_the_primary_is_replaced_and_stays_a_replica() {
 #[test]
 fn standby_that_cannot_reach_the_primary_stays_without_a_replacement() {
     let mut sim = Sim::new(3);
-    sim.note("nothing that db-2 and db-3 send arrives at db-1 any more");
+    sim.note("traffic from db-2 and db-3 to db-1 is dropped");
     sim.mute("db-2");
     sim.mute("db-3");
     settle_in(&mut sim, Phase::Healthy);
@@ -234,13 +234,13 @@ fn lost_node_is_replaced_while_a_surplus_standby_awaits_removal() {
     let mut sim = Sim::new(3);
     bind_volumes(&mut sim);
     let host = sim.host_of("db-1");
-    sim.note("the host of the primary is away");
+    sim.note("the primary's host goes down");
     sim.host(&host, Host::Down);
     settle_in(&mut sim, Phase::Healthy);
     sim.note("kubectl scale --replicas=2");
     sim.scale(2);
     settle_in(&mut sim, Phase::ReplacingSynchronous);
-    sim.note("the Node object of the host that is away is deleted");
+    sim.note("the Node object of that host is deleted");
     sim.host(&host, Host::Gone);
     sim.advance(60_000);
     settle_in(&mut sim, Phase::Healthy);
@@ -303,11 +303,11 @@ fn all_pods_can_be_deleted_at_once() {
 fn cluster_recovers_when_the_zone_of_primary_and_standby_returns() {
     let mut sim = Sim::new(3);
     let (one, two) = (sim.host_of("db-1"), sim.host_of("db-2"));
-    sim.note("the hosts of primary and standby are away");
+    sim.note("the hosts of primary and standby go down");
     sim.host(&one, Host::Down);
     sim.host(&two, Host::Down);
     settle_in(&mut sim, Phase::Suspected);
-    sim.note("they are back");
+    sim.note("the hosts return");
     sim.host(&one, |_| Host::Ready);
     sim.host(&two, |_| Host::Ready);
     settle_in(&mut sim, Phase::Healthy);
@@ -353,7 +353,7 @@ fn adopted(instances: u32) -> Sim {
     assert!(sim.pvcs.values().all(|pvc| !pvc.owned));
     let written = sim.acknowledged;
     sim.note(&format!(
-        "Kubernetes collects the pods and the view; the name is used again, with {instances} nodes"
+        "the pods and the view are garbage-collected; the cluster is recreated with {instances} nodes"
     ));
     sim.pods.clear();
     sim.recorded = None;
