@@ -264,8 +264,9 @@ impl World {
         }
     }
 
-    /// Sends a put and a linearizable read straight to `to`, each from a new client, so that
-    /// requests still pending on other nodes do not hold them up.
+    /// Sends a put straight to `to`, and a linearizable read if `to` holds a read lease. Any other
+    /// read would trigger a heartbeat, and so change which leases are granted. Each request comes
+    /// from a new client, so that pending requests do not hold it up.
     pub fn write_and_read(&mut self, to: ProcRef) {
         let put = Operation::Put {
             key: key(0),
@@ -277,7 +278,10 @@ impl World {
             end: Bytes::new(),
             serializable: false,
         };
-        for operation in [put, range] {
+        let has_lease = self
+            .proc(to)
+            .is_some_and(|process| process.clock.at(self.now) < process.replica.read_lease());
+        for operation in std::iter::once(put).chain(has_lease.then_some(range)) {
             self.clients.all.push(Client::default());
             self.send_request(self.clients.all.len() - 1, to, operation);
         }

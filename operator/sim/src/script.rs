@@ -73,7 +73,8 @@ impl Script {
         self.advance(SETTLE_MS);
     }
 
-    /// Advances time. Every millisecond, each running node receives a write and a read.
+    /// Advances time. Every millisecond, each running node receives a write, and each node that
+    /// holds a read lease also a read.
     pub fn advance(&mut self, millis: u64) {
         for _ in 0..millis {
             let running: Vec<ProcRef> = self.world.running().map(|(proc, _)| proc).collect();

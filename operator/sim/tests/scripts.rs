@@ -110,6 +110,20 @@ fn read_lease_needs_a_grant_from_the_pending_standby() {
     });
 }
 
+/// A pending standby is reported as in sync, and then isolated before the operator records it.
+#[test]
+fn primary_waits_for_a_pending_standby() {
+    let expected = Invariant::CompleteNodesAreInSync;
+    assert_detects(Mutant::PendingStandbyIgnored, expected, 3, |script| {
+        script.bootstrap(&[0, 1, 2]);
+        assert!(script.await_standby(2));
+        script.isolate(2);
+        script.advance(100);
+        let standbys = BTreeSet::from([script.id(2)]);
+        script.record(&script.view().with_synchronous(standbys));
+    });
+}
+
 #[test]
 fn standby_keeps_committed_entries_that_a_rolled_back_primary_lacks() {
     let expected = Invariant::CommittedIsNeverTruncated;
@@ -128,7 +142,7 @@ fn standby_keeps_committed_entries_that_a_rolled_back_primary_lacks() {
 /// Resuming would put different entries at positions that its earlier process has written (V3).
 #[test]
 fn rolled_back_primary_does_not_resume_its_own_view() {
-    let expected = Invariant::SingleHistory;
+    let expected = Invariant::CommittedIsNeverTruncated;
     assert_detects(Mutant::LeadUnseenView, expected, 3, |script| {
         script.bootstrap(&[0, 1, 2]);
         let backup = script.back_up(0);
