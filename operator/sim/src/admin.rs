@@ -4,8 +4,8 @@
 use std::rc::Rc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::reasons::Phase;
 use standby_api::{StandbyClusterSpec, names};
-use standby_operator_core::plan::Phase;
 
 use crate::report::FaultKind;
 use crate::time::SECOND;

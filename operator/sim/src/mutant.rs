@@ -5,9 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use standby_core::replica::Mutant;
-use standby_operator_core::memory::Tracker;
-use standby_operator_core::observe::Observation;
-use standby_operator_core::plan::{Action, Plan};
+use standby_operator_core::model::{Action, Observation};
+use standby_operator_core::plan::Plan;
+use standby_operator_core::tracker::Tracker;
 
 /// A deliberate bug in every operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

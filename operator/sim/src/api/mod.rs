@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use standby_api::{DataLoss, StandbyCluster, StandbyViewSpec};
 use standby_core::{Epoch, View};
-use standby_operator_core::observe::Container;
+use standby_operator_core::model::Container;
 
 use crate::operator::CacheUpdate;
 use crate::profile::Profile;

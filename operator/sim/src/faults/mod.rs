@@ -5,7 +5,7 @@ mod random;
 mod transitions;
 mod volumes;
 
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 pub use transitions::TransitionFault;
 
 use crate::disk::Health;

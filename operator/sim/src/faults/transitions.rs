@@ -2,7 +2,7 @@
 //! follow before it is likely to have left that phase.
 
 use standby_api::names;
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 
 use super::FaultEvent;
 use crate::disk::Health;

@@ -2,8 +2,8 @@
 //! phase is `Healthy` (or `Alone` for a single instance), and all nodes converge on the same state.
 
 use standby_api::names::CONDITION_READY;
+use standby_api::reasons::Phase;
 use standby_interface::StateMachine;
-use standby_operator_core::plan::Phase;
 
 use super::Invariant;
 use crate::time::SECOND;

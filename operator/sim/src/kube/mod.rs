@@ -6,7 +6,7 @@ mod exits;
 use std::collections::{BTreeMap, BTreeSet};
 
 use standby_core::NodeId;
-use standby_operator_core::observe::Container;
+use standby_operator_core::model::Container;
 
 use crate::disk::Volume;
 use crate::mutant::AnyMutant;

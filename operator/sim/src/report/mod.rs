@@ -4,7 +4,8 @@ mod fault_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use standby_operator_core::plan::{Action, Phase, phase_exits};
+use standby_api::reasons::Phase;
+use standby_operator_core::model::{Action, phase_exits};
 
 pub use fault_kind::FaultKind;
 

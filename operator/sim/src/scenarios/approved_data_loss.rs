@@ -3,7 +3,7 @@
 //! node has every acknowledged write, which the operator cannot know.
 
 use standby_api::names;
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 
 use super::{Roles, until};
 use crate::report::FaultKind;

@@ -8,7 +8,7 @@ mod overwritten_endpoint;
 mod primary_rollback;
 mod restored_view;
 
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 
 use crate::report::FaultKind;
 use crate::time::{MS, Time};

@@ -2,7 +2,7 @@
 //! and first reaches the old primary, which was paused throughout. The view's primary is down, and
 //! the nodes that adopted a later view report only a moment later (V10).
 
-use standby_operator_core::plan::Phase;
+use standby_api::reasons::Phase;
 
 use super::{Roles, until};
 use crate::report::FaultKind;

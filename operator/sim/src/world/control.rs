@@ -9,7 +9,7 @@ use standby_core::replica::{
 };
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
-use standby_operator_core::observe::{
+use standby_operator_core::model::{
     LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 

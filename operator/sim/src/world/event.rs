@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use standby_core::{Epoch, Message, NodeId, Position, View};
-use standby_operator_core::observe::NodeReport;
+use standby_operator_core::model::NodeReport;
 
 use super::ProcRef;
 use crate::api::{Call, Response};
