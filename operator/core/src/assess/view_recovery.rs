@@ -5,13 +5,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use standby_api::reasons::Phase;
-use standby_core::{Epoch, NodeId, View};
+use standby_core::{Epoch, Index, NodeId, View};
 
 use super::situation::{Situation, ViewRecovery};
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recovery};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, data_loss, longest_log, takeover_grace};
+use crate::spec::requests::RecoveryApproval;
 
 /// Whether nodes have adopted a later view than the recorded one, or may still report one.
 pub(super) fn view_may_be_stale(ctx: Context<'_>) -> bool {
@@ -69,10 +70,10 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
         }
         match facts.live() {
             Some(report) if report.refuses() => {
-                blockers.push(format!("{name} refuses: {}", report.refusal))
+                blockers.push(format!("{name} refuses: {}", report.refusal));
             }
             Some(report) if report.cluster_id != observation.cluster.id => {
-                blockers.push(format!("{name} belongs to cluster {}", report.cluster_id))
+                blockers.push(format!("{name} belongs to cluster {}", report.cluster_id));
             }
             Some(_) => {}
             None => blockers.push(format!("{name} has not reported")),
@@ -185,22 +186,9 @@ fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) ->
             recovery.loses_up_to = Some(data_loss::highest_at_risk(ctx, highest));
         }
         next_primary = next_primary.or_else(|| last_resort_primary(observation));
-        recovery.approval =
-            observation
-                .cluster
-                .requests
-                .accept_recovery
-                .clone()
-                .filter(|approval| {
-                    next_primary.is_some()
-                        && data_loss::check_recovery_approval(
-                            observation,
-                            approval,
-                            highest,
-                            recovery.loses_up_to,
-                        )
-                        .is_ok()
-                });
+        if next_primary.is_some() {
+            recovery.approval = valid_approval(observation, highest, recovery.loses_up_to);
+        }
         match &recovery.approval {
             Some(approval) => (
                 Phase::Recovering,
@@ -222,6 +210,17 @@ fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) ->
         view_recovery: Some(ViewRecovery { highest, recovery }),
         ..Situation::new(phase, why)
     }
+}
+
+/// The administrator's recovery approval, if it covers `highest` and the entries `at_risk`.
+fn valid_approval(
+    observation: &Observation,
+    highest: &View,
+    at_risk: Option<Index>,
+) -> Option<RecoveryApproval> {
+    let approval = observation.cluster.requests.accept_recovery.as_ref()?;
+    data_loss::check_recovery_approval(observation, approval, highest, at_risk).ok()?;
+    Some(approval.clone())
 }
 
 fn describe_mismatch(observation: &Observation, recorded: Option<&View>, highest: &View) -> String {

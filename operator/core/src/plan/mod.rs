@@ -37,21 +37,10 @@ pub use standby_api::reasons::Phase; // COMPAT
 /// updates its timers.
 #[must_use]
 pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Plan {
-    let situation = assess(Context {
-        observation,
-        tracker,
-        now,
-    });
+    let situation = assess(Context::new(observation, tracker, now));
     timers::update(tracker, observation, &situation, now);
 
-    let mut planner = Planner::new(
-        Context {
-            observation,
-            tracker,
-            now,
-        },
-        &situation,
-    );
+    let mut planner = Planner::new(Context::new(observation, tracker, now), &situation);
     // The failover path comes first, because actions are applied in order.
     planner.plan_view();
     planner.warn_about_primary();

@@ -165,7 +165,7 @@ impl Planner<'_> {
     fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
         match rollout::due(self.ctx.observation, name) {
             Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
-                self.plan.act(Action::delete_pod(name, due.pod), due.why())
+                self.plan.act(Action::delete_pod(name, due.pod), due.why());
             }
             _ => self.replace_stuck_pod(name, facts),
         }

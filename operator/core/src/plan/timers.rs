@@ -18,11 +18,7 @@ pub(super) fn update(
     let Some(view) = observation.view() else {
         return;
     };
-    let ctx = Context {
-        observation,
-        tracker,
-        now,
-    };
+    let ctx = Context::new(observation, tracker, now);
     let (phase, failure) = (situation.phase, situation.failure.as_ref());
     let healthy = matches!(
         phase,

@@ -65,7 +65,7 @@ impl<'a> Planner<'a> {
             Phase::FirstView => self.record_first_view(),
             Phase::Recovering => self.recover_view(None),
             Phase::Hibernating | Phase::Hibernated => {
-                self.plan.act(Action::WithdrawEndpoint, &situation.why)
+                self.plan.act(Action::WithdrawEndpoint, &situation.why);
             }
             phase => {
                 self.push_without_pending_standbys("nodes need to know where their peers are");

@@ -43,10 +43,10 @@ pub(crate) fn successors(ctx: Context<'_>, view: &View, vacancy: Vacancy) -> Vec
     match vacancy {
         Vacancy::PrimaryFailed => nodes.retain(|node| *node != view.primary),
         Vacancy::Restart => {
-            longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::IntactRun)
+            longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::IntactRun);
         }
         Vacancy::SteppedDown => {
-            longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::ConfirmedLog)
+            longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::ConfirmedLog);
         }
     }
     nodes

@@ -14,7 +14,15 @@ pub(crate) struct Context<'a> {
     pub now: Micros,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    pub(crate) fn new(observation: &'a Observation, tracker: &'a Tracker, now: Micros) -> Self {
+        Self {
+            observation,
+            tracker,
+            now,
+        }
+    }
+
     /// Whether `timer` has been running for at least `limit_ms`.
     pub(crate) fn has_lasted(self, timer: Timer, limit_ms: u64) -> bool {
         timer.elapsed(self.now) >= Micros::from_millis(limit_ms)

@@ -21,7 +21,7 @@ pub(super) fn manual_options(ctx: Context<'_>, situation: &Situation) -> Vec<Man
     options.extend(failover::diverged_replica_options(observation, situation));
     match (situation.phase, observation.view()) {
         (Phase::RecoveryBlocked, _) => {
-            options.extend(recovery::recovery_options(observation, situation))
+            options.extend(recovery::recovery_options(observation, situation));
         }
         (
             Phase::AwaitingManualFailover | Phase::FailoverBlocked | Phase::PrimaryFenced,
@@ -38,7 +38,7 @@ pub(super) fn manual_options(ctx: Context<'_>, situation: &Situation) -> Vec<Man
             }
         }
         (Phase::Suspected, Some(view)) => {
-            options.extend(failover::unknown_primary_options(observation, view))
+            options.extend(failover::unknown_primary_options(observation, view));
         }
         (_, Some(view)) if situation.standby_missing => options.extend(
             failover::refused_primary_options(observation, situation, view),
