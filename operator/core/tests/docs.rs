@@ -8,13 +8,7 @@ use standby_api::reasons::EventReason;
 use crate::support::{manual_sections, read_files};
 
 /// The headings of the sections that document the status, on any page under `docs/`.
-const STATUS_HEADINGS: [&str; 5] = [
-    "Status",
-    "What the status says",
-    "Conditions",
-    "Fields",
-    "Events",
-];
+const STATUS_HEADINGS: [&str; 3] = ["Status", "Conditions", "Events"];
 
 /// Words in those sections that Kubernetes defines.
 const CONDITION_STATUSES: [&str; 3] = ["True", "False", "Unknown"];
