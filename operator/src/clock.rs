@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use standby_core::Micros;
-use standby_operator_core::status::Moment;
+use standby_operator_core::model::Moment;
 use tokio::time::Instant;
 
 /// The clock's value at startup. The offset lets timestamps from the status that predate the

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use standby_core::Micros;
-use standby_operator_core::lease::LeaseTimes;
+use standby_operator_core::election::LeaseTimes;
 
 /// Runs replicated storage clusters on Kubernetes: watches `StandbyCluster` resources, creates
 /// their pods, and fails over when a primary fails.

@@ -1,27 +1,9 @@
-//! Timeouts and bounds of the operator's I/O. Names end in their unit.
+//! Timeouts and bounds of the operator's I/O. Names end in their unit. Those that the simulator
+//! shares are in [`standby_operator_core::reconciler::limits`].
 
 use std::time::Duration;
 
-/// Timeout of a background API call.
-pub const API_TIMEOUT_MS: u64 = 5_000;
-pub const API_URGENT_TIMEOUT_MS: u64 = 2_000;
-pub const API_TIMEOUT_MAX_MS: u64 = 12_000;
-pub const API_TIMEOUT_RAISED_FOR_MS: u64 = 60_000;
-pub const LEASE_RETRY_MS: u64 = 100;
-pub const NODE_CONNECT_MS: u64 = 500;
-pub const NODE_RETRY_MIN_MS: u64 = 20;
-pub const NODE_RETRY_MAX_MS: u64 = 500;
-pub const NODE_SESSION_TIMEOUT_MS: u64 = 3_000;
-pub const VIEW_WRITES_PER_PASS_MAX: usize = 4;
-pub const RETRY_MIN_MS: u64 = 200;
-pub const RETRY_MAX_MS: u64 = 10_000;
-pub const FAILOVER_RETRY_MAX_MS: u64 = 1_000;
-pub const REAPPLY_INTERVAL_MS: u64 = 600_000;
-pub const CACHE_LAG_MS: u64 = 1_000;
-pub const VIEW_POLL_MS: u64 = 5_000;
-pub const VIEW_POLL_NODES_AHEAD_MS: u64 = 500;
-pub const BACKGROUND_DEFERRED_POLL_MS: u64 = 100;
-pub const EVENTS_REMEMBERED_MAX: usize = 256;
+use standby_core::Micros;
 
 /// Delay after which a slow failover or takeover call is sent a second time, concurrently.
 pub const API_HEDGE_DELAY_MS: u64 = 700;
@@ -110,6 +92,12 @@ pub const HTTP_ACCEPT_RETRY_MS: u64 = 1_000;
 pub const WORKERS_MAX: usize = 4;
 /// How long shutdown waits for tasks to stop.
 pub const SHUTDOWN_MS: u64 = 3_000;
+
+/// Converts a span of the core's clock to a `Duration`.
+#[must_use]
+pub const fn duration(span: Micros) -> Duration {
+    Duration::from_micros(span.0)
+}
 
 /// Converts milliseconds to a `Duration`.
 #[must_use]

@@ -177,7 +177,7 @@ async fn run(
         );
         stop_controller.cancel();
     } else {
-        info!("ending");
+        info!("shutting down");
         stop.cancel();
     }
     stop_and_release(controller_task, release, election).await?;
@@ -289,7 +289,7 @@ fn stop_on_signal(stop: CancellationToken) -> anyhow::Result<impl Future<Output 
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => info!("received SIGTERM"),
-            _ = interrupt.recv() => info!("interrupted"),
+            _ = interrupt.recv() => info!("received SIGINT"),
         }
         stop.cancel();
     })

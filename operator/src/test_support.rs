@@ -53,19 +53,19 @@ pub fn server(namespace: &str) -> (Client, Server) {
     (Client::new(service, namespace), server)
 }
 
-/// Creates a client whose requests are handled by `handler`, which returns a status code and body,
+/// Creates a client whose requests are handled by `respond`, which returns a status code and body,
 /// or `None` for a watch that stays idle.
 pub fn mock_client(
-    answer: impl Fn(&Method, &str, Value) -> Option<(u16, Value)> + Clone + Send + 'static,
+    respond: impl Fn(&Method, &str, Value) -> Option<(u16, Value)> + Clone + Send + 'static,
 ) -> Client {
     type Silence = Pending<Result<Frame<Bytes>, Infallible>>;
     let service = tower::service_fn(move |request: Request<Body>| {
-        let answer = answer.clone();
+        let respond = respond.clone();
         async move {
             let (method, uri) = (request.method().clone(), request.uri().to_string());
             let body = request.into_body().collect().await?.to_bytes();
             let sent = serde_json::from_slice(&body).unwrap_or(Value::Null);
-            let (code, body) = match answer(&method, &uri, sent) {
+            let (code, body) = match respond(&method, &uri, sent) {
                 Some((code, value)) => (code, Either::Left(Full::from(value.to_string()))),
                 None => (200, Either::Right(StreamBody::<Silence>::new(pending()))),
             };
@@ -145,7 +145,7 @@ fn response(code: u16, body: &Value) -> Response<Body> {
 }
 
 /// Responds to a request.
-pub fn answer(send: SendResponse<Response<Body>>, code: u16, body: &Value) {
+pub fn respond(send: SendResponse<Response<Body>>, code: u16, body: &Value) {
     send.send_response(response(code, body));
 }
 

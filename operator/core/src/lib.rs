@@ -11,7 +11,8 @@
 //! - `rules`: queries such as "which nodes can be promoted" and "which pod is replaced next";
 //! - `assess`: derives the cluster's phase from those rules;
 //! - [`plan`]: turns the phase into actions and Events;
-//! - [`status`]: builds the `StandbyCluster` status.
+//! - [`status`]: builds the `StandbyCluster` status;
+//! - [`reconciler`]: the reconcile loop that the operator and the simulator both drive.
 //!
 //! This crate does no I/O, reads no clock and draws no random numbers. The caller passes in the
 //! time from the operator's monotonic clock.
@@ -24,6 +25,7 @@ pub mod health;
 pub mod limits;
 pub mod model;
 pub mod plan;
+pub mod reconciler;
 pub mod resources;
 mod rules;
 pub mod spec;

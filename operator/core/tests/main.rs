@@ -4,6 +4,7 @@ mod chart;
 mod docs;
 mod planner;
 mod readers;
+mod reconciler;
 mod replay;
 mod resources;
 mod status;

@@ -5,8 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use standby_core::replica::Mutant;
-use standby_operator_core::model::{Action, Observation};
-use standby_operator_core::plan::Plan;
+use standby_operator_core::model::Observation;
+use standby_operator_core::reconciler::NodeCommands;
 use standby_operator_core::tracker::Tracker;
 
 /// A deliberate bug in every operator.
@@ -56,16 +56,9 @@ impl OperatorMutant {
         }
     }
 
-    /// Alters the planner's output.
-    pub(crate) fn alter_output(self, plan: &mut Plan) {
-        for planned in &mut plan.actions {
-            if let Action::PushView {
-                previous_stopped, ..
-            } = &mut planned.action
-            {
-                *previous_stopped |= self == Self::StopUnproven;
-            }
-        }
+    /// Alters the commands that a plan sends to the nodes.
+    pub(crate) fn alter_output(self, commands: &mut NodeCommands) {
+        commands.previous_stopped |= self == Self::StopUnproven;
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use standby_operator_core::reconciler::limits::RETRY_MAX_MS;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,7 @@ use crate::context::{Context, Key};
 use crate::controller::actor::Actor;
 use crate::controller::apply::finalizers;
 use crate::k8s::cache::Change;
-use crate::limits::{RETRY_MAX_MS, ms};
+use crate::limits::ms;
 
 /// Runs the actors until `stop` is canceled.
 pub async fn run(context: Arc<Context>, stop: CancellationToken) {

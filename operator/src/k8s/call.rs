@@ -13,10 +13,14 @@ use kube::{Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use standby_core::Micros;
+use standby_operator_core::reconciler::ApiTimeout;
+use standby_operator_core::reconciler::limits::{API_TIMEOUT_MS, API_URGENT_TIMEOUT_MS};
 use tokio::time::Instant;
 
+use crate::clock::Clock;
 use crate::k8s::priority_limiter::{Priority, PriorityLimiter};
-use crate::limits::{self, ms};
+use crate::limits::{self, duration, ms};
 use crate::metrics::CALLS;
 
 /// Field manager for everything the operator applies.
@@ -85,28 +89,9 @@ pub struct CallPolicy {
 
 static LIMITER: LazyLock<PriorityLimiter> = LazyLock::new(PriorityLimiter::new);
 
-static PATIENCE: Patience = Patience(Mutex::new(None));
-
-/// How long a call may take after others were not answered in time. Where a webhook keeps every write waiting until its own
-/// time is up, each would otherwise be given up just before it succeeds, for ever. Reads, which no webhook sees, say
-/// nothing about that: it ends with time.
-#[derive(Debug)]
-struct Patience(Mutex<Option<(Duration, Instant)>>);
-
-impl Patience {
-    fn limit(&self, background: Duration, now: Instant) -> Duration {
-        let longer = self.0.lock().filter(|(_, until)| now < *until);
-        longer.map_or(background, |(longer, _)| longer.max(background))
-    }
-
-    /// A call was given up after so long.
-    fn gave_up(&self, after: Duration, now: Instant) {
-        let doubled = (2 * after).min(ms(limits::API_TIMEOUT_MAX_MS));
-        // One that began earlier says nothing against what was learnt since.
-        let longer = self.limit(doubled, now);
-        *self.0.lock() = Some((longer, now + ms(limits::API_TIMEOUT_RAISED_FOR_MS)));
-    }
-}
+/// Shared by all calls, because a slow API server or webhook affects all clusters.
+static TIMEOUT: LazyLock<Mutex<ApiTimeout>> = LazyLock::new(Mutex::default);
+static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
 
 impl CallPolicy {
     /// Policy for leader election: the caller sets the timeout, and the call never queues.
@@ -122,24 +107,24 @@ impl CallPolicy {
 
 /// Policy for background work.
 pub const BACKGROUND: CallPolicy = CallPolicy {
-    timeout_ms: limits::API_TIMEOUT_MS,
+    timeout_ms: API_TIMEOUT_MS,
     hedge_after_ms: None,
     priority: Some(Priority::Background),
 };
 /// Policy for the first calls that a new leader makes for each cluster.
 pub const TAKEOVER: CallPolicy = CallPolicy {
-    timeout_ms: limits::API_URGENT_TIMEOUT_MS,
+    timeout_ms: API_URGENT_TIMEOUT_MS,
     hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
     priority: Some(Priority::Takeover),
 };
 /// Policy for calls that a failover waits for.
 pub const FAILOVER: CallPolicy = CallPolicy {
-    timeout_ms: limits::API_URGENT_TIMEOUT_MS,
+    timeout_ms: API_URGENT_TIMEOUT_MS,
     hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
     priority: Some(Priority::Failover),
 };
 
-/// Waits for a permit from the limiter, then runs `request` with a timeout.
+/// Waits for a permit from the limiter, then runs `call` with a timeout.
 pub async fn call_api<T>(
     policy: CallPolicy,
     what: impl Into<String>,
@@ -161,14 +146,15 @@ pub async fn call_api<T>(
         }
     };
     let started = Instant::now();
-    let after = match policy.priority {
+    let base = Micros::from_millis(policy.timeout_ms);
+    let timeout = match policy.priority {
         // Election calls derive their timeout from the lease.
-        None => ms(policy.timeout_ms),
-        Some(_) => PATIENCE.limit(ms(policy.timeout_ms), started),
+        None => base,
+        Some(_) => TIMEOUT.lock().current(base, CLOCK.now()),
     };
-    let done = tokio::time::timeout(after, call).await;
+    let done = tokio::time::timeout(duration(timeout), call).await;
     if done.is_err() && policy.priority.is_some() {
-        PATIENCE.gave_up(after, Instant::now());
+        TIMEOUT.lock().on_timeout(timeout, CLOCK.now());
     }
     if let Some(priority) = policy.priority {
         CALLS.duration(priority, started.elapsed());
@@ -181,7 +167,7 @@ pub async fn call_api<T>(
         }),
         Err(_) => Err(ApiError::Timeout {
             what: what.into(),
-            after,
+            after: duration(timeout),
         }),
     }
 }
@@ -232,26 +218,4 @@ where
     let what = format!("apply {} {name}", K::kind(&()));
     let patch = Patch::Apply(object);
     call_hedged(policy, what, || api.patch(&name, &params, &patch)).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_that_was_given_up_gets_more_time_although_reads_are_answered() {
-        let (patience, now, background) = (Patience(Mutex::new(None)), Instant::now(), ms(2_000));
-        assert_eq!(patience.limit(background, now), background);
-        patience.gave_up(background, now);
-        assert_eq!(patience.limit(background, now), ms(4_000));
-        for _ in 0..9 {
-            patience.gave_up(patience.limit(background, now), now);
-        }
-        assert_eq!(
-            patience.limit(background, now),
-            ms(limits::API_TIMEOUT_MAX_MS)
-        );
-        let later = now + ms(limits::API_TIMEOUT_RAISED_FOR_MS);
-        assert_eq!(patience.limit(background, later), background);
-    }
 }

@@ -1,4 +1,4 @@
-//! Leader election on a Lease: the I/O around [`standby_operator_core::lease`]. Every write is a
+//! Leader election on a Lease: the I/O around [`standby_operator_core::election`]. Every write is a
 //! compare-and-swap, and every timeout uses the local monotonic clock.
 
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use kube::api::{Api, PostParams};
 use standby_core::Micros;
-use standby_operator_core::lease::{Call, Election, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::election::{Call, Election, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::reconciler::limits::LEASE_RETRY_MS;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged};
-use crate::limits::{LEASE_RETRY_MS, ms};
+use crate::limits::ms;
 
 /// Readiness topic for leader election.
 pub const TOPIC: &str = "election";

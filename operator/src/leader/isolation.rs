@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use standby_core::detect::Loss;
-use standby_operator_core::observe::{HostFacts, NodeFacts, Observation, PodFacts, Stream};
+use standby_operator_core::model::{HostFacts, NodeFacts, Observation, PodFacts, Stream};
 use tokio::time::{Instant, sleep};
 
 use crate::context::Key;
@@ -34,8 +34,8 @@ impl Reachability {
             if let Some(host) = runs_on(facts) {
                 // A refused connection, as from a node that is still reading its log, proves that
                 // the host is reachable.
-                let refuses = facts.stream == Stream::Lost(Loss::Refused);
-                *hosts.entry(host.to_owned()).or_default() |= facts.live().is_some() || refuses;
+                let refused = facts.stream == Stream::Lost(Loss::Refused);
+                *hosts.entry(host.to_owned()).or_default() |= facts.live().is_some() || refused;
             }
         }
         self.0.lock().insert(key.clone(), hosts);

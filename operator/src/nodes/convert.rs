@@ -2,7 +2,7 @@
 
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
-use standby_operator_core::observe::{
+use standby_operator_core::model::{
     LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 

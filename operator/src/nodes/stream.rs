@@ -1,5 +1,4 @@
-//! The heartbeat stream to one node: orders down, reports up. It measures and passes on; what a
-//! silence or a refusal means is decided in the core.
+//! The heartbeat stream to one node: the I/O around the core's [`Session`] and [`NodeLink`].
 
 mod connection;
 #[cfg(test)]
@@ -7,377 +6,270 @@ mod tests;
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use standby_control::session::{self, OperatorSession};
 use standby_control::v1;
-use standby_core::detect::{Detector, Loss, Thresholds};
+use standby_core::detect::Thresholds;
 use standby_core::{Epoch, Micros};
-use standby_operator_core::observe::{NodeReport, Stream};
+use standby_operator_core::model::{NodeReport, Stream};
+use standby_operator_core::reconciler::{self, Command, NodeLink, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::MissedTickBehavior;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::clock::Clock;
 use crate::context::Key;
-use crate::limits::{NODE_RETRY_MAX_MS, NODE_RETRY_MIN_MS, NODE_SESSION_TIMEOUT_MS, ms};
+use crate::limits::duration;
 use crate::nodes::convert;
 use crate::nodes::tls::{IdentityError, OperatorTls};
 
-/// Whom to dial.
+/// The current commands for one node.
+pub type Commands = reconciler::Commands<Arc<v1::PushView>>;
+
+/// The pod to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The pod's name: what its certificate must carry.
+    /// The pod's name, which its certificate must contain.
     pub pod: String,
-    /// The pod object.
+    /// The pod's UID.
     pub uid: String,
-    /// host:port of its control port.
+    /// The `host:port` of its control port.
     pub address: String,
 }
 
-/// What the node shall know. Sent whenever it changes, and at the start of every session.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Orders {
-    /// The recorded view and where everybody is.
-    pub push: Option<Arc<v1::PushView>>,
-    /// Step down in this epoch.
-    pub step_down: Option<Epoch>,
-}
-
-/// What has been measured and heard.
-#[derive(Debug)]
-struct Heard {
-    detector: Detector,
-    refused: bool,
-    report: Option<NodeReport>,
-}
-
-/// A running stream. Dropping it ends it.
-#[derive(Debug)]
-pub struct NodeStream {
-    target: Target,
-    ping: Duration,
-    heard: Arc<Mutex<Heard>>,
-    orders: watch::Sender<Orders>,
-    _stop: DropGuard,
-}
-
-/// What every stream of a cluster shares.
+/// Parameters shared by all streams of a cluster.
 #[derive(Clone)]
-pub struct Common {
-    /// Whose nodes they are.
+pub struct StreamConfig {
+    /// The cluster.
     pub key: Key,
     /// The monotonic clock.
     pub clock: Clock,
-    /// Woken by every report that is news, and by every loss that counts at once.
+    /// Notified when a report differs significantly from the last one, or a connection is refused.
     pub wake: Arc<Notify>,
-    /// The identity to show; streams wait until there is one.
+    /// The TLS identity. The stream waits until there is one.
     pub tls: watch::Receiver<Option<Arc<OperatorTls>>>,
-    /// How often the node is asked.
-    pub ping: Duration,
-    /// Where streams run.
+    /// The interval between pings.
+    pub heartbeat: Micros,
+    /// The runtime on which the stream runs.
     pub runtime: Handle,
+}
+
+/// The handle of a running stream. Dropping it stops the stream.
+#[derive(Debug)]
+pub struct NodeStream {
+    target: Target,
+    heartbeat: Micros,
+    link: Arc<Mutex<NodeLink>>,
+    commands: watch::Sender<Commands>,
+    _stop: DropGuard,
 }
 
 impl NodeStream {
     /// Starts a stream.
     #[must_use]
-    pub fn start(target: Target, common: Common) -> Self {
-        let heard = Heard {
-            detector: Detector::new(common.clock.now(), interval(&common)),
-            refused: false,
-            report: None,
-        };
-        Self::with(target, common, heard)
+    pub fn start(target: Target, config: StreamConfig) -> Self {
+        let link = NodeLink::new(config.heartbeat, config.clock.now());
+        Self::spawn(target, config, link)
     }
 
-    /// The same stream with another interval. What was heard stays. Silence is counted anew: measured by
-    /// quicker heartbeats, the pause between two slow ones would be a loss.
+    /// Starts a stream to the same pod with a different heartbeat interval, keeping the last report.
     #[must_use]
-    pub fn remade(&self, common: Common) -> Self {
-        let detector = Detector::new(common.clock.now(), interval(&common));
-        let (refused, report) = {
-            let heard = self.heard.lock();
-            (heard.refused, heard.report.clone())
-        };
-        let heard = Heard {
-            detector,
-            refused,
-            report,
-        };
-        Self::with(self.target.clone(), common, heard)
+    pub fn restarted(&self, config: StreamConfig) -> Self {
+        let now = config.clock.now();
+        let link = self.link.lock().with_heartbeat(config.heartbeat, now);
+        Self::spawn(self.target.clone(), config, link)
     }
 
-    fn with(target: Target, common: Common, heard: Heard) -> Self {
-        let (heard, ping) = (Arc::new(Mutex::new(heard)), common.ping);
-        let (orders, ordered) = watch::channel(Orders::default());
-        let stop = CancellationToken::new();
+    fn spawn(target: Target, config: StreamConfig, link: NodeLink) -> Self {
+        let (namespace, cluster) = (&config.key.namespace, &config.key.name);
+        let span = info_span!("stream", %namespace, %cluster, pod = %target.pod);
+        let (runtime, heartbeat) = (config.runtime.clone(), config.heartbeat);
+        let link = Arc::new(Mutex::new(link));
+        let (commands, receiver) = watch::channel(Commands::default());
         let task = Task {
             target: target.clone(),
-            common,
-            heard: heard.clone(),
-            orders: ordered,
-            established: false,
+            config,
+            session: Session::new(heartbeat),
+            link: link.clone(),
+            commands: receiver,
         };
-        let (namespace, cluster) = (&task.common.key.namespace, &task.common.key.name);
-        let span = info_span!("stream", %namespace, %cluster, pod = %target.pod);
+        let stop = CancellationToken::new();
         let stopped = stop.clone();
-        let runtime = task.common.runtime.clone();
-        runtime.spawn(
-            async move {
-                tokio::select! {
-                    () = task.run() => {}
-                    () = stopped.cancelled() => {}
-                }
+        let run = async move {
+            tokio::select! {
+                () = task.run() => {}
+                () = stopped.cancelled() => {}
             }
-            .instrument(span),
-        );
+        };
+        runtime.spawn(run.instrument(span));
         Self {
             target,
-            ping,
-            heard,
-            orders,
+            heartbeat,
+            link,
+            commands,
             _stop: stop.drop_guard(),
         }
     }
 
-    /// Whom it dials.
+    /// The pod that the stream connects to.
     #[must_use]
     pub fn target(&self) -> &Target {
         &self.target
     }
 
-    /// How often the node is asked.
+    /// The interval between pings.
     #[must_use]
-    pub fn ping(&self) -> Duration {
-        self.ping
+    pub fn heartbeat(&self) -> Micros {
+        self.heartbeat
     }
 
-    /// Tells the node something, now and after every reconnect.
-    pub fn order(&self, orders: Orders) {
-        self.orders.send_if_modified(|current| {
-            let changed = *current != orders;
-            *current = orders;
+    /// Sets the commands, which are sent now if they changed and again after every reconnect.
+    pub fn set_commands(&self, commands: Commands) {
+        self.commands.send_if_modified(|current| {
+            let changed = *current != commands;
+            *current = commands;
             changed
         });
     }
 
-    /// How the stream is, and the last report.
+    /// Whether the node is reachable, and its last report.
     #[must_use]
     pub fn state(&self, now: Micros, thresholds: &Thresholds) -> (Stream, Option<NodeReport>) {
-        let heard = self.heard.lock();
-        let stream = if heard.refused {
-            Stream::Lost(Loss::Refused)
-        } else {
-            heard
-                .detector
-                .lost(now, thresholds)
-                .map_or(Stream::Alive, Stream::Lost)
-        };
-        (stream, heard.report.clone())
+        let link = self.link.lock();
+        (link.state(now, thresholds), link.report().cloned())
     }
 
-    /// The epoch of the view that the node last said to have adopted.
+    /// The epoch of the view that the node last reported.
     #[must_use]
     pub fn adopted(&self) -> Option<Epoch> {
-        self.heard.lock().report.as_ref().map(NodeReport::epoch)
+        self.link.lock().report().map(NodeReport::epoch)
     }
 
-    /// When it will be lost if nothing arrives; none when it is lost already.
+    /// When the node will count as lost if no report arrives, or `None` if it is lost already.
     #[must_use]
     pub fn lost_at(&self, now: Micros, thresholds: &Thresholds) -> Option<Micros> {
-        let heard = self.heard.lock();
-        let lost = heard.refused || heard.detector.lost(now, thresholds).is_some();
-        (!lost).then(|| heard.detector.lost_at(thresholds))
+        self.link.lock().lost_at(now, thresholds)
     }
 }
 
-fn interval(common: &Common) -> Micros {
-    Micros(u64::try_from(common.ping.as_micros()).unwrap_or(u64::MAX))
-}
-
+/// The task behind a [`NodeStream`].
 struct Task {
     target: Target,
-    common: Common,
-    heard: Arc<Mutex<Heard>>,
-    orders: watch::Receiver<Orders>,
-    /// The last session stood.
-    established: bool,
+    config: StreamConfig,
+    session: Session,
+    link: Arc<Mutex<NodeLink>>,
+    commands: watch::Receiver<Commands>,
 }
 
 impl Task {
     async fn run(mut self) {
-        let mut pause = ms(NODE_RETRY_MIN_MS);
-        // Told once, and not at every attempt.
-        let mut told = String::new();
-        loop {
-            self.established = false;
-            let Some(tls) = self.identity().await else {
-                return;
-            };
-            match self.session(&tls).await {
-                Ok(()) => debug!("the session ended"),
+        // A repeated error is logged once, not on every attempt.
+        let mut last_error = String::new();
+        while let Some(tls) = self.identity().await {
+            match self.connect(&tls).await {
+                Ok(()) => debug!("the session was closed"),
                 Err(error) => {
-                    if self.established {
-                        told.clear();
+                    let message = error.to_string();
+                    if self.session.is_established() || last_error != message {
+                        warn!(error = %message, "no session with the node");
+                        last_error = message;
                     }
-                    let why = error.to_string();
-                    if told != why {
-                        warn!(error = %why, "no session with the node");
-                        told = why;
-                    }
-                    if error.refused() {
-                        let first = !std::mem::replace(&mut self.heard.lock().refused, true);
-                        if first {
-                            info!(epoch = self.epoch(), "the node refuses connections");
-                            self.common.wake.notify_one();
-                        }
+                    if error.is_refused() && self.link.lock().on_refused() {
+                        info!(epoch = self.pushed_epoch(), "the node refuses connections");
+                        self.config.wake.notify_one();
                     }
                 }
             }
-            // A session that stood and broke is dialled anew almost at once: a refusal then tells of a
-            // dead process within milliseconds.
-            if self.established {
-                pause = ms(NODE_RETRY_MIN_MS);
-            }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(ms(NODE_RETRY_MAX_MS));
+            tokio::time::sleep(duration(self.session.on_disconnected())).await;
         }
     }
 
-    /// The epoch the node was told last; 0 before the first view.
-    fn epoch(&self) -> u64 {
-        let orders = self.orders.borrow();
-        let view = orders.push.as_ref().and_then(|push| push.view.as_ref());
+    /// The epoch of the view in the current commands, or 0 if there is none.
+    fn pushed_epoch(&self) -> u64 {
+        let commands = self.commands.borrow();
+        let view = commands.push.as_ref().and_then(|push| push.view.as_ref());
         view.map_or(0, |view| view.epoch)
     }
 
-    /// Waits for an identity; none when there will never be one.
+    /// Waits for the TLS identity. Returns `None` if the actor exits first.
     async fn identity(&mut self) -> Option<Arc<OperatorTls>> {
-        let known = self.common.tls.wait_for(Option::is_some).await.ok()?;
+        let known = self.config.tls.wait_for(Option::is_some).await.ok()?;
         known.clone()
     }
 
-    async fn session(&mut self, tls: &OperatorTls) -> Result<(), SessionError> {
+    /// Opens a connection and uses it until it closes.
+    async fn connect(&mut self, tls: &OperatorTls) -> Result<(), SessionError> {
         let connection = Box::pin(connection::open(&self.target, tls)).await?;
         self.exchange(connection).await
     }
 
-    /// Orders down, reports up, until either end has enough.
+    /// Sends commands and pings and receives reports until either side closes the connection.
     async fn exchange<IO: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
-        connection: OperatorSession<IO>,
+        mut node: OperatorSession<IO>,
     ) -> Result<(), SessionError> {
-        let mut sender = Sender::new(connection);
-        // The first order goes out at once: a failover must not wait for a round trip.
-        self.orders.mark_unchanged();
-        let first = self.orders.borrow().clone();
-        sender.tell(&first)?;
-        let mut ticks = tokio::time::interval(self.common.ping);
+        self.session.on_connected(self.config.clock.now());
+        self.send_commands(&mut node)?;
+        let mut ticks = tokio::time::interval(duration(self.config.heartbeat));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let silence_max = ms(NODE_SESSION_TIMEOUT_MS).max(self.common.ping * 2);
-        let mut arrived = Instant::now();
         loop {
             tokio::select! {
-                report = sender.node.hear() => {
+                report = node.recv() => {
                     let Some(report) = report? else { return Ok(()) };
-                    arrived = Instant::now();
-                    if !std::mem::replace(&mut self.established, true) {
-                        self.heard.lock().detector.reconnected();
-                    }
-                    self.heard(report, sender.asked)?;
+                    self.on_report(report)?;
                 }
-                changed = self.orders.changed() => {
+                changed = self.commands.changed() => {
                     if changed.is_err() {
                         return Ok(());
                     }
-                    let orders = self.orders.borrow_and_update().clone();
-                    sender.tell(&orders)?;
+                    self.send_commands(&mut node)?;
                 }
                 _ = ticks.tick() => {
-                    if arrived.elapsed() > silence_max {
-                        return Err(SessionError::Timeout);
-                    }
-                    sender.ping()?;
+                    let ping = self.session.on_heartbeat(self.config.clock.now());
+                    node.send(&encode(ping.ok_or(SessionError::Timeout)?))?;
                 }
             }
         }
     }
 
-    fn heard(&self, report: v1::Report, asked: u64) -> Result<(), SessionError> {
-        let now = self.common.clock.now();
-        let regular = report.answers != 0 && report.answers == asked;
+    /// Fails, which closes the connection, if the send buffer is full. A dropped command would never be sent again,
+    /// whereas the next connection starts with the current commands.
+    fn send_commands<IO: AsyncRead + AsyncWrite + Unpin>(
+        &mut self,
+        node: &mut OperatorSession<IO>,
+    ) -> Result<(), SessionError> {
+        let commands = self.commands.borrow_and_update().clone();
+        for message in self.session.messages(&commands) {
+            node.send(&encode(message))?;
+        }
+        Ok(())
+    }
+
+    fn on_report(&mut self, report: v1::Report) -> Result<(), SessionError> {
+        let now = self.config.clock.now();
+        let arrival = self.session.on_report(report.answers, now);
         let report = convert::report(report, &self.target.uid, now)?;
-        let news = {
-            let mut heard = self.heard.lock();
-            let lost = std::mem::replace(&mut heard.refused, false);
-            heard.detector.heard(now, regular);
-            let news = lost
-                || heard
-                    .report
-                    .as_ref()
-                    .is_none_or(|before| report.differs_significantly(before));
-            heard.report = Some(report);
-            news
-        };
-        if news {
-            self.common.wake.notify_one();
+        let significant = self.link.lock().on_report(report, arrival);
+        if significant {
+            self.config.wake.notify_one();
         }
         Ok(())
     }
 }
 
-/// A session, and which order was the last.
-struct Sender<IO> {
-    node: OperatorSession<IO>,
-    sequence: u64,
-    /// The last ping.
-    asked: u64,
-}
-
-impl<IO: AsyncRead + AsyncWrite + Unpin> Sender<IO> {
-    fn new(node: OperatorSession<IO>) -> Self {
-        Self {
-            node,
-            sequence: 0,
-            asked: 0,
-        }
-    }
-
-    fn ping(&mut self) -> Result<(), SessionError> {
-        self.send(v1::order::Order::Ping(v1::Ping {}))?;
-        self.asked = self.sequence;
-        Ok(())
-    }
-
-    /// What does not fit ends the session: an order left out would never be sent again, and the next
-    /// session begins with everything the node has to know.
-    fn tell(&mut self, orders: &Orders) -> Result<(), SessionError> {
-        let view = orders.push.as_ref();
-        let view = view.map(|push| v1::order::Order::PushView((**push).clone()));
-        let step_down = orders.step_down;
-        let step_down =
-            step_down.map(|epoch| v1::order::Order::StepDown(v1::StepDown { epoch: epoch.0 }));
-        for order in view.into_iter().chain(step_down) {
-            self.send(order)?;
-        }
-        if orders.push.is_none() {
-            self.ping()?;
-        }
-        Ok(())
-    }
-
-    fn send(&mut self, order: v1::order::Order) -> Result<(), SessionError> {
-        self.sequence += 1;
-        let order = v1::Order {
-            sequence: self.sequence,
-            order: Some(order),
-        };
-        Ok(self.node.tell(&order)?)
+fn encode((sequence, command): (u64, Command<Arc<v1::PushView>>)) -> v1::Order {
+    let order = match command {
+        Command::PushView(push) => v1::order::Order::PushView((*push).clone()),
+        Command::StepDown(epoch) => v1::order::Order::StepDown(v1::StepDown { epoch: epoch.0 }),
+        Command::Ping => v1::order::Order::Ping(v1::Ping {}),
+    };
+    v1::Order {
+        sequence,
+        order: Some(order),
     }
 }
 
@@ -385,23 +277,23 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Sender<IO> {
 enum SessionError {
     #[error("cannot connect: {0}")]
     Connect(#[from] io::Error),
-    #[error("no TLS: {0}")]
+    #[error("TLS handshake failed: {0}")]
     Handshake(io::Error),
     #[error("{0}")]
     Identity(#[from] IdentityError),
-    #[error("the pod's name is no name of a server: {0}")]
+    #[error("the pod's name is not a valid TLS server name: {0}")]
     Name(#[from] rustls_pki_types::InvalidDnsNameError),
     #[error("{0}")]
     Session(#[from] session::SessionError),
     #[error("{0}")]
     Report(#[from] convert::ReportError),
-    #[error("no answer in time")]
+    #[error("timed out")]
     Timeout,
 }
 
 impl SessionError {
-    /// Whether the other side's kernel said that nothing listens there.
-    fn refused(&self) -> bool {
+    /// Whether the node's kernel reported that no process listens on the port.
+    fn is_refused(&self) -> bool {
         matches!(self, Self::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 }

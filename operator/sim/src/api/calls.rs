@@ -57,14 +57,15 @@ pub enum Purpose {
     ReadLease(Micros),
     /// Writing the Lease, with the send time on the caller's clock.
     WriteLease(Micros),
-    /// Reading the view before planning.
-    Prepare,
-    /// Reading the view before writing it.
-    Compare,
-    /// Writing the view.
-    Record,
-    /// Reading the view after a write conflict.
-    Reread,
+    /// A call by the leader's actor, with its timeout.
+    Actor(ActorCall, Micros),
+}
+
+/// The kinds of call that the leader's actor makes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActorCall {
+    ReadView,
+    WriteView,
     /// Writing the read-write EndpointSlice.
     PublishEndpoint,
     /// Reading the view before deleting a PVC.

@@ -17,7 +17,7 @@ use crate::time::Time;
 use crate::world::World;
 
 use calls::Pending;
-pub use calls::{ApiRequest, Call, Purpose, Response, ViewWrite};
+pub use calls::{ActorCall, ApiRequest, Call, Purpose, Response, ViewWrite};
 
 /// A Pod object.
 #[derive(Clone, Debug, Default)]

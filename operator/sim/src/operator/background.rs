@@ -1,122 +1,114 @@
 //! Applies a plan's background actions, one API call at a time.
 
-use standby_operator_core::build::pod;
-use standby_operator_core::plan::{Action, Plan};
-use standby_operator_core::validate::ValidatedCluster;
+use standby_operator_core::model::{Action, PlannedAction};
+use standby_operator_core::resources::pod;
+use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::OperatorEvent;
-use crate::api::{ApiRequest, Purpose, Response};
-use crate::time::{SECOND, Time};
+use super::actor::Done;
+use crate::api::{ActorCall, ApiRequest, Response};
 use crate::world::World;
 
-/// Timeout of a background API call.
-const CALL_TIMEOUT: Time = 5 * SECOND;
-/// Maximum retry backoff.
-const RETRY_MAX_MS: u64 = 10_000;
+/// A running batch of background actions.
+#[derive(Debug)]
+pub(super) struct Batch {
+    actions: Vec<PlannedAction>,
+    /// Index of the action that is being applied.
+    next: usize,
+    failed: bool,
+}
+
+impl Batch {
+    fn current(&self) -> Option<Action> {
+        let planned = self.actions.get(self.next)?;
+        Some(planned.action.clone())
+    }
+}
 
 impl World {
-    /// Queues the plan's background actions, unless earlier ones are still being applied.
-    pub(super) fn queue_background_actions(&mut self, which: usize, plan: &Plan) {
+    fn batch(&mut self, which: usize) -> Option<&mut Batch> {
+        self.actor(which)?.batch.as_mut()
+    }
+
+    /// Starts applying `actions` if the reconciler allows another batch.
+    pub(super) fn start_batch(&mut self, which: usize, actions: Vec<PlannedAction>) {
         let now = self.operator_now(which);
         let Some(actor) = &mut self.operators[which].actor else {
             return;
         };
-        if actor.busy || !actor.work_retry.may(now) {
+        if actions.is_empty() || !actor.reconciler.background().try_start(now) {
             return;
         }
-        let actions = plan.actions.iter().map(|planned| &planned.action);
-        let rest: Vec<Action> = actions
-            .filter(|action| !action.is_on_failover_path())
-            .cloned()
-            .collect();
-        if rest.is_empty() {
-            return;
+        for planned in &actions {
+            self.report.action(&planned.action);
         }
-        for action in &rest {
-            self.report.action(action);
-        }
-        let Some(actor) = &mut self.operators[which].actor else {
-            return;
-        };
-        actor.work.extend(rest);
-        actor.busy = true;
-        actor.work_failed = false;
+        actor.batch = Some(Batch {
+            actions,
+            next: 0,
+            failed: false,
+        });
         self.schedule_for_operator(which, 0, OperatorEvent::Background);
     }
 
-    /// Applies the next queued action, or finishes the batch.
+    /// Applies the next action, or finishes the batch.
     pub(super) fn apply_next_action(&mut self, which: usize) {
-        let now = self.operator_now(which);
-        let Some(actor) = &mut self.operators[which].actor else {
+        let Some(batch) = self.batch(which) else {
             return;
         };
-        let Some(action) = actor.work.front() else {
-            actor.busy = false;
-            let done = !actor.work_failed;
-            actor.work_retry.note(done, now, RETRY_MAX_MS);
-            self.wake(which);
-            return;
-        };
-        match action.clone() {
+        match batch.current() {
+            None => {
+                let batch = self.actor(which).and_then(|actor| actor.batch.take());
+                let executed = batch.filter(|batch| !batch.failed).map(|it| it.actions);
+                self.deliver_to_actor(which, Done::Batch(executed));
+            }
             // Only an uncached read shows whether the volume is safe to delete.
-            Action::DeletePvc { .. } => {
-                self.call(which, Purpose::CheckPvc, ApiRequest::ReadView, CALL_TIMEOUT)
+            Some(Action::DeletePvc { .. }) => {
+                self.actor_call(which, ActorCall::CheckPvc, ApiRequest::ReadView);
             }
-            action => {
-                if let Some(request) = request_for(&action, which, self) {
-                    self.call(which, Purpose::Background, request, CALL_TIMEOUT);
-                    return;
-                }
-                if let Some(actor) = &mut self.operators[which].actor {
-                    actor.work.pop_front();
-                }
-                self.schedule_for_operator(which, 0, OperatorEvent::Background);
-            }
+            Some(action) => match request_for(&action, which, self) {
+                Some(request) => self.actor_call(which, ActorCall::Background, request),
+                None => self.finish_action(which, true),
+            },
         }
     }
 
     pub(super) fn on_background_response(
         &mut self,
         which: usize,
-        purpose: Purpose,
-        answer: &Response,
+        call: ActorCall,
+        response: &Response,
     ) {
-        let Some(actor) = &mut self.operators[which].actor else {
-            return;
-        };
-        let Some(action) = actor.work.front().cloned() else {
-            return;
-        };
-        if purpose == Purpose::CheckPvc {
-            let Action::DeletePvc { node, uid } = action else {
-                return;
-            };
-            let deletable = matches!(answer, Response::View(Some((view, _)))
-                if view.complete.iter().all(|complete| complete.name != node));
-            if deletable {
-                self.call(
-                    which,
-                    Purpose::Background,
-                    ApiRequest::DeletePvc(node, uid),
-                    CALL_TIMEOUT,
-                );
-                return;
-            }
+        let action = self.batch(which).and_then(|batch| batch.current());
+        if call == ActorCall::CheckPvc
+            && let Some(Action::DeletePvc { node, uid }) = action
+            && matches!(response, Response::View(Some((view, _))) if !view.needs(&node))
+        {
+            return self.actor_call(
+                which,
+                ActorCall::Background,
+                ApiRequest::DeletePvc(node, uid),
+            );
         }
         // Deleting a missing object or creating an existing one counts as success.
-        let done = matches!(
-            answer,
+        let succeeded = matches!(
+            response,
             Response::Written(_) | Response::NotFound | Response::Conflict | Response::View(_)
         );
-        actor.work_failed |= !done;
-        actor.work.pop_front();
-        self.schedule_for_operator(which, 0, OperatorEvent::Background);
+        self.finish_action(which, succeeded);
+    }
+
+    fn finish_action(&mut self, which: usize, succeeded: bool) {
+        if let Some(batch) = self.batch(which) {
+            batch.failed |= !succeeded;
+            batch.next += 1;
+            self.schedule_for_operator(which, 0, OperatorEvent::Background);
+        }
     }
 }
 
 fn cluster_of(world: &World, which: usize) -> Option<&ValidatedCluster> {
     let actor = world.operators[which].actor.as_ref()?;
-    actor.cluster.as_deref()
+    actor.reconciler.spec().cluster().map(AsRef::as_ref)
 }
 
 /// The API request for an action, or `None` if the simulation does not implement it.

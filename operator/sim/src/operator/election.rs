@@ -1,14 +1,12 @@
 //! Drives the operator's leader election.
 
-use standby_operator_core::lease::{Call, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::election::{Call, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::reconciler::limits::LEASE_RETRY_MS;
 
-use super::{Actor, OperatorEvent};
+use super::OperatorEvent;
 use crate::api::{ApiRequest, Purpose, Response};
-use crate::time::{MS, SECOND, Time};
+use crate::time::{MS, SECOND};
 use crate::world::World;
-
-/// Delay before the leader retries a failed renewal.
-const RETRY: Time = 100 * MS;
 
 impl World {
     pub(super) fn election_step(&mut self, which: usize) {
@@ -80,7 +78,7 @@ impl World {
                 operator.lease_version = Some(version);
                 if !operator.leading {
                     operator.leading = true;
-                    operator.actor = Some(Box::new(Actor::new()));
+                    operator.actor = Some(Box::default());
                     self.note(|| format!("operator {which} becomes the leader"));
                     self.report.leadership_acquired += 1;
                     self.wake(which);
@@ -105,7 +103,9 @@ impl World {
             Verdict::Lead { wait } => {
                 self.schedule_for_operator(which, wait.0, OperatorEvent::Election)
             }
-            Verdict::Renew => self.schedule_for_operator(which, RETRY, OperatorEvent::Election),
+            Verdict::Renew => {
+                self.schedule_for_operator(which, LEASE_RETRY_MS * MS, OperatorEvent::Election)
+            }
             _ => self.schedule_for_operator(which, times.retry_every.0, OperatorEvent::Election),
         }
     }

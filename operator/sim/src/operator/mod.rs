@@ -3,6 +3,7 @@
 
 mod actor;
 mod background;
+mod calls;
 mod election;
 mod observe;
 mod stream;
@@ -12,7 +13,8 @@ use std::rc::Rc;
 
 use standby_api::StandbyCluster;
 use standby_core::Micros;
-use standby_operator_core::lease::Election;
+use standby_operator_core::election::Election;
+use standby_operator_core::reconciler::ApiTimeout;
 
 pub use actor::Actor;
 
@@ -80,7 +82,7 @@ pub enum OperatorEvent {
     List,
     /// Runs the next step of the leader election.
     Election,
-    /// Runs a reconcile, unless a later one has been scheduled.
+    /// Starts a reconcile pass if one is due, unless a later timer has replaced this one.
     Reconcile(u64),
     /// Starts connecting to a node.
     Dial(String),
@@ -107,6 +109,7 @@ pub struct Operator {
     pub cache: Cache,
     listed: bool,
     election: Election,
+    api_timeout: ApiTimeout,
     lease_version: Option<u64>,
     /// It considers itself the leader.
     pub leading: bool,
@@ -127,6 +130,7 @@ impl Operator {
             cache: Cache::default(),
             listed: false,
             election: Election::default(),
+            api_timeout: ApiTimeout::default(),
             lease_version: None,
             leading: false,
             actor: None,
@@ -219,9 +223,9 @@ impl World {
             OperatorEvent::List => self.list(which),
             OperatorEvent::Election => self.election_step(which),
             OperatorEvent::Reconcile(stamp) => self.reconcile(which, stamp),
-            OperatorEvent::Dial(pod) => self.stream_dials(which, &pod),
-            OperatorEvent::Dialed(pod, stamp) => self.stream_dialed(which, &pod, stamp),
-            OperatorEvent::Ping(pod, stamp) => self.stream_pings(which, &pod, stamp),
+            OperatorEvent::Dial(pod) => self.dial_node(which, &pod),
+            OperatorEvent::Dialed(pod, stamp) => self.on_dialed(which, &pod, stamp),
+            OperatorEvent::Ping(pod, stamp) => self.ping(which, &pod, stamp),
             OperatorEvent::Background => self.apply_next_action(which),
         }
     }
@@ -267,12 +271,8 @@ impl World {
             Purpose::ReadLease(_) | Purpose::WriteLease(_) => {
                 self.on_election_response(which, purpose, response);
             }
-            Purpose::Prepare | Purpose::Compare | Purpose::Record | Purpose::Reread => {
-                self.on_actor_response(which, purpose, response);
-            }
-            Purpose::PublishEndpoint => self.on_publish_response(which, &response),
-            Purpose::CheckPvc | Purpose::Background => {
-                self.on_background_response(which, purpose, &response)
+            Purpose::Actor(call, timeout) => {
+                self.on_actor_response(which, call, timeout, &response)
             }
         }
     }

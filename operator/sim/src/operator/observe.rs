@@ -5,14 +5,13 @@ use std::mem::discriminant;
 
 use jiff::Timestamp;
 use standby_core::Micros;
-use standby_operator_core::observe::{HostFacts, NodeFacts, Observation, PodFacts, PvcFacts};
+use standby_operator_core::model::{HostFacts, Moment, NodeFacts, Observation, PodFacts, PvcFacts};
 
-use super::Actor;
 use crate::world::World;
 
 /// When the operator first observed each pod, pod deletion and host state.
 #[derive(Debug, Default)]
-pub struct FirstSeen {
+pub(super) struct FirstSeen {
     pods: BTreeMap<String, Micros>,
     deleting: BTreeMap<String, Micros>,
     hosts: BTreeMap<usize, HostFacts>,
@@ -30,14 +29,27 @@ impl World {
         Timestamp::from_microsecond(1_700_000_000_000_000 + micros).expect("valid timestamp")
     }
 
+    /// An operator's monotonic time and the wall clock.
+    pub(super) fn operator_moment(&self, which: usize) -> Moment {
+        Moment {
+            now: self.operator_now(which),
+            wall: self.wall(),
+        }
+    }
+
     /// The facts about every node that has a pod or a PVC, without its stream.
-    fn nodes(&self, which: usize, actor: &mut Actor, now: Micros) -> BTreeMap<String, NodeFacts> {
+    fn nodes(
+        &self,
+        which: usize,
+        seen: &mut FirstSeen,
+        now: Micros,
+    ) -> BTreeMap<String, NodeFacts> {
         let cache = &self.operators[which].cache;
         let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
         for (name, pvc) in cache.pvcs.1.iter() {
             let mut volume_host = HostFacts::Unknown;
             if let Some(host) = pvc.host {
-                volume_host = self.host_facts(which, host, &mut actor.seen, now);
+                volume_host = self.host_facts(which, host, seen, now);
             }
             nodes.entry(name.clone()).or_default().pvc = Some(PvcFacts {
                 uid: pvc.uid.clone(),
@@ -64,7 +76,7 @@ impl World {
             };
             facts.host = HostFacts::Unknown;
             if let Some(host) = pod.host {
-                facts.host = self.host_facts(which, host, &mut actor.seen, now);
+                facts.host = self.host_facts(which, host, seen, now);
             }
             let zone = |host: usize| format!("z{}", self.hosts.all[host].zone);
             facts.pod = Some(PodFacts {
@@ -75,7 +87,7 @@ impl World {
                 container: pod.container.clone(),
                 deleting_since: pod
                     .deleting
-                    .map(|_| since(&mut actor.seen.deleting, &pod.uid, now)),
+                    .map(|_| since(&mut seen.deleting, &pod.uid, now)),
                 ready: pod.container.running.is_some(),
                 role_label: pod.role.clone(),
                 built_from: pod.built_from.clone(),
@@ -86,7 +98,7 @@ impl World {
                 // Simulated pods start as soon as they are scheduled, so these timers never matter.
                 host_ready_since: Micros(0),
                 sandbox_pending_since: None,
-                since: since(&mut actor.seen.pods, &pod.uid, now),
+                since: since(&mut seen.pods, &pod.uid, now),
                 created_at: None,
                 waiting_reason: unplaced.to_owned(),
                 pinned_volume: volume,
@@ -125,56 +137,27 @@ impl World {
         cache.hosts.1.iter().enumerate().any(able)
     }
 
-    /// Keeps one stream per pod that has an address. A recreated pod gets a new stream.
-    fn dial_pods(&mut self, which: usize, actor: &mut Actor) {
-        let pods = self.operators[which].cache.pods.1.clone();
-        let target = |name: &String| {
-            let pod = pods.get(name)?;
-            Some((pod.uid.clone(), pod.ip?))
-        };
-        let mut ended = Vec::new();
-        actor.streams.retain(|name, stream| {
-            let stays = target(name).as_ref() == Some(&stream.target);
-            if !stays {
-                ended.extend(stream.conn);
-            }
-            stays
-        });
-        for conn in ended {
-            self.stream_ends(which, Some(conn));
-        }
-        let ping = actor
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.detection.heartbeat_interval);
-        for name in pods.keys() {
-            let (Some(target), Some(ping)) = (target(name), ping) else {
-                continue;
-            };
-            if !actor.streams.contains_key(name) {
-                actor.new_streams.push((name.clone(), target, ping));
-            }
-        }
-    }
-
-    /// Builds the observation. The caller has taken `actor` out of the operator.
-    pub(super) fn observe(&mut self, which: usize, actor: &mut Actor) -> Option<Observation> {
-        let now = self.operator_now(which);
+    /// Builds the observation, and starts or stops streams to match the pods.
+    pub(super) fn observe(&mut self, which: usize) -> Option<Observation> {
+        let Moment { now, wall } = self.operator_moment(which);
+        let mut seen = std::mem::take(&mut self.actor(which)?.seen);
+        let mut nodes = self.nodes(which, &mut seen, now);
+        self.sync_streams(which);
+        let actor = self.actor(which)?;
+        actor.seen = seen;
         let facts = actor.facts.clone()?;
-        let mut nodes = self.nodes(which, actor, now);
-        self.dial_pods(which, actor);
-        for (name, facts_of_node) in &mut nodes {
+        for (name, node) in &mut nodes {
             if let Some(stream) = actor.streams.get(name) {
-                facts_of_node.stream = stream.state(now, &facts.thresholds);
-                facts_of_node.report.clone_from(&stream.report);
+                node.stream = stream.link.state(now, &facts.thresholds);
+                node.report = stream.link.report().cloned();
             }
         }
+        let observation = actor.reconciler.observation(facts, nodes, wall);
         Some(Observation {
-            cluster: facts,
-            wall: self.wall(),
+            // Stands in for the view's annotation and the status, which the simulated API server
+            // does not store.
             losses: self.api.losses.clone(),
-            recorded: actor.recorded.clone(),
-            nodes,
+            ..observation
         })
     }
 }

@@ -1,326 +1,254 @@
-//! The leader's control streams to the nodes.
+//! The leader's control streams to the nodes: simulated connections around the real [`Session`] and
+//! [`NodeLink`].
 
 use std::rc::Rc;
 
-use standby_core::{Epoch, Micros};
-use standby_operator_core::detect::{Detector, Loss, Thresholds};
-use standby_operator_core::observe::{NodeReport, Stream};
+use standby_core::Micros;
+use standby_operator_core::reconciler::limits::NODE_CONNECT_MS;
+use standby_operator_core::reconciler::{self, Commands, NodeCommands, NodeLink, Session};
 
 use super::OperatorEvent;
 use crate::net::{ConnId, End};
-use crate::time::{MS, SECOND, Time};
+use crate::time::MS;
 use crate::world::{Command, Packet, Push, World};
-
-/// Initial reconnect backoff.
-const RETRY_MIN: Time = 20 * MS;
-/// Maximum reconnect backoff.
-const RETRY_MAX: Time = 500 * MS;
-const CONNECT_TIMEOUT: Time = 500 * MS;
-/// A session that is silent for this long is reconnected.
-const SILENCE_TIMEOUT: Time = 3 * SECOND;
-
-/// The commands that a node should currently have.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Commands {
-    /// The recorded view and the peer addresses.
-    pub push: Option<Rc<Push>>,
-    /// Step down in this epoch.
-    pub step_down: Option<Epoch>,
-}
 
 /// A stream to one pod.
 #[derive(Debug)]
-pub struct NodeStream {
-    /// The pod's UID and IP address.
-    pub target: (String, u32),
-    pub detector: Detector,
-    /// The last connection attempt was refused.
-    pub refused: bool,
-    pub report: Option<NodeReport>,
-    pub conn: Option<ConnId>,
-    commands: Commands,
-    sequence: u64,
-    last_ping: u64,
-    pause: Time,
-    arrived: Time,
-    /// Invalidates the events scheduled for an earlier session.
+pub(super) struct NodeStream {
+    pub link: NodeLink,
+    pod_uid: String,
+    ip: u32,
+    heartbeat: Micros,
+    session: Session,
+    commands: Commands<Rc<Push>>,
+    conn: Option<ConnId>,
+    /// Invalidates the events scheduled for an earlier connection.
     stamp: u64,
-    ping: Time,
-}
-
-impl NodeStream {
-    fn new(target: (String, u32), now: Micros, ping: Micros, stamp: u64) -> Self {
-        Self {
-            target,
-            detector: Detector::new(now, ping),
-            refused: false,
-            report: None,
-            conn: None,
-            commands: Commands::default(),
-            sequence: 0,
-            last_ping: 0,
-            pause: RETRY_MIN,
-            arrived: 0,
-            stamp,
-            ping: ping.0,
-        }
-    }
-
-    pub fn state(&self, now: Micros, thresholds: &Thresholds) -> Stream {
-        if self.refused {
-            return Stream::Lost(Loss::Refused);
-        }
-        self.detector
-            .lost(now, thresholds)
-            .map_or(Stream::Alive, Stream::Lost)
-    }
-
-    /// When the stream will count as lost if nothing arrives; `None` if it already does.
-    pub fn lost_at(&self, now: Micros, thresholds: &Thresholds) -> Option<Micros> {
-        let lost = self.refused || self.detector.lost(now, thresholds).is_some();
-        (!lost).then(|| self.detector.lost_at(thresholds))
-    }
-
-    fn next(&mut self) -> u64 {
-        self.sequence += 1;
-        self.sequence
-    }
 }
 
 impl World {
     fn stream(&mut self, which: usize, pod: &str) -> Option<&mut NodeStream> {
-        self.operators[which].actor.as_mut()?.streams.get_mut(pod)
+        self.actor(which)?.streams.get_mut(pod)
     }
 
-    /// Creates a stream and starts connecting.
-    pub(super) fn stream_starts(
-        &mut self,
-        which: usize,
-        pod: &str,
-        target: (String, u32),
-        ping: Micros,
-    ) {
-        let now = self.operator_now(which);
-        let stamp = self.rng.draw();
-        if let Some(actor) = &mut self.operators[which].actor {
-            let stream = NodeStream::new(target, now, ping, stamp);
-            actor.streams.insert(pod.to_owned(), stream);
-        }
-        self.schedule_for_operator(which, 0, OperatorEvent::Dial(pod.to_owned()));
-    }
-
-    pub(super) fn stream_dials(&mut self, which: usize, pod: &str) {
-        let from = self.operators[which].host;
-        let Some(stream) = self.stream(which, pod) else {
+    /// Keeps one stream per pod that has an address. A recreated pod gets a new stream.
+    pub(super) fn sync_streams(&mut self, which: usize) {
+        let pods = self.operators[which].cache.pods.1.clone();
+        let Some(actor) = self.actor(which) else {
             return;
         };
-        if stream.conn.is_some() {
+        let Some(cluster) = actor.reconciler.spec().cluster() else {
             return;
+        };
+        let heartbeat = cluster.detection.heartbeat_interval;
+        let mut obsolete = Vec::new();
+        actor.streams.retain(|name, stream| {
+            let pod = pods.get(name);
+            let keep =
+                pod.is_some_and(|pod| pod.uid == stream.pod_uid && pod.ip == Some(stream.ip));
+            obsolete.extend(stream.conn.filter(|_| !keep));
+            keep
+        });
+        for conn in obsolete {
+            self.close_stream_connection(which, conn);
         }
-        let (ip, stamp) = (stream.target.1, stream.stamp);
-        let host = self
-            .hosts
-            .of_address(ip)
-            .filter(|host| self.net.reaches(from, *host));
-        let after = match host {
-            Some(host) => {
-                let there = self.net.latency(from, host, &mut self.rng);
-                2 * (there + self.net.latency(host, from, &mut self.rng))
+        for (name, pod) in pods.iter() {
+            if let (Some(ip), None) = (pod.ip, self.stream(which, name)) {
+                let stream = NodeStream {
+                    link: NodeLink::new(heartbeat, self.operator_now(which)),
+                    pod_uid: pod.uid.clone(),
+                    ip,
+                    heartbeat,
+                    session: Session::new(heartbeat),
+                    commands: Commands::default(),
+                    conn: None,
+                    stamp: self.rng.draw(),
+                };
+                if let Some(actor) = self.actor(which) {
+                    actor.streams.insert(name.clone(), stream);
+                }
+                self.schedule_for_operator(which, 0, OperatorEvent::Dial(name.clone()));
             }
-            None => CONNECT_TIMEOUT,
+        }
+    }
+
+    /// The host that has address `ip`, if the operator can reach it.
+    fn reachable_host(&self, which: usize, ip: u32) -> Option<usize> {
+        let (from, host) = (self.operators[which].host, self.hosts.of_address(ip)?);
+        self.net.reaches(from, host).then_some(host)
+    }
+
+    /// Starts a connection attempt.
+    pub(super) fn dial_node(&mut self, which: usize, pod: &str) {
+        let from = self.operators[which].host;
+        let Some(stream) = self.stream(which, pod).filter(|it| it.conn.is_none()) else {
+            return;
+        };
+        let (ip, stamp) = (stream.ip, stream.stamp);
+        let after = match self.reachable_host(which, ip) {
+            // One round trip each for TCP and TLS.
+            Some(host) => {
+                let outbound = self.net.latency(from, host, &mut self.rng);
+                2 * (outbound + self.net.latency(host, from, &mut self.rng))
+            }
+            None => NODE_CONNECT_MS * MS,
         };
         self.schedule_for_operator(which, after, OperatorEvent::Dialed(pod.to_owned(), stamp));
     }
 
-    pub(super) fn stream_dialed(&mut self, which: usize, pod: &str, stamp: u64) {
-        let from = self.operators[which].host;
-        let now = self.now;
-        let Some(stream) = self.stream(which, pod) else {
+    /// Completes a connection attempt.
+    pub(super) fn on_dialed(&mut self, which: usize, pod: &str, stamp: u64) {
+        let (now, local) = (self.now, self.operator_now(which));
+        let stream = self.stream(which, pod);
+        let Some(stream) = stream.filter(|it| it.stamp == stamp && it.conn.is_none()) else {
             return;
         };
-        if stream.stamp != stamp || stream.conn.is_some() {
-            return;
+        let ip = stream.ip;
+        if self.reachable_host(which, ip).is_none() {
+            return self.schedule_redial(which, pod);
         }
-        let ip = stream.target.1;
-        let host = self
-            .hosts
-            .of_address(ip)
-            .filter(|host| self.net.reaches(from, *host));
-        let found = self
-            .running()
-            .find(|(_, process)| process.ip == ip)
-            .map(|(proc, process)| (proc, process.node.name == pod, process.paused_until > now));
-        match (host, found) {
-            (Some(_), None) => {
-                let Some(stream) = self.stream(which, pod) else {
-                    return;
-                };
-                let first = !std::mem::replace(&mut stream.refused, true);
-                self.retry(which, pod);
-                if first {
-                    self.wake(which);
-                }
+        let listener = self.running().find(|(_, process)| process.ip == ip);
+        let Some((proc, process)) = listener else {
+            self.schedule_redial(which, pod);
+            let stream = self.stream(which, pod);
+            if stream.is_some_and(|stream| stream.link.on_refused()) {
+                self.wake(which);
             }
-            (Some(_), Some((proc, true, false))) => {
-                let end = self.operator_end(which);
-                let conn = self.connect(end, End::Node(proc));
-                let Some(stream) = self.stream(which, pod) else {
-                    return;
-                };
-                stream.conn = Some(conn);
-                stream.pause = RETRY_MIN;
-                stream.arrived = now;
-                stream.detector.reconnected();
-                let ping = stream.ping;
-                self.send_commands(which, pod);
-                self.open_control_session(proc, conn);
-                let event = OperatorEvent::Ping(pod.to_owned(), stamp);
-                self.schedule_for_operator(which, ping, event);
-            }
-            _ => self.retry(which, pod),
-        }
-    }
-
-    fn retry(&mut self, which: usize, pod: &str) {
-        let Some(stream) = self.stream(which, pod) else {
             return;
         };
-        let pause = stream.pause;
-        stream.pause = (pause * 2).min(RETRY_MAX);
-        self.schedule_for_operator(which, pause, OperatorEvent::Dial(pod.to_owned()));
+        // The TLS handshake fails with another pod and times out with a paused one.
+        if process.node.name != pod || process.paused_until > now {
+            return self.schedule_redial(which, pod);
+        }
+        let conn = self.connect(self.operator_end(which), End::Node(proc));
+        if let Some(stream) = self.stream(which, pod) {
+            stream.conn = Some(conn);
+            stream.session.on_connected(local);
+        }
+        self.send_commands(which, pod);
+        self.open_control_session(proc, conn);
+        self.schedule_for_operator(which, 0, OperatorEvent::Ping(pod.to_owned(), stamp));
     }
 
-    fn send_command(&mut self, which: usize, conn: ConnId, command: Command) {
-        let end = self.operator_end(which);
-        if let Some(side) = self.side_of(conn, end) {
-            self.send(conn, side, Packet::Command(command));
+    fn schedule_redial(&mut self, which: usize, pod: &str) {
+        if let Some(stream) = self.stream(which, pod) {
+            let delay = stream.session.on_disconnected();
+            self.schedule_for_operator(which, delay.0, OperatorEvent::Dial(pod.to_owned()));
         }
     }
 
-    /// Sends the current commands, or a ping if there are none.
+    /// Updates every stream's commands, and sends those that changed.
+    pub(super) fn command_nodes(&mut self, which: usize, commands: &NodeCommands) {
+        let pods = &self.operators[which].cache.pods.1;
+        let address = |(name, _): &(String, String)| Some((name.clone(), pods.get(name)?.ip?));
+        let push = Rc::new(Push {
+            view: commands.view.clone(),
+            await_nodes: commands.await_nodes.clone(),
+            previous_stopped: commands.previous_stopped,
+            peers: commands.peers.iter().filter_map(address).collect(),
+        });
+        let Some(actor) = self.actor(which) else {
+            return;
+        };
+        let mut changed = Vec::new();
+        for (pod, stream) in &mut actor.streams {
+            let commands = commands.for_node(pod, push.clone());
+            if stream.commands != commands {
+                stream.commands = commands;
+                changed.push(pod.clone());
+            }
+        }
+        for pod in changed {
+            self.send_commands(which, &pod);
+        }
+    }
+
     fn send_commands(&mut self, which: usize, pod: &str) {
         let Some(stream) = self.stream(which, pod) else {
             return;
         };
         let Some(conn) = stream.conn else { return };
-        let mut commands = Vec::new();
-        if let Some(push) = stream.commands.push.clone() {
-            commands.push(Command::Push(stream.next(), push));
-        }
-        if let Some(epoch) = stream.commands.step_down {
-            commands.push(Command::StepDown(stream.next(), epoch));
-        }
-        if commands.is_empty() {
-            let sequence = stream.next();
-            stream.last_ping = sequence;
-            commands.push(Command::Ping(sequence));
-        }
-        for command in commands {
-            self.send_command(which, conn, command);
+        for message in stream.session.messages(&stream.commands) {
+            self.send_command(which, conn, message);
         }
     }
 
-    /// Updates a node's commands, and sends them if they changed.
-    pub(super) fn set_commands(&mut self, which: usize, pod: &str, commands: Commands) {
-        let Some(stream) = self.stream(which, pod) else {
-            return;
+    fn send_command(
+        &mut self,
+        which: usize,
+        conn: ConnId,
+        (sequence, command): (u64, reconciler::Command<Rc<Push>>),
+    ) {
+        let command = match command {
+            reconciler::Command::PushView(push) => Command::Push(sequence, push),
+            reconciler::Command::StepDown(epoch) => Command::StepDown(sequence, epoch),
+            reconciler::Command::Ping => Command::Ping(sequence),
         };
-        if stream.commands == commands {
-            return;
+        if let Some(side) = self.side_of(conn, self.operator_end(which)) {
+            self.send(conn, side, Packet::Command(command));
         }
-        stream.commands = commands;
-        self.send_commands(which, pod);
     }
 
-    pub(super) fn stream_pings(&mut self, which: usize, pod: &str, stamp: u64) {
-        let now = self.now;
-        let Some(stream) = self.stream(which, pod) else {
+    /// Sends a ping, or reconnects if the session has timed out.
+    pub(super) fn ping(&mut self, which: usize, pod: &str, stamp: u64) {
+        let now = self.operator_now(which);
+        let Some(stream) = self.stream(which, pod).filter(|it| it.stamp == stamp) else {
             return;
         };
-        let (true, Some(conn)) = (stream.stamp == stamp, stream.conn) else {
-            return;
+        let Some(conn) = stream.conn else { return };
+        let Some(ping) = stream.session.on_heartbeat(now) else {
+            return self.reconnect(which, pod);
         };
-        if now - stream.arrived >= SILENCE_TIMEOUT {
-            self.drop_session(which, pod);
-            return;
-        }
-        let sequence = stream.next();
-        stream.last_ping = sequence;
-        let ping = stream.ping;
-        self.send_command(which, conn, Command::Ping(sequence));
-        self.schedule_for_operator(which, ping, OperatorEvent::Ping(pod.to_owned(), stamp));
+        let interval = stream.heartbeat.0;
+        self.send_command(which, conn, ping);
+        self.schedule_for_operator(which, interval, OperatorEvent::Ping(pod.to_owned(), stamp));
     }
 
-    fn drop_session(&mut self, which: usize, pod: &str) {
-        let end = self.operator_end(which);
+    fn reconnect(&mut self, which: usize, pod: &str) {
         let stamp = self.rng.draw();
         let Some(stream) = self.stream(which, pod) else {
             return;
         };
         stream.stamp = stamp;
-        if let Some(conn) = stream.conn.take()
-            && let Some(side) = self.side_of(conn, end)
-        {
-            self.close(conn, side);
+        if let Some(conn) = stream.conn.take() {
+            self.close_stream_connection(which, conn);
         }
-        self.retry(which, pod);
+        self.schedule_redial(which, pod);
     }
 
-    /// Closes the connection of a removed stream.
-    pub(super) fn stream_ends(&mut self, which: usize, conn: Option<ConnId>) {
-        let end = self.operator_end(which);
-        if let Some(conn) = conn
-            && let Some(side) = self.side_of(conn, end)
-        {
+    fn close_stream_connection(&mut self, which: usize, conn: ConnId) {
+        if let Some(side) = self.side_of(conn, self.operator_end(which)) {
             self.close(conn, side);
         }
+    }
+
+    /// The stream that uses `conn`, and its pod's name.
+    fn stream_on(&mut self, which: usize, conn: ConnId) -> Option<(&String, &mut NodeStream)> {
+        let mut streams = self.actor(which)?.streams.iter_mut();
+        streams.find(|(_, stream)| stream.conn == Some(conn))
     }
 
     /// Reconnects the stream whose connection was closed.
     pub fn stream_closed(&mut self, which: usize, conn: ConnId) {
-        let Some(actor) = &self.operators[which].actor else {
-            return;
-        };
-        let pod = actor
-            .streams
-            .iter()
-            .find(|(_, stream)| stream.conn == Some(conn))
-            .map(|(pod, _)| pod.clone());
-        if let Some(pod) = pod {
-            self.drop_session(which, &pod);
+        if let Some((pod, _)) = self.stream_on(which, conn) {
+            let pod = pod.clone();
+            self.reconnect(which, &pod);
         }
     }
 
     /// Handles a packet from a node.
     pub fn on_operator_packet(&mut self, which: usize, conn: ConnId, packet: Packet) {
-        let Packet::Report(answers, report) = packet else {
+        let Packet::Report(answers, mut report) = packet else {
             return;
         };
-        let mut report = *report;
-        let (now, local) = (self.now, self.operator_now(which));
-        let Some(actor) = &mut self.operators[which].actor else {
+        let now = self.operator_now(which);
+        let Some((_, stream)) = self.stream_on(which, conn) else {
             return;
         };
-        let Some(stream) = actor
-            .streams
-            .values_mut()
-            .find(|stream| stream.conn == Some(conn))
-        else {
-            return;
-        };
-        report.at = local;
-        report.pod_uid.clone_from(&stream.target.0);
-        stream.arrived = now;
-        let regular = answers != 0 && answers == stream.last_ping;
-        stream.detector.heard(local, regular);
-        let lost = std::mem::replace(&mut stream.refused, false);
-        let changed = lost
-            || stream
-                .report
-                .as_ref()
-                .is_none_or(|before| report.differs_significantly(before));
-        stream.report = Some(report);
-        if changed {
+        report.at = now;
+        report.pod_uid.clone_from(&stream.pod_uid);
+        let arrival = stream.session.on_report(answers, now);
+        if stream.link.on_report(*report, arrival) {
             self.wake(which);
         }
     }

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use standby_core::{Backoff, Micros};
+use standby_operator_core::reconciler::limits::RETRY_MIN_MS;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use crate::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
+use crate::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS};
 
 /// When the objects were last applied, and whether they need to be applied again.
 #[derive(Debug, Default)]

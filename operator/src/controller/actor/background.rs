@@ -1,5 +1,5 @@
-//! Work beside the actor: objects, pods, certificates, read slices, status. At most one piece of
-//! work runs at a time, and the read-write slice has a lane of its own.
+//! Assembles batches of background work: the plan's actions, the objects derived from the spec, certificates,
+//! read slices and the status.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -8,364 +8,214 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
-use standby_operator_core::observe::{HostFacts, NodeFacts, Observation};
-use standby_operator_core::plan::{Action, Notice, Phase, Plan, PlannedAction};
+use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
+use standby_operator_core::reconciler::Round;
+use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
-use standby_operator_core::status::{differs, status};
-use tokio::sync::mpsc;
-use tracing::{Instrument, Span};
+use standby_operator_core::status::differs;
 
-use super::Actor;
 use super::apply_schedule::ApplySchedule;
-use super::retry::Retry;
 use super::work::{self, Budget, Work, WorkDone};
-use super::written_slice::WrittenSlice;
-use crate::context::{Context, Key};
-use crate::controller::apply::endpoints::{self, Endpoint, Slices};
-use crate::controller::observe::{Volumes, class_of};
-use crate::k8s::call::{ApiError, CallPolicy};
-use crate::limits::{
-    CACHE_LAG_MS, FAILOVER_RETRY_MAX_MS, REAPPLY_INTERVAL_MS, REAPPLY_PER_CLUSTER_MS, RETRY_MAX_MS,
-    STATUS_INTERVAL_MS,
-};
-use crate::nodes::tls::OperatorTls;
+use super::{Actor, Done};
+use crate::controller::apply::endpoints::{self, Slices};
+use crate::controller::observe::class_of;
+use crate::limits::{REAPPLY_PER_CLUSTER_MS, STATUS_INTERVAL_MS};
 
-/// What a task beside the actor has to say.
-pub(super) enum Done {
-    /// The read-write slice was written, or not.
-    Endpoint(Endpoint, Result<Option<String>, ApiError>),
-    /// The rest was done.
-    Work(Box<WorkDone>),
-}
-
-/// The lanes beside one actor.
-pub(super) struct Background {
-    context: Arc<Context>,
-    key: Key,
-    send: mpsc::Sender<Done>,
-    busy: bool,
-    retry: Retry,
-    announcing: bool,
-    announce_retry: Retry,
-    /// The read-write slice as this operator wrote it last.
-    slice: WrittenSlice,
-    applied: ApplySchedule,
-    /// When the certificates of a paused cluster were looked at last.
-    renewed: Option<Micros>,
+/// What background work last wrote, so that unchanged objects are not written again.
+#[derive(Default)]
+pub(super) struct Written {
+    objects: ApplySchedule,
+    /// When the certificates of a paused cluster were last checked.
+    renewed_at: Option<Micros>,
     slices: Option<Vec<EndpointSlice>>,
-    /// How many pods a drain must leave, as it was written last.
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
-    /// What was carried out last. The caches show it a little later, and plans repeat it until then.
-    acted: Option<(Vec<PlannedAction>, Micros)>,
 }
 
-impl Background {
-    pub(super) fn new(context: Arc<Context>, key: Key, send: mpsc::Sender<Done>) -> Self {
-        Self {
-            context,
-            key,
-            send,
-            busy: false,
-            retry: Retry::up_to(RETRY_MAX_MS),
-            announcing: false,
-            announce_retry: Retry::up_to(FAILOVER_RETRY_MAX_MS),
-            slice: WrittenSlice::default(),
-            applied: ApplySchedule::default(),
-            renewed: None,
-            slices: None,
-            budget: None,
-            status: None,
-            acted: None,
-        }
-    }
-
-    /// Writes the read-write slice, unless it is being written, or has just failed.
-    pub(super) fn announce(
-        &mut self,
-        cluster: Arc<ValidatedCluster>,
-        announced: Endpoint,
-        policy: CallPolicy,
-    ) {
-        if self.announcing || !self.announce_retry.may(self.context.clock.now()) {
-            return;
-        }
-        self.announcing = true;
-        let (context, send) = (self.context.clone(), self.send.clone());
-        let version = self.slice.version.clone();
-        let write = async move {
-            let result =
-                endpoints::read_write(&context, &cluster, &announced, version, policy).await;
-            // Fails only when the actor has ended.
-            let _ = send.send(Done::Endpoint(announced, result)).await;
-        };
-        tokio::spawn(write.instrument(Span::current()));
-    }
-
-    /// The read-write slice was written, or not.
-    pub(super) fn announced(&mut self, result: &Result<Option<String>, ApiError>) {
-        self.announcing = false;
-        self.announce_retry
-            .note(result.is_ok(), self.context.clock.now());
-        match result {
-            Ok(version) => self.slice.written(version.clone()),
-            // Somebody else wrote it, or took it away.
-            Err(error) if error.is_rejection() => self.slice.written(None),
-            // Whether it was written is not known; if it was, the next write is refused.
-            Err(_) => {}
-        }
-    }
-
-    /// Whether the read-write slice is not what this operator wrote last, by the version that `stands`
-    /// there: a write of an operator that leads no more may arrive late.
-    pub(super) fn is_overwritten(&mut self, stands: Option<String>) -> bool {
-        // What stands there may be what is being written.
-        !self.announcing && self.slice.is_overwritten(stands)
-    }
-
-    /// Takes in what was done, and returns an identity if one was made or read.
-    pub(super) fn finished(
-        &mut self,
-        done: Box<WorkDone>,
-        volumes: &mut Volumes,
-    ) -> Option<Arc<OperatorTls>> {
-        let now = self.context.clock.now();
-        self.busy = false;
-        self.retry.note(done.failed.is_none(), now);
-        volumes.extend(done.volumes);
-        if !done.actions.is_empty() {
-            self.acted = Some((done.actions, now));
-        }
-        if done.renewed {
-            self.renewed = Some(now);
-        }
-        if let Some((cluster, refused)) = done.objects {
-            self.applied.record_apply(cluster, refused, now);
-        }
-        if done.outdated {
-            self.applied = ApplySchedule::default();
-        }
-        if done.unsure {
-            (self.slices, self.budget) = (None, None);
-        }
-        if let Some(slices) = done.slices {
-            self.slices = Some(slices);
-        }
-        if let Some(budget) = done.budget {
-            self.budget = Some(budget);
-        }
-        if let Some(status) = done.status {
-            self.status = Some((status, now));
-        }
-        done.tls
-    }
-
-    /// When failed work that is still wanted may be tried again, from `now`; none when there is none.
-    pub(super) fn retry_in(&mut self, now: Micros) -> Option<Micros> {
-        let work = self.retry.wait(now).filter(|_| !self.busy);
-        let announce = self.announce_retry.wait(now).filter(|_| !self.announcing);
-        let objects = self.applied.wait(now).filter(|_| !self.busy);
-        let again = self.acted.as_ref().and_then(|(_, at)| {
-            let shown = at.plus(Micros::from_millis(CACHE_LAG_MS));
-            (shown >= now).then(|| shown.since(now).plus(Micros::from_millis(1)))
-        });
-        let all = work.into_iter().chain(announce).chain(objects);
-        all.chain(again).min()
-    }
-
-    /// Whether exactly this was just carried out, so that the caches may not show it yet.
-    fn just_did(&self, planned: &PlannedAction) -> bool {
-        let now = self.context.clock.now();
-        self.acted.as_ref().is_some_and(|(acted, at)| {
-            now.since(*at) <= Micros::from_millis(CACHE_LAG_MS)
-                && acted.iter().any(|done| done.action == planned.action)
+impl Written {
+    fn status_is_due(&self, status: &StandbyClusterStatus, now: Micros) -> bool {
+        self.status.as_ref().is_none_or(|(written, at)| {
+            let is_old = now.since(*at) >= Micros::from_millis(STATUS_INTERVAL_MS);
+            differs(written, status) || (written != status && is_old)
         })
-    }
-
-    /// How often what is not watched is applied anew.
-    pub(super) fn reapply_interval(&self) -> Micros {
-        let clusters = u64::try_from(self.context.caches.count()).unwrap_or(u64::MAX);
-        let usual = REAPPLY_INTERVAL_MS.max(clusters.saturating_mul(REAPPLY_PER_CLUSTER_MS));
-        let mut name = DefaultHasher::new();
-        self.key.hash(&mut name);
-        // From three quarters to five quarters.
-        let share = 750 + name.finish() % 500;
-        Micros::from_millis(usual / 1_000 * share)
-    }
-
-    /// Whether the objects that follow from the specification are to be applied now.
-    fn objects_are_due(&mut self, cluster: &Arc<ValidatedCluster>) -> bool {
-        let caches = &self.context.caches;
-        let stands = |access| caches.service_matches(&service::service(cluster, access));
-        let (services, now) = (Access::ALL.map(stands), self.context.clock.now());
-        let every = self.reapply_interval();
-        self.applied.is_due(cluster, &services, every, now)
-    }
-
-    /// Whether certificates that nobody sees to otherwise are to be looked at.
-    fn renewals_are_due(&self) -> bool {
-        self.due(self.renewed, self.reapply_interval().as_millis())
-    }
-
-    /// What to tell of a Service that somebody keeps changing.
-    fn fought_over(&self, cluster: &ValidatedCluster) -> Option<Notice> {
-        let services = Access::ALL.map(|access| service::service(cluster, access));
-        let mut services = services.iter().filter(|_| self.applied.is_contested());
-        let changed = services.find(|it| self.context.caches.service_matches(it) == Some(false))?;
-        let name = changed.metadata.name.as_deref().unwrap_or_default();
-        Some(Notice {
-            reason: "ServiceChanged",
-            warning: true,
-            message: format!(
-                "somebody keeps changing Service {name}, and the operator puts it right: make a Service of \
-                 your own beside it instead"
-            ),
-        })
-    }
-
-    fn due(&self, since: Option<Micros>, every_ms: u64) -> bool {
-        let now = self.context.clock.now();
-        since.is_none_or(|at| now.since(at) >= Micros::from_millis(every_ms))
-    }
-
-    fn start(&mut self, work: Work) {
-        let nothing = work.actions.is_empty()
-            && work.objects.is_none()
-            && work.renews.is_none()
-            && work.slices.is_none()
-            && work.budget.is_none()
-            && work.volumes.is_empty()
-            && work.classes.is_empty()
-            && work.status.is_none();
-        if self.busy || nothing || !self.retry.may(self.context.clock.now()) {
-            return;
-        }
-        self.busy = true;
-        let (context, key, send) = (self.context.clone(), self.key.clone(), self.send.clone());
-        let run = async move {
-            let done = work::run(&context, &key, work).await;
-            // Fails only when the actor has ended.
-            let _ = send.send(Done::Work(Box::new(done))).await;
-        };
-        tokio::spawn(run.instrument(Span::current()));
     }
 }
 
 impl Actor {
-    /// Hands everything that is not hot to the task beside.
-    pub(super) fn beside(
+    /// Starts a batch if there is work to do and the reconciler allows it. Returns the time until a deferred apply
+    /// of the spec's objects is due.
+    pub(super) fn schedule_background(
+        &mut self,
+        round: &Round,
+        actions: Vec<PlannedAction>,
+    ) -> Option<Micros> {
+        let work = self.collect_work(round, actions);
+        let now = self.context.clock.now();
+        if !work.is_empty() && self.reconciler.background().try_start(now) {
+            let (context, key) = (self.context.clone(), self.key.clone());
+            self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
+        }
+        self.written.objects.wait(now)
+    }
+
+    pub(super) fn on_work_done(&mut self, done: WorkDone) {
+        for event in &done.events {
+            self.emit_once(event);
+        }
+        let now = self.context.clock.now();
+        let background = self.reconciler.background();
+        background.finish(done.failed.is_none(), done.actions, now);
+        self.volumes.extend(done.volumes);
+
+        let written = &mut self.written;
+        if done.renewed {
+            written.renewed_at = Some(now);
+        }
+        if let Some((cluster, rejected)) = done.objects {
+            written.objects.record_apply(cluster, rejected, now);
+        }
+        if done.certificates_outdated {
+            written.objects = ApplySchedule::default();
+        }
+        if done.state_unknown {
+            (written.slices, written.budget) = (None, None);
+        }
+        if let Some(slices) = done.slices {
+            written.slices = Some(slices);
+        }
+        if let Some(budget) = done.budget {
+            written.budget = Some(budget);
+        }
+        if let Some(status) = done.status {
+            written.status = Some((status, now));
+        }
+        if let Some(tls) = done.tls {
+            self.set_identity(tls);
+        }
+    }
+
+    /// How often objects are applied again although nothing changed.
+    pub(super) fn reapply_interval(&self) -> Micros {
+        let clusters = u64::try_from(self.context.caches.count()).unwrap_or(u64::MAX);
+        let base_ms = REAPPLY_INTERVAL_MS.max(clusters.saturating_mul(REAPPLY_PER_CLUSTER_MS));
+        // Vary it by 25% per cluster, so that a new leader's clusters drift apart.
+        let mut hasher = DefaultHasher::new();
+        self.key.hash(&mut hasher);
+        let permille = 750 + hasher.finish() % 500;
+        Micros::from_millis(base_ms / 1_000 * permille)
+    }
+
+    fn collect_work(&mut self, round: &Round, actions: Vec<PlannedAction>) -> Work {
+        let Round { observation, plan } = round;
+        let (cluster, moment) = (self.cluster(), self.context.clock.moment());
+        let (now, interval) = (moment.now, self.reapply_interval());
+        let status = self.reconciler.update_status(round, moment);
+        let objects_due = self.objects_are_due(&cluster, interval, now);
+
+        // Nothing is built from an invalid spec, so it counts as a pause.
+        let paused = plan.withheld.is_some() || self.reconciler.spec().is_partial();
+        let may_apply = !paused && plan.phase != Phase::Deleting;
+        let written = &self.written;
+        let renewals_due = written
+            .renewed_at
+            .is_none_or(|at| now.since(at) >= interval);
+        let known_slices = written.slices.as_deref().filter(|_| !objects_due);
+        let slices = Slices::to_write(endpoints::read_slices(&cluster, observation), known_slices);
+        let budget = Budget(plan.min_available);
+        let budget_due = objects_due || written.budget != Some(budget);
+        Work {
+            cluster,
+            tls: self.tls.borrow().clone(),
+            actions,
+            renewals: (paused && renewals_due).then(|| observation.wanted_or_running()),
+            objects: (may_apply && objects_due).then(|| observation.wanted_or_running()),
+            slices: (may_apply && !slices.changed.is_empty()).then_some(slices),
+            budget: (may_apply && budget_due).then_some(budget),
+            volumes: self.volumes_to_look_up(observation),
+            classes: self.classes_to_look_up(observation, may_apply && objects_due),
+            status: written.status_is_due(&status, now).then_some(status),
+        }
+    }
+
+    /// Whether to apply the objects derived from the spec. Emits an Event if another client keeps modifying a
+    /// Service.
+    fn objects_are_due(
         &mut self,
         cluster: &Arc<ValidatedCluster>,
-        observation: &Observation,
-        plan: &Plan,
-    ) {
-        let moment = self.context.clock.moment();
-        let now = status(
-            observation,
-            plan,
-            &self.memory,
-            self.complaint.as_deref(),
-            self.status.as_ref(),
-            moment,
-        );
-        self.status = Some(now.clone());
-        let changed = self.background.objects_are_due(cluster);
-        if let Some(notice) = self.background.fought_over(cluster) {
-            self.tell(&notice);
+        interval: Micros,
+        now: Micros,
+    ) -> bool {
+        let services = Access::ALL.map(|access| service::service(cluster, access));
+        let caches = &self.context.caches;
+        let matches = services.each_ref().map(|it| caches.service_matches(it));
+        let schedule = &mut self.written.objects;
+        let due = schedule.is_due(cluster, &matches, interval, now);
+        if schedule.is_contested()
+            && let Some(modified) = matches.iter().position(|it| *it == Some(false))
+        {
+            let name = services[modified].metadata.name.as_deref();
+            let message = format!(
+                "another client keeps modifying Service {}, and the operator keeps reverting it; create \
+                 a separate Service instead",
+                name.unwrap_or_default()
+            );
+            self.emit_once(&Event::new(EventReason::ServiceChanged, message));
         }
-        let background = &self.background;
-        let write = match &background.status {
-            None => true,
-            Some((written, at)) => {
-                differs(written, &now)
-                    || (*written != now && background.due(Some(*at), STATUS_INTERVAL_MS))
-            }
-        };
-        let deleting = plan.phase == Phase::Deleting;
-        // Of a specification that is wrong nothing is built.
-        let paused = plan.withheld.is_some() || self.partial;
-        let written = background.slices.as_deref().filter(|_| !changed);
-        let slices = Slices::to_write(endpoints::read_slices(cluster, observation), written);
-        let budget = Budget(plan.min_available);
-        let slices_changed = !deleting && !paused && !slices.changed.is_empty();
-        let work = Work {
-            cluster: cluster.clone(),
-            tls: self.tls.borrow().clone(),
-            actions: plan
-                .actions
-                .iter()
-                .filter(|p| !p.action.is_on_failover_path() && !background.just_did(p))
-                .filter(|p| deleting || self.knows_enough_for(&p.action, observation))
-                .cloned()
-                .collect(),
-            renews: ((plan.withheld.is_some() || self.partial) && background.renewals_are_due())
-                .then(|| observation.wanted_or_running()),
-            objects: (changed && !deleting && !paused).then(|| observation.wanted_or_running()),
-            slices: slices_changed.then_some(slices),
-            budget: (!deleting && !paused && (changed || background.budget != Some(budget)))
-                .then_some(budget),
-            volumes: self.unknown_volumes(observation),
-            classes: self.unknown_classes(observation, changed && !deleting && !paused),
-            status: write.then_some(now),
-        };
-        self.background.start(work);
+        due
     }
 
-    /// Whether enough is known of the specification to carry an action out.
-    fn knows_enough_for(&self, action: &Action, observation: &Observation) -> bool {
-        !self.partial || (!self.unread && action.restarts_existing_node(observation))
-    }
-
-    /// Volumes of which it matters now where they can be used: their host is away or about to be
-    /// emptied, or their pod finds none.
-    fn unknown_volumes(&self, observation: &Observation) -> Vec<String> {
-        let matters = |facts: &NodeFacts, _| {
+    /// Volumes whose node affinity is unknown but now matters, because their host is down or cordoned or their pod
+    /// is unscheduled.
+    fn volumes_to_look_up(&self, observation: &Observation) -> Vec<String> {
+        let may_move = |facts: &NodeFacts| {
             let pod = facts.pod.as_ref();
             let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
-            let away = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
-            away(facts.host)
-                || away(volume_host)
+            let is_down = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
+            is_down(facts.host)
+                || is_down(volume_host)
                 || pod.is_some_and(|pod| pod.cordoned || pod.host.is_none())
         };
-        self.claims_that(observation, matters)
+        self.pvcs_where(observation, may_move)
             .iter()
             .filter_map(|pvc| pvc.spec.as_ref()?.volume_name.clone())
             .filter(|volume| !self.volumes.is_known(volume))
             .collect()
     }
 
-    /// Storage classes of claims that are to grow. One that could not grow is looked at `again` now and
-    /// then: somebody may have changed it.
-    fn unknown_classes(&self, observation: &Observation, again: bool) -> Vec<String> {
-        let small = |facts: &NodeFacts, wanted| {
+    /// Unknown storage classes of PVCs that need to expand. With `recheck`, also classes that did not allow
+    /// expansion, since an administrator may have changed that.
+    fn classes_to_look_up(&self, observation: &Observation, recheck: bool) -> Vec<String> {
+        let desired = observation.cluster.desired.storage_bytes;
+        let too_small = |facts: &NodeFacts| {
             let pvc = facts.pvc.as_ref();
-            pvc.is_some_and(|pvc| pvc.requested_bytes < wanted)
+            pvc.is_some_and(|pvc| pvc.requested_bytes < desired)
         };
         let classes: BTreeSet<String> = self
-            .claims_that(observation, small)
+            .pvcs_where(observation, too_small)
             .iter()
             .filter_map(|pvc| class_of(pvc).map(ToOwned::to_owned))
             .filter(|class| match self.volumes.expandable.get(class) {
                 None => true,
-                Some(expandable) => again && !expandable,
+                Some(expandable) => recheck && !expandable,
             })
             .collect();
         classes.into_iter().collect()
     }
 
-    fn claims_that(
+    /// The PVCs of the nodes that satisfy `predicate`.
+    fn pvcs_where(
         &self,
         observation: &Observation,
-        matters: fn(&NodeFacts, u64) -> bool,
+        predicate: impl Fn(&NodeFacts) -> bool,
     ) -> Vec<Arc<PersistentVolumeClaim>> {
-        let wanted = observation.cluster.desired.storage_bytes;
         let mut pvcs = self.context.caches.pvcs(&self.key);
         pvcs.retain(|pvc| {
             let name = pvc.metadata.name.as_ref();
             name.and_then(|name| observation.node(name))
-                .is_some_and(|facts| matters(facts, wanted))
+                .is_some_and(&predicate)
         });
         pvcs
     }

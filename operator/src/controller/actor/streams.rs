@@ -1,115 +1,113 @@
-//! The streams of a cluster, and what its nodes are told.
+//! Keeps one stream to each of the cluster's pods, and encodes the commands for them.
 
-use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use standby_api::Client;
 use standby_control::{CLIENT_PORT, CONTROL_PORT, PEER_PORT, v1};
-use standby_core::View;
-use standby_operator_core::observe::{NodeFacts, Observation};
-use standby_operator_core::plan::{Action, Plan};
+use standby_operator_core::model::NodeFacts;
+use standby_operator_core::reconciler::{NodeCommands, Requeue};
 use standby_operator_core::resources::service::{self, Access};
-use standby_operator_core::resources::view::loss_summary;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
+use crate::clock::Clock;
 use crate::limits::ms;
-use crate::nodes::stream::{Common, NodeStream, Orders, Target};
+use crate::nodes::stream::{NodeStream, StreamConfig, Target};
 
 impl Actor {
-    /// One stream to each pod that has an address: another pod object is another stream. Each asks as often as
-    /// the specification says now: what counts as silence follows from that.
-    pub(super) fn dial(&mut self, cluster: &ValidatedCluster, nodes: &BTreeMap<String, NodeFacts>) {
+    /// Keeps one stream to each pod that has an address. A recreated pod gets a new stream, and a changed heartbeat
+    /// interval restarts the existing one.
+    pub(super) fn sync_streams(
+        &mut self,
+        cluster: &ValidatedCluster,
+        nodes: &BTreeMap<String, NodeFacts>,
+    ) {
         self.streams.retain(|name, stream| {
             let target = nodes.get(name).and_then(|facts| target(name, facts));
             target.as_ref() == Some(stream.target())
         });
-        let ping = ms(cluster.detection.heartbeat_interval.as_millis());
+        let heartbeat = cluster.detection.heartbeat_interval;
         for (name, facts) in nodes {
-            let known = self.streams.get(name);
-            if known.is_some_and(|stream| stream.ping() == ping) {
+            let existing = self.streams.get(name);
+            if existing.is_some_and(|stream| stream.heartbeat() == heartbeat) {
                 continue;
             }
             let Some(target) = target(name, facts) else {
                 continue;
             };
-            let common = Common {
+            let config = StreamConfig {
                 key: self.key.clone(),
                 clock: self.context.clock,
                 wake: self.wake.clone(),
                 tls: self.tls.subscribe(),
-                ping,
+                heartbeat,
                 runtime: self.context.heartbeats.clone(),
             };
-            let stream = match known {
-                Some(stream) => stream.remade(common),
-                None => NodeStream::start(target, common),
+            let stream = match existing {
+                Some(stream) => stream.restarted(config),
+                None => NodeStream::start(target, config),
             };
             self.streams.insert(name.clone(), stream);
         }
     }
 
-    /// Gives every stream what its node shall know. Streams send it only when it changed.
-    pub(super) fn order(&self, cluster: &ValidatedCluster, observation: &Observation, plan: &Plan) {
-        let push = plan
-            .actions
-            .iter()
-            .find_map(|planned| match &planned.action {
-                Action::PushView {
-                    await_nodes,
-                    previous_stopped,
-                } => Some(Arc::new(v1::PushView {
-                    view: observation.view().map(|view| told(view, observation)),
-                    await_nodes: await_nodes.iter().map(Into::into).collect(),
-                    previous_primary_stopped: *previous_stopped,
-                    peers: peers(cluster, observation),
-                    client_url: client_url(cluster),
-                })),
-                _ => None,
-            });
-        let step_down = plan
-            .actions
-            .iter()
-            .find_map(|planned| match &planned.action {
-                Action::StepDown { node, epoch } => Some((node, *epoch)),
-                _ => None,
-            });
-        let Some(push) = push else { return };
+    /// Hands every stream its commands. A stream sends them only if they changed.
+    pub(super) fn command_nodes(&self, commands: &NodeCommands) {
+        let cluster = self.cluster();
+        let scheme = match cluster.client_tls {
+            Client::Mutual | Client::ServerOnly => "https",
+            Client::Disabled => "http",
+        };
+        let peer = |(name, ip): &(String, String)| v1::PeerAddress {
+            name: name.clone(),
+            peer: host_port(ip, PEER_PORT),
+            client_url: format!("{scheme}://{}", host_port(ip, CLIENT_PORT)),
+        };
+        let service = service::name(&cluster.name, Access::ReadWrite);
+        let namespace = &cluster.namespace;
+        let push = Arc::new(v1::PushView {
+            view: commands.view.as_ref().map(Into::into),
+            await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
+            previous_primary_stopped: commands.previous_stopped,
+            peers: commands.peers.iter().map(peer).collect(),
+            client_url: format!("{scheme}://{service}.{namespace}.svc:{CLIENT_PORT}"),
+        });
         for (name, stream) in &self.streams {
-            let step_down = step_down
-                .filter(|(node, _)| *node == name)
-                .map(|(_, epoch)| epoch);
-            stream.order(Orders {
-                push: Some(push.clone()),
-                step_down,
-            });
+            stream.set_commands(commands.for_node(name, push.clone()));
         }
     }
 }
 
-/// The view as nodes are told it: with what was ever given up.
-fn told(view: &View, observation: &Observation) -> v1::View {
-    View {
-        loss: loss_summary(&observation.losses),
-        ..view.clone()
+/// Sleeps until the requeue time, or until a stream that was alive is lost.
+pub(super) async fn sleep_until_due(
+    requeue: &Requeue,
+    streams: &BTreeMap<String, NodeStream>,
+    clock: Clock,
+) {
+    let deadline = clock.now().plus(requeue.after);
+    loop {
+        let now = clock.now();
+        let alive = requeue.alive.iter().filter_map(|name| streams.get(name));
+        let lost_at = alive.map(|stream| stream.lost_at(now, &requeue.thresholds));
+        let Some(sleep) = Requeue::sleep_time(deadline, lost_at, now) else {
+            return;
+        };
+        tokio::time::sleep(ms(sleep.as_millis())).await;
     }
-    .borrow()
-    .into()
 }
 
 fn target(name: &str, facts: &NodeFacts) -> Option<Target> {
     let pod = facts.pod.as_ref()?;
-    let ip = pod.ip.as_ref()?;
     Some(Target {
         pod: name.to_owned(),
         uid: pod.uid.clone(),
-        address: at(ip, CONTROL_PORT),
+        address: host_port(pod.ip.as_ref()?, CONTROL_PORT),
     })
 }
 
-/// host:port, with the brackets that an IPv6 address needs.
-fn at(ip: &str, port: u16) -> String {
+/// Formats `host:port`, with brackets around an IPv6 address.
+fn host_port(ip: &str, port: u16) -> String {
     if ip.contains(':') {
         format!("[{ip}]:{port}")
     } else {
@@ -117,83 +115,5 @@ fn at(ip: &str, port: u16) -> String {
     }
 }
 
-fn scheme(cluster: &ValidatedCluster) -> &'static str {
-    match cluster.client_tls {
-        Client::Mutual | Client::ServerOnly => "https",
-        Client::Disabled => "http",
-    }
-}
-
-fn peers(cluster: &ValidatedCluster, observation: &Observation) -> Vec<v1::PeerAddress> {
-    let scheme = scheme(cluster);
-    observation
-        .nodes
-        .iter()
-        .filter_map(|(name, facts)| {
-            let ip = facts.pod.as_ref()?.ip.as_ref()?;
-            Some(v1::PeerAddress {
-                name: name.clone(),
-                peer: at(ip, PEER_PORT),
-                client_url: format!("{scheme}://{}", at(ip, CLIENT_PORT)),
-            })
-        })
-        .collect()
-}
-
-fn client_url(cluster: &ValidatedCluster) -> String {
-    let service = service::name(&cluster.name, Access::ReadWrite);
-    format!(
-        "{}://{service}.{}.svc:{CLIENT_PORT}",
-        scheme(cluster),
-        cluster.namespace
-    )
-}
-
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use serde_json::json;
-    use standby_operator_core::observe::PodFacts;
-    use standby_operator_core::spec::validate::validate;
-
-    use super::*;
-    use crate::test_support::{context, key, settings};
-
-    fn asked_every(heartbeat_ms: u64) -> ValidatedCluster {
-        let object = json!({
-            "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
-            "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee"},
-            "spec": {"storage": {"size": "1Gi"},
-                "failover": {"detection": {"heartbeatIntervalMs": heartbeat_ms}}}
-        });
-        let object = serde_json::from_value(object).expect("a cluster");
-        validate(&object, &settings(), None).expect("a valid cluster")
-    }
-
-    #[tokio::test]
-    async fn a_node_is_asked_as_often_as_the_specification_says_now() {
-        let (context, _server) = context();
-        let mut actor = Actor::new(context.into(), key());
-        let pod = PodFacts {
-            ip: Some("10.0.0.1".into()),
-            ..PodFacts::default()
-        };
-        let facts = NodeFacts {
-            pod: Some(pod),
-            ..NodeFacts::default()
-        };
-        let nodes = BTreeMap::from([("db-1".to_owned(), facts)]);
-        for heartbeat_ms in [250, 50] {
-            actor.dial(&asked_every(heartbeat_ms), &nodes);
-            let asked = actor.streams["db-1"].ping();
-            assert_eq!(asked, Duration::from_millis(heartbeat_ms));
-        }
-    }
-
-    #[test]
-    fn an_ipv6_address_is_put_in_brackets() {
-        assert_eq!(at("10.0.0.1", 2381), "10.0.0.1:2381");
-        assert_eq!(at("fd00::1", 2381), "[fd00::1]:2381");
-    }
-}
+mod tests;

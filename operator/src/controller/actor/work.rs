@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
-use standby_operator_core::plan::{Action, Notice, PlannedAction};
+use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::spec::validate::ValidatedCluster;
-use tracing::warn;
 
-use super::events::for_people;
+use super::events::intervention_event;
+use super::telemetry;
 use crate::context::{Context, Key};
 use crate::controller::apply::endpoints::{self, Slices};
 use crate::controller::apply::{StepError, actions, pki, status};
@@ -24,18 +24,18 @@ pub(super) struct WorkDone {
     /// The spec for which the objects were applied, and whether any was rejected.
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
     /// The CA may have changed, so all certificates must be checked.
-    pub(super) outdated: bool,
+    pub(super) certificates_outdated: bool,
     pub(super) slices: Option<Vec<EndpointSlice>>,
     pub(super) status: Option<StandbyClusterStatus>,
     pub(super) budget: Option<Budget>,
     /// Writing a slice or the `PodDisruptionBudget` failed, so its current state is unknown.
-    pub(super) unsure: bool,
+    pub(super) state_unknown: bool,
     pub(super) volumes: Volumes,
     pub(super) actions: Vec<PlannedAction>,
     /// The step that failed. The work is retried with backoff.
     pub(super) failed: Option<&'static str>,
     /// Events for errors that need manual intervention.
-    pub(super) notices: Vec<Notice>,
+    pub(super) events: Vec<Event>,
 }
 
 impl WorkDone {
@@ -58,13 +58,8 @@ impl WorkDone {
 
     /// Counts and logs an error, and queues an Event if it needs manual intervention.
     fn report(&mut self, context: &Context, step: &'static str, error: &StepError) {
-        context
-            .metrics
-            .reconcile_errors
-            .with_label_values(&[step])
-            .inc();
-        warn!(step, %error, "reconcile step failed; retrying");
-        self.notices.extend(for_people(error));
+        telemetry::step_failed(&context.metrics, step, error);
+        self.events.extend(intervention_event(error));
     }
 }
 
@@ -79,13 +74,29 @@ pub(super) struct Work {
     pub(super) tls: Option<Arc<OperatorTls>>,
     pub(super) actions: Vec<PlannedAction>,
     /// The pods whose certificates to renew while the cluster is paused.
-    pub(super) renews: Option<Vec<String>>,
+    pub(super) renewals: Option<Vec<String>>,
+    /// The pods that need certificates, if the objects derived from the spec are due.
     pub(super) objects: Option<Vec<String>>,
     pub(super) slices: Option<Slices>,
     pub(super) budget: Option<Budget>,
+    /// Volumes whose node affinity to look up.
     pub(super) volumes: Vec<String>,
+    /// Storage classes to look up.
     pub(super) classes: Vec<String>,
     pub(super) status: Option<StandbyClusterStatus>,
+}
+
+impl Work {
+    pub(super) fn is_empty(&self) -> bool {
+        self.actions.is_empty()
+            && self.objects.is_none()
+            && self.renewals.is_none()
+            && self.slices.is_none()
+            && self.budget.is_none()
+            && self.volumes.is_empty()
+            && self.classes.is_empty()
+            && self.status.is_none()
+    }
 }
 
 /// Runs a batch of work. The status is written even if earlier steps fail.
@@ -105,7 +116,7 @@ pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
 /// Runs the steps in order. A rejected step does not block later ones, because a quota, a webhook
 /// or a name conflict can persist for a long time.
 async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
-    if let Some(pods) = &work.renews {
+    if let Some(pods) = &work.renewals {
         let outcome = pki::renew(context, &work.cluster, pods).await;
         if let Some(outcome) = done.check(context, "certificates", outcome) {
             done.check(context, "certificates", outcome.failed.map_or(Ok(()), Err));
@@ -129,7 +140,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         let written = actions::budget(context, &work.cluster, budget.0).await;
         let unanswered = written.as_ref().is_err_and(|error| !error.is_rejection());
         done.budget = done.check(context, "budget", written).map(|()| budget);
-        done.unsure |= done.budget.is_none();
+        done.state_unknown |= done.budget.is_none();
         // Remove nothing until the budget is in place, or a drain could evict a second pod.
         if unanswered {
             return;
@@ -144,7 +155,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         let written = endpoints::read(context, &slices.changed).await;
         let written = done.check(context, "slices", written);
         done.slices = written.map(|()| slices.all.clone());
-        done.unsure |= done.slices.is_none();
+        done.state_unknown |= done.slices.is_none();
     }
     for volume in &work.volumes {
         let affinity = actions::volume_affinity(context, volume).await;
@@ -171,7 +182,7 @@ async fn reload_identity(context: &Context, key: &Key, work: &Work, done: &mut W
     // Treat an unreadable identity as changed.
     let found = pki::identity(context, key, &work.cluster.uid).await;
     done.tls = found.ok().flatten().map(Arc::new);
-    done.outdated = done.tls.is_none() || done.tls != work.tls;
+    done.certificates_outdated = done.tls.is_none() || done.tls != work.tls;
 }
 
 #[cfg(test)]

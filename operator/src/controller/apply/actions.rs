@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -12,15 +13,15 @@ use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
 use standby_api::{NodeRole, StandbyCluster, names};
-use standby_operator_core::observe::Recorded;
-use standby_operator_core::plan::{Action, PlannedAction};
+use standby_operator_core::model::Recorded;
+use standby_operator_core::model::{Action, PlannedAction};
+use standby_operator_core::reconciler::ViewRecord;
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::resources::{meta, network_policy, pdb, pod as build_pod, pvc, service};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::{info, warn};
 
 use super::pki::ApplyOutcome;
-use super::view::Held;
 use super::{StepError, finalizers, pki, view};
 use crate::context::{Context, Key};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
@@ -374,7 +375,8 @@ async fn view_needs_volume(
         namespace: cluster.namespace.clone(),
         name: cluster.name.clone(),
     };
-    let recorded = view::read(context, &key, &mut Held::default(), BACKGROUND).await?;
+    let object = view::read(context, &key, BACKGROUND).await?;
+    let recorded = ViewRecord::default().on_read(object, Timestamp::now())?;
     Ok(match recorded {
         Recorded::View(view) => Some(view.needs(node)),
         Recorded::Unknown | Recorded::Absent => None,

@@ -1,57 +1,17 @@
 //! Writes the `EndpointSlice` objects. The read-write slice is updated as soon as a view is
 //! recorded, and the read slices as part of background work.
 
-use std::net::IpAddr;
-
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_operator_core::observe::{Observation, role_in};
-use standby_operator_core::readers;
-use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
+use standby_operator_core::model::Observation;
+use standby_operator_core::reconciler::{Endpoint, address_family, endpoint_target};
+use standby_operator_core::resources::endpoint_slice::{self, Target};
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, apply};
 
-/// Whom the read-write Service leads to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    /// The primary; none: nobody.
-    pub primary: Option<Target>,
-    /// The family of addresses the slice is of.
-    pub family: Family,
-}
-
-/// The target for a pod's address; none when it has no address, or none that can be read.
-#[must_use]
-pub fn target(observation: &Observation, name: &str) -> Option<Target> {
-    let facts = observation.node(name)?;
-    let pod = facts.pod.as_ref()?;
-    let address: IpAddr = pod.ip.as_ref()?.parse().ok()?;
-    Some(Target {
-        pod: name.to_owned(),
-        address,
-        host: pod.host.clone(),
-        zone: pod.zone.clone(),
-        role: role_in(observation.view(), name),
-        readable: readers::may_read(observation, name),
-    })
-}
-
-/// The family of the cluster's addresses.
-#[must_use]
-pub fn family(observation: &Observation) -> Family {
-    observation
-        .nodes
-        .keys()
-        .find_map(|name| target(observation, name))
-        .map(|target| endpoint_slice::family(target.address))
-        .unwrap_or_default()
-}
-
-/// Writes the read-write slice and returns its new `resourceVersion`. If `version` is given, the
-/// write is conditional on it, so that a delayed write from this or a former leader cannot restore
-/// an old address.
+/// Writes the read-write slice and returns its new `resourceVersion`. If `version` is given, the write is conditional on it.
 pub async fn read_write(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -71,9 +31,9 @@ pub fn read_slices(cluster: &ValidatedCluster, observation: &Observation) -> Vec
     let targets: Vec<Target> = observation
         .nodes
         .keys()
-        .filter_map(|name| target(observation, name))
+        .filter_map(|name| endpoint_target(observation, name))
         .collect();
-    let family = family(observation);
+    let family = address_family(observation);
     [Access::ReadOnly, Access::Read]
         .into_iter()
         .map(|access| endpoint_slice::read(cluster, access, family, &targets))

@@ -12,8 +12,10 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
-use crate::k8s::call::ApiError;
+use standby_operator_core::reconciler::RecordError;
 use standby_operator_core::resources::pki::PkiError;
+
+use crate::k8s::call::ApiError;
 
 /// A failed reconcile step.
 #[derive(Debug, thiserror::Error)]
@@ -25,21 +27,8 @@ pub enum StepError {
     #[error(transparent)]
     Pki(#[from] PkiError),
     /// The recorded view is invalid.
-    #[error("StandbyView {name}: {source}")]
-    View {
-        /// The object's name.
-        name: String,
-        /// The parse error.
-        source: standby_api::SpecError,
-    },
-    /// The view's data-loss annotation is invalid.
-    #[error("StandbyView {name}: annotation standby.dev/data-loss: {source}")]
-    Losses {
-        /// The object's name.
-        name: String,
-        /// The parse error.
-        source: serde_json::Error,
-    },
+    #[error(transparent)]
+    Record(#[from] RecordError),
     /// A foreign pod or PVC has the name that a node needs.
     #[error(
         "cannot create {node}: a {kind} named {node} exists that does not belong to this cluster, and the operator \
@@ -63,10 +52,4 @@ delete it if it remains"
         /// The object's name.
         secret: String,
     },
-    /// A different view was recorded in the meantime, so the plan is stale.
-    #[error("the recorded view has changed")]
-    Superseded,
-    /// The planned view breaks a rule. This is a planner bug, caught before the write.
-    #[error("refused to record a view: {0}")]
-    Rule(#[from] standby_core::ViewError),
 }

@@ -35,7 +35,7 @@ impl ApplyOutcome {
     /// Returns the value of one result, keeping its error if it is the first.
     pub fn check<T>(&mut self, result: Result<T, impl Into<StepError>>) -> Option<T> {
         match result {
-            Ok(outcome) => Some(outcome),
+            Ok(value) => Some(value),
             Err(error) => {
                 self.failed.get_or_insert_with(|| error.into());
                 None
@@ -204,8 +204,8 @@ async fn leaves(
     let name = secret::client_name(&cluster.name);
     let client = |issued: &Issued| secret::client(cluster, issued);
     let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
-    if let Some((_, issued_any)) = outcome.check(client) {
-        outcome.issued_any |= issued_any;
+    if let Some((_, issued)) = outcome.check(client) {
+        outcome.issued_any |= issued;
     }
     for pod in pods {
         let subject = Subject::Node {
@@ -217,7 +217,7 @@ async fn leaves(
         let node = |issued: &Issued| secret::node(cluster, pod, issued);
         let node = leaf(context, cluster, authority, &name, &subject, node).await;
         match outcome.check(node) {
-            Some((_, issued_any)) => outcome.issued_any |= issued_any,
+            Some((_, issued)) => outcome.issued_any |= issued,
             None => outcome.pod_without_certificate = true,
         }
     }
@@ -225,8 +225,8 @@ async fn leaves(
     let operator = |issued: &Issued| secret::operator(cluster, issued);
     let subject = Subject::Operator;
     let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
-    if let Some((own, issued_any)) = outcome.check(operator) {
-        outcome.issued_any |= issued_any;
+    if let Some((own, issued)) = outcome.check(operator) {
+        outcome.issued_any |= issued;
         let tls = OperatorTls::from_secret(&own)
             .expect("a valid or newly issued certificate Secret has all keys");
         outcome.tls = Some(Arc::new(tls));
@@ -246,11 +246,11 @@ async fn authority(
     if let Some(found) = found.filter(ours) {
         return Ok((Authority::from_secret(&found)?, Some(found)));
     }
-    let outcome = Authority::new(&cluster.name, &cluster.namespace, Timestamp::now())?;
-    match create(context, &secret::authority(cluster, &outcome)).await {
+    let created = Authority::new(&cluster.name, &cluster.namespace, Timestamp::now())?;
+    match create(context, &secret::authority(cluster, &created)).await {
         Ok(_) => {
             info!("created the cluster's CA");
-            return Ok((outcome, None));
+            return Ok((created, None));
         }
         Err(error) if error.is_conflict() => {}
         Err(error) => return Err(error.into()),
@@ -272,11 +272,13 @@ async fn leaf(
 ) -> Result<(Secret, bool), StepError> {
     let now = Timestamp::now();
     let found = get(context, &cluster.namespace, name).await?;
-    let left_over = found
+    let belongs_to_earlier = found
         .as_ref()
         .is_some_and(|found| is_left_over(found, &cluster.uid));
     let why = match found {
-        Some(_) if left_over => "the existing one belongs to an earlier cluster".to_owned(),
+        Some(_) if belongs_to_earlier => {
+            "the existing one belongs to an earlier cluster".to_owned()
+        }
         Some(secret) => match authority.renewal(&secret, subject, now) {
             None => return Ok((secret, false)),
             Some(renewal) => renewal.to_string(),
@@ -285,7 +287,7 @@ async fn leaf(
     };
     info!(secret = name, %why, "issuing a certificate");
     let secret = build(&authority.issue(subject, now)?);
-    if !left_over {
+    if !belongs_to_earlier {
         return Ok((apply(&context.client, &secret, BACKGROUND).await?, true));
     }
     let secret = create(context, &secret).await;

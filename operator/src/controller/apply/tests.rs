@@ -5,12 +5,12 @@ use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 use standby_api::DataLoss;
 use standby_core::{ClusterId, NodeId, View, ViewChange};
-use standby_operator_core::plan::{Action, PlannedAction, Precondition, Recovery};
+use standby_operator_core::model::{Action, PlannedAction, Precondition, Recovery};
+use standby_operator_core::reconciler::{Endpoint, RecordError, ViewRecord, prepare_write};
 use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::resources::pki::{Authority, Subject};
 use standby_operator_core::resources::secret;
 
-use super::view::Held;
 use super::{StepError, actions, endpoints, pki, view};
 use crate::context::Context;
 use crate::k8s::call;
@@ -37,22 +37,38 @@ fn stored(view: &View, version: &str) -> Value {
     })
 }
 
+/// Records a view with the same calls that a reconcile pass makes.
+async fn record(
+    context: &Context,
+    known: &mut ViewRecord,
+    next: &View,
+    precondition: &Precondition,
+) -> Result<(ViewChange, View), StepError> {
+    let current = match known.take_object() {
+        Some(object) => Some(object),
+        None => view::read(context, &key(), call::FAILOVER).await?,
+    };
+    let (write, change) = prepare_write(&cluster(), current, (next, precondition), &[])?;
+    let stored = view::write(context, &key(), &write).await?;
+    Ok((change, known.on_written(stored, jiff::Timestamp::now())?))
+}
+
 /// Records a view without a previous read, so the object is read live first.
 async fn record_once(
     context: &Context,
     next: &View,
     precondition: &Precondition,
 ) -> Result<ViewChange, StepError> {
-    let (key, cluster, mut held) = (key(), cluster(), Held::default());
-    let recorded = view::record(
-        context,
-        &key,
-        &cluster,
-        &mut held,
-        (next, precondition),
-        &[],
-    );
-    recorded.await.map(|(change, _)| change)
+    let recorded = record(context, &mut ViewRecord::default(), next, precondition).await;
+    recorded.map(|(change, _)| change)
+}
+
+fn is_superseded(error: &StepError) -> bool {
+    matches!(error, StepError::Record(RecordError::Superseded))
+}
+
+fn is_conflict(error: &StepError) -> bool {
+    matches!(error, StepError::Api(error) if error.is_conflict())
 }
 
 #[tokio::test]
@@ -60,29 +76,11 @@ async fn second_view_is_written_without_another_read() {
     let (context, mut server) = context();
     let first_next = healthy().promote(node(2));
     let second_next = first_next.with_synchronous([node(1)].into());
-    let (execute, two) = (first_next.clone(), second_next.clone());
+    let (one, two) = (first_next.clone(), second_next.clone());
     let run = tokio::spawn(async move {
-        let mut held = Held::default();
-        let precondition = Precondition::View(healthy());
-        view::record(
-            &context,
-            &key(),
-            &cluster(),
-            &mut held,
-            (&execute, &precondition),
-            &[],
-        )
-        .await?;
-        let precondition = Precondition::View(execute);
-        view::record(
-            &context,
-            &key(),
-            &cluster(),
-            &mut held,
-            (&two, &precondition),
-            &[],
-        )
-        .await
+        let mut known = ViewRecord::default();
+        record(&context, &mut known, &one, &Precondition::View(healthy())).await?;
+        record(&context, &mut known, &two, &Precondition::View(one)).await
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     serve(&mut server, 200, stored(&first_next, "42")).await;
@@ -99,10 +97,9 @@ async fn fields_dropped_by_the_api_server_are_not_part_of_the_recorded_view() {
     let next = healthy().promote(node(2));
     let planned = next.clone().led_by("run-1");
     let run = tokio::spawn(async move {
-        let mut held = Held::default();
+        let mut known = ViewRecord::default();
         let precondition = Precondition::View(healthy());
-        let planned = (&planned, &precondition);
-        view::record(&context, &key(), &cluster(), &mut held, planned, &[]).await
+        record(&context, &mut known, &planned, &precondition).await
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     serve(&mut server, 200, stored(&next, "42")).await;
@@ -127,14 +124,13 @@ async fn approved_loss_is_written_to_the_view_and_its_annotation() {
         .without_loss();
     let (planned, record_of_loss) = (next.clone(), lost.clone());
     let run = tokio::spawn(async move {
-        let mut held = Held::default();
+        let mut known = ViewRecord::default();
         let precondition = Precondition::DataLoss {
             view: healthy(),
             record: record_of_loss,
         };
-        let planned = (&planned, &precondition);
-        let change = view::record(&context, &key(), &cluster(), &mut held, planned, &[]).await;
-        (change, held.losses().to_vec())
+        let change = record(&context, &mut known, &planned, &precondition).await;
+        (change, known.losses().to_vec())
     });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     let (_, written) = serve_echo(&mut server).await;
@@ -179,7 +175,7 @@ async fn stale_plan_is_not_written() {
         .await
         .expect("task finishes")
         .expect_err("the plan is stale");
-    assert!(matches!(error, StepError::Superseded), "{error}");
+    assert!(is_superseded(&error), "{error}");
     assert!(
         server.next_request().await.is_none(),
         "no write was attempted"
@@ -187,7 +183,7 @@ async fn stale_plan_is_not_written() {
 }
 
 #[tokio::test]
-async fn write_conflict_supersedes_the_plan() {
+async fn write_that_loses_a_race_is_a_conflict() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
         let next = healthy().promote(node(2));
@@ -199,7 +195,7 @@ async fn write_conflict_supersedes_the_plan() {
         .await
         .expect("task finishes")
         .expect_err("another writer was first");
-    assert!(matches!(error, StepError::Superseded), "{error}");
+    assert!(is_conflict(&error), "{error}");
 }
 
 #[tokio::test]
@@ -219,11 +215,11 @@ async fn first_view_is_created_and_never_overwrites() {
     serve(&mut server, 200, stored(&first(), "1")).await;
     let (once, twice) = run.await.expect("task finishes");
     assert!(once);
-    assert!(matches!(twice, Err(StepError::Superseded)));
+    assert!(twice.is_err_and(|error| is_superseded(&error)));
 }
 
 #[tokio::test]
-async fn create_conflict_supersedes_the_plan() {
+async fn create_that_loses_a_race_is_a_conflict() {
     let (context, mut server) = context();
     let run =
         tokio::spawn(async move { record_once(&context, &first(), &Precondition::NoView).await });
@@ -233,7 +229,7 @@ async fn create_conflict_supersedes_the_plan() {
         .await
         .expect("task finishes")
         .expect_err("the view already exists");
-    assert!(matches!(error, StepError::Superseded), "{error}");
+    assert!(is_conflict(&error), "{error}");
 }
 
 #[tokio::test]
@@ -279,7 +275,7 @@ async fn pvc_needed_by_the_live_view_is_not_deleted() {
     let (context, mut server) = context();
     let delete = Action::DeletePvc {
         node: "db-2".into(),
-        uid: "claim-2".into(),
+        uid: "pvc-2".into(),
     };
     let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     let (method, _) = serve(&mut server, 200, stored(&healthy(), "41")).await;
@@ -293,13 +289,13 @@ async fn pvc_deletion_is_conditional_on_its_uid() {
     let (context, mut server) = context();
     let delete = Action::DeletePvc {
         node: "db-3".into(),
-        uid: "claim-3".into(),
+        uid: "pvc-3".into(),
     };
     let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
     let (method, body) = serve(&mut server, 409, failure(409, "Conflict")).await;
     assert_eq!(method, Method::DELETE);
-    assert_eq!(body["preconditions"]["uid"], "claim-3");
+    assert_eq!(body["preconditions"]["uid"], "pvc-3");
     run.await
         .expect("task finishes")
         .expect("a PVC with another UID is left alone");
@@ -324,7 +320,7 @@ async fn cluster_is_not_released_if_retaining_pvcs_failed() {
 #[tokio::test]
 async fn endpoint_write_is_conditional_on_the_last_written_version() {
     let (context, mut server) = context();
-    let endpoint = endpoints::Endpoint {
+    let endpoint = Endpoint {
         primary: None,
         family: Family::default(),
     };
@@ -486,9 +482,9 @@ async fn missing_storage_class_is_not_expandable() {
         "allowVolumeExpansion": true});
     serve(&mut server, 200, class).await;
     serve(&mut server, 404, failure(404, "NotFound")).await;
-    let (grows, ignore_gone) = run.await.expect("task finishes");
+    let (grows, missing) = run.await.expect("task finishes");
     assert!(grows.expect("read succeeds"));
-    assert!(!ignore_gone.expect("a missing class is not an error"));
+    assert!(!missing.expect("a missing class is not an error"));
 }
 
 #[tokio::test]

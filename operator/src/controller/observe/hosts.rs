@@ -6,7 +6,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
-use standby_operator_core::observe::NodeFacts;
+use standby_operator_core::model::NodeFacts;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Volumes;

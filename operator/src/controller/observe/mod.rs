@@ -15,7 +15,7 @@ use kube::{Resource, ResourceExt};
 use serde_json::Value;
 use standby_api::{StandbyView, names};
 use standby_core::{ClusterId, Micros};
-use standby_operator_core::observe::{Container, HostFacts, NodeFacts, PodFacts, PvcFacts};
+use standby_operator_core::model::{Container, HostFacts, NodeFacts, PodFacts, PvcFacts};
 use standby_operator_core::resources::{meta, pod::CONTAINER};
 use standby_operator_core::spec::validate::bytes;
 
@@ -378,7 +378,7 @@ fn container(pod: &Pod) -> Container {
         let waiting_reason = state.waiting.is_some().then_some(last).flatten();
         if let Some(end) = state.terminated.as_ref().or(waiting_reason) {
             facts.exited = true;
-            let reason = end.reason.as_deref().unwrap_or("ended");
+            let reason = end.reason.as_deref().unwrap_or("terminated");
             facts.exit_reason = format!("{reason}, exit code {}", end.exit_code);
             facts.termination_message =
                 termination_message(end.message.as_deref().unwrap_or_default());

@@ -14,7 +14,9 @@ use tower_test::mock::SendResponse;
 use super::*;
 use crate::k8s::cache::Caches;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::test_support::{Server, answer, context_of, context_with, failure, mock_client, server};
+use crate::test_support::{
+    Server, context_of, context_with, failure, mock_client, respond, server,
+};
 
 /// Generous timeout for everything these tests wait for.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -61,7 +63,7 @@ async fn sync_caches(server: &mut Server) -> (SendResponse<http::Response<Body>>
             Vec::new()
         };
         listed += 1;
-        answer(send, 200, &list("Some", &items));
+        respond(send, 200, &list("Some", &items));
     }
     (clusters.expect("a watch"), open)
 }
@@ -82,7 +84,7 @@ async fn new_cluster_does_not_wait_for_orphaned_views() {
     // Leave the request unanswered, as an overloaded API server would.
     let (first, _unanswered) = api.next_request().await.expect("a request");
     assert!(first.uri().path().contains("/gone-"), "{}", first.uri());
-    answer(
+    respond(
         clusters,
         200,
         &json!({"type": "ADDED", "object": {

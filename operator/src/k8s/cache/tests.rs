@@ -108,7 +108,7 @@ async fn service_matches_unless_a_managed_field_changed() {
     let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster(), access));
     let (mut used, mut altered) = (json!(rw), json!(ro));
     used["spec"]["clusterIP"] = json!("10.96.0.7");
-    used["metadata"]["annotations"] = json!({"somebody": "else"});
+    used["metadata"]["annotations"] = json!({"example.com/team": "shop"});
     altered["spec"]["type"] = json!("LoadBalancer");
     let listed = json!({"metadata": {"resourceVersion": "1"}, "items": [used, altered]});
     let client = mock_client(move |_, uri, _| {

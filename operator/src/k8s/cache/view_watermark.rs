@@ -32,7 +32,7 @@ impl ViewWatermarks {
     #[must_use]
     pub fn load_from(directory: &Path) -> Self {
         let views = load(directory).unwrap_or_else(|error| {
-            warn!(directory = %directory.display(), %error, "failed to load the view watermarks");
+            warn!(folder = %directory.display(), %error, "failed to load the view watermarks");
             HashMap::new()
         });
         Self(Arc::new(Mutex::new(Inner {

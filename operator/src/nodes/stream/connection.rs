@@ -4,13 +4,14 @@ use std::io;
 
 use rustls_pki_types::ServerName;
 use standby_control::session::OperatorSession;
+use standby_operator_core::reconciler::limits::NODE_CONNECT_MS;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{SessionError, Target};
-use crate::limits::{NODE_CONNECT_MS, NODE_HANDSHAKE_MS, ms};
+use crate::limits::{NODE_HANDSHAKE_MS, ms};
 use crate::nodes::tls::OperatorTls;
 
 /// A session with a node. Dropping it closes the connection.

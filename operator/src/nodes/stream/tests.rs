@@ -12,9 +12,11 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use standby_control::session::{NodeSession, OperatorSession, PROTOCOL};
 use standby_control::v1;
-use standby_core::detect::{Detector, Loss, Thresholds};
+use standby_core::detect::{Loss, Thresholds};
 use standby_core::{ClusterId, Epoch, Micros, NodeId, View};
-use standby_operator_core::observe::Stream as State;
+use standby_operator_core::model::Stream as State;
+use standby_operator_core::reconciler::limits::NODE_SESSION_TIMEOUT_MS;
+use standby_operator_core::reconciler::{NodeLink, Session};
 use standby_operator_core::resources::pki::{Authority, Issued, Subject};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -23,26 +25,27 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use super::{Common, Heard, NodeStream, Orders, SessionError, Target, Task};
+use super::{Commands, NodeStream, SessionError, StreamConfig, Target, Task};
 use crate::clock::Clock;
-use crate::limits::{NODE_SESSION_TIMEOUT_MS, ms};
+use crate::limits::ms;
 use crate::nodes::tls::OperatorTls;
 use crate::test_support::key;
 
 /// Generous timeout for everything these tests wait for.
 const LIMIT: Duration = Duration::from_secs(20);
+const HEARTBEAT: Micros = Micros::from_millis(50);
 const QUEUE: usize = 1_024;
 
 /// A node that forwards each command to the test and replies with a report.
 struct FakeNode {
-    orders: mpsc::Sender<v1::Order>,
+    commands: mpsc::Sender<v1::Order>,
     volume: String,
 }
 
 impl FakeNode {
     async fn session<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) {
         let mut operator = NodeSession::new(io);
-        while let Ok(Some(order)) = operator.hear().await {
+        while let Ok(Some(order)) = operator.recv().await {
             let node = v1::NodeId {
                 name: "db-1".into(),
                 volume: self.volume.clone(),
@@ -54,7 +57,7 @@ impl FakeNode {
                 run: "r".into(),
                 ..v1::Report::default()
             };
-            if self.orders.send(order).await.is_err() || operator.tell(&report).is_err() {
+            if self.commands.send(order).await.is_err() || operator.send(&report).is_err() {
                 return;
             }
         }
@@ -63,9 +66,9 @@ impl FakeNode {
 
 struct Node {
     address: SocketAddr,
-    orders: mpsc::Receiver<v1::Order>,
+    commands: mpsc::Receiver<v1::Order>,
     stop: CancellationToken,
-    ended: tokio::task::JoinHandle<()>,
+    server: tokio::task::JoinHandle<()>,
 }
 
 fn issue(authority: &Authority, subject: &Subject<'_>) -> Issued {
@@ -102,14 +105,14 @@ async fn node(authority: &Authority, pod: &str) -> Node {
     let tls = TlsAcceptor::from(Arc::new(server_config(&issued)));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
     let address = listener.local_addr().expect("valid address");
-    let (send, orders) = mpsc::channel(QUEUE);
+    let (send, commands) = mpsc::channel(QUEUE);
     let stop = CancellationToken::new();
     let stopped = stop.clone();
     let node = FakeNode {
-        orders: send,
+        commands: send,
         volume: "00ff".into(),
     };
-    let ended = tokio::spawn(async move {
+    let server = tokio::spawn(async move {
         let serve = async {
             loop {
                 let (stream, _) = listener.accept().await.expect("a connection");
@@ -126,15 +129,15 @@ async fn node(authority: &Authority, pod: &str) -> Node {
     });
     Node {
         address,
-        orders,
+        commands,
         stop,
-        ended,
+        server,
     }
 }
 
 impl Node {
     async fn next(&mut self) -> v1::order::Order {
-        let order = timeout(LIMIT, self.orders.recv())
+        let order = timeout(LIMIT, self.commands.recv())
             .await
             .expect("in time")
             .expect("a command");
@@ -169,12 +172,12 @@ fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
     );
     let (send, tls) = watch::channel(Some(Arc::new(tls)));
     let (wake, clock) = (Arc::new(Notify::new()), Clock::start());
-    let common = Common {
+    let config = StreamConfig {
         key: key(),
         clock,
         wake: wake.clone(),
         tls,
-        ping: Duration::from_millis(50),
+        heartbeat: HEARTBEAT,
         runtime: tokio::runtime::Handle::current(),
     };
     let target = Target {
@@ -183,7 +186,7 @@ fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
         address: address.to_string(),
     };
     Operator {
-        stream: NodeStream::start(target, common),
+        stream: NodeStream::start(target, config),
         wake,
         clock,
         _tls: send,
@@ -227,7 +230,7 @@ async fn report_wakes_the_actor_and_changed_commands_are_sent() {
     operator
         .until(|state, reported| *state == State::Alive && reported)
         .await;
-    operator.stream.order(Orders {
+    operator.stream.set_commands(Commands {
         push: Some(push()),
         step_down: None,
     });
@@ -236,7 +239,7 @@ async fn report_wakes_the_actor_and_changed_commands_are_sent() {
         matches!(received, v1::order::Order::PushView(ref pushed) if *pushed == *push()),
         "{received:?}"
     );
-    operator.stream.order(Orders {
+    operator.stream.set_commands(Commands {
         push: Some(push()),
         step_down: Some(Epoch(1)),
     });
@@ -256,7 +259,7 @@ async fn new_session_starts_with_the_current_commands() {
     let authority = authority();
     let mut node = node(&authority, "db-1").await;
     let operator = dial(&authority, "db-1", node.address);
-    operator.stream.order(Orders {
+    operator.stream.set_commands(Commands {
         push: Some(push()),
         step_down: None,
     });
@@ -284,8 +287,8 @@ async fn refused_connection_is_an_immediate_loss() {
     let operator = dial(&authority, "db-1", node.address);
     operator.until(|_, reported| reported).await;
     node.stop.cancel();
-    node.ended.await.expect("the server stops");
-    drop(node.orders);
+    node.server.await.expect("the server stops");
+    drop(node.commands);
     operator
         .until(|state, _| *state == State::Lost(Loss::Refused))
         .await;
@@ -296,45 +299,41 @@ async fn refused_connection_is_an_immediate_loss() {
 fn task(
     address: SocketAddr,
     tls: watch::Receiver<Option<Arc<OperatorTls>>>,
-    orders: watch::Receiver<Orders>,
+    commands: watch::Receiver<Commands>,
+    heartbeat: Micros,
 ) -> Task {
     let clock = Clock::start();
-    let heard = Heard {
-        detector: Detector::new(clock.now(), Micros::from_millis(50)),
-        refused: false,
-        report: None,
-    };
     Task {
         target: Target {
             pod: "db-1".into(),
             uid: "uid".into(),
             address: address.to_string(),
         },
-        common: Common {
+        config: StreamConfig {
             key: key(),
             clock,
             wake: Arc::new(Notify::new()),
             tls,
-            ping: Duration::from_millis(50),
+            heartbeat,
             runtime: tokio::runtime::Handle::current(),
         },
-        heard: Arc::new(Mutex::new(heard)),
-        orders,
-        established: false,
+        link: Arc::new(Mutex::new(NodeLink::new(heartbeat, clock.now()))),
+        commands,
+        session: Session::new(heartbeat),
     }
 }
 
-fn unconnected_task(ping: Duration) -> (Task, watch::Sender<Orders>) {
+fn unconnected_task(heartbeat_ms: u64) -> (Task, watch::Sender<Commands>) {
     let (_, tls) = watch::channel(None);
-    let (orders, ordered) = watch::channel(Orders::default());
-    let mut task = task(SocketAddr::from(([127, 0, 0, 1], 1)), tls, ordered);
-    task.common.ping = ping;
-    (task, orders)
+    let (commands, receiver) = watch::channel(Commands::default());
+    let address = SocketAddr::from(([127, 0, 0, 1], 1));
+    let task = task(address, tls, receiver, Micros::from_millis(heartbeat_ms));
+    (task, commands)
 }
 
 #[tokio::test(start_paused = true)]
 async fn session_closes_when_the_node_stops_reading() {
-    let (mut task, orders) = unconnected_task(Duration::from_hours(1));
+    let (mut task, commands) = unconnected_task(3_600_000);
     let (io, _node) = tokio::io::duplex(16);
     let received = async {
         // Every command differs from the last, and the node reads none.
@@ -343,53 +342,53 @@ async fn session_closes_when_the_node_stops_reading() {
                 client_url: format!("https://{client:01024}"),
                 ..v1::PushView::default()
             };
-            orders.send_replace(Orders {
+            commands.send_replace(Commands {
                 push: Some(Arc::new(push)),
                 step_down: None,
             });
             tokio::task::yield_now().await;
         }
     };
-    let ended = tokio::select! {
-        ended = task.exchange(OperatorSession::new(io)) => ended,
+    let result = tokio::select! {
+        result = task.exchange(OperatorSession::new(io)) => result,
         () = received => unreachable!("the loop is infinite"),
     };
-    let pushed = ended.expect_err("the send buffer is full").to_string();
-    assert!(pushed.contains("bytes wait to be sent"), "{pushed}");
+    let error = result.expect_err("the send buffer is full").to_string();
+    assert!(error.contains("the send buffer is full"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn silent_session_times_out() {
-    let (mut task, _orders) = unconnected_task(Duration::from_millis(250));
+    let (mut task, _commands) = unconnected_task(250);
     let (io, _node) = tokio::io::duplex(1 << 20);
-    let begun = tokio::time::Instant::now();
-    let ended = task.exchange(OperatorSession::new(io)).await;
-    assert!(matches!(ended, Err(SessionError::Timeout)), "{ended:?}");
-    let after = begun.elapsed();
+    let started = tokio::time::Instant::now();
+    let result = task.exchange(OperatorSession::new(io)).await;
+    assert!(matches!(result, Err(SessionError::Timeout)), "{result:?}");
+    let after = started.elapsed();
     assert!(after <= ms(NODE_SESSION_TIMEOUT_MS) * 2, "{after:?}");
-    assert!(!task.established, "no report was received");
+    assert!(!task.session.is_established(), "no report was received");
 }
 
 #[tokio::test(start_paused = true)]
 async fn longest_heartbeat_interval_keeps_the_session_open() {
     // The maximum of spec.failover.detection.heartbeatIntervalMs.
-    let (mut task, _orders) = unconnected_task(Duration::from_secs(5));
+    let (mut task, _commands) = unconnected_task(5_000);
     let (io, node) = tokio::io::duplex(1 << 20);
-    let (send, mut heard) = mpsc::channel(QUEUE);
+    let (send, mut received) = mpsc::channel(QUEUE);
     let node = async move {
         let node_end = FakeNode {
-            orders: send,
+            commands: send,
             volume: "00ff".into(),
         };
         node_end.session(node).await;
     };
     let pings = async {
         for _ in 0..10 {
-            heard.recv().await.expect("the session stays open");
+            received.recv().await.expect("the session stays open");
         }
     };
     tokio::select! {
-        ended = task.exchange(OperatorSession::new(io)) => panic!("{ended:?}"),
+        result = task.exchange(OperatorSession::new(io)) => panic!("{result:?}"),
         () = node => panic!("the node closed the session"),
         () = pings => {}
     }
@@ -407,16 +406,19 @@ async fn node_with_the_wrong_certificate_name_is_rejected() {
     );
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (_keep, tls_known) = watch::channel(None);
-    let (_orders, orders) = watch::channel(Orders::default());
-    let mut task = task(node.address, tls_known, orders);
+    let (_commands, commands) = watch::channel(Commands::default());
+    let mut task = task(node.address, tls_known, commands, HEARTBEAT);
     let error = task
-        .session(&tls)
+        .connect(&tls)
         .await
         .expect_err("the name does not match");
     assert!(matches!(error, SessionError::Handshake(_)), "{error}");
-    assert!(!error.refused(), "a wrong name is not a refused connection");
     assert!(
-        node.orders.try_recv().is_err(),
+        !error.is_refused(),
+        "a wrong name is not a refused connection"
+    );
+    assert!(
+        node.commands.try_recv().is_err(),
         "no command reached the node"
     );
 }

@@ -6,6 +6,7 @@ use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use standby_api::reasons::EventReason;
 
 use super::*;
 use crate::test_support::{cluster, context, context_of, failure, key, mock_client, serve};
@@ -47,7 +48,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         cluster: Arc::new(cluster()),
         tls: None,
         actions: actions.into_iter().map(planned).collect(),
-        renews: None,
+        renewals: None,
         objects: None,
         slices: None,
         budget: None,
@@ -85,8 +86,8 @@ async fn name_conflict_does_not_block_later_steps() {
     let done = run.await.expect("task finishes");
     assert!(done.volumes.is_known("pv-2"));
     assert_eq!(done.failed, Some("actions"));
-    let events_seen: Vec<_> = done.notices.iter().map(|notice| notice.reason).collect();
-    assert_eq!(events_seen, ["NameTaken"]);
+    let emitted: Vec<_> = done.events.iter().map(|event| event.reason).collect();
+    assert_eq!(emitted, [EventReason::NameTaken]);
 }
 
 /// For example, a user made it a load balancer with source ranges, which prevents changing the type
@@ -113,8 +114,8 @@ async fn rejected_service_does_not_block_other_objects() {
         matches!(done.objects, Some((_, true))),
         "the objects are retried"
     );
-    let events_seen: Vec<_> = done.notices.iter().map(|notice| &notice.message).collect();
-    assert_eq!(events_seen, ["cannot apply Service db-rw: Forbidden"]);
+    let emitted: Vec<_> = done.events.iter().map(|event| &event.message).collect();
+    assert_eq!(emitted, ["cannot apply Service db-rw: Forbidden"]);
 }
 
 #[tokio::test]
@@ -140,11 +141,11 @@ async fn new_ca_reloads_the_identity_and_marks_certificates_outdated() {
         done.tls.as_deref(),
         OperatorTls::from_secret(&stored).as_ref()
     );
-    assert!(done.outdated);
+    assert!(done.certificates_outdated);
     let next = Work {
         tls: done.tls,
         ..work([create_pod("db-2")])
     };
     let done = run(&context, &key(), next).await;
-    assert!(!done.outdated, "the identity is unchanged");
+    assert!(!done.certificates_outdated, "the identity is unchanged");
 }

@@ -138,7 +138,7 @@ async fn deletion_is_reported_only_for_objects_of_a_cluster() {
                 "labels": {"standby.dev/cluster": name}}}})
         .to_string()
     };
-    let events = event("DELETED", "nobodys") + "\n" + &event("DELETED", "db") + "\n";
+    let events = event("DELETED", "other") + "\n" + &event("DELETED", "db") + "\n";
     tokio::spawn(async move {
         serve(&mut server, 200, pods("900", &["db-1"])).await;
         let (_, send) = server.next_request().await.expect("a request");

@@ -1,0 +1,219 @@
+//! The reconcile loop of one cluster, without I/O. The operator and the simulator both drive it.
+//!
+//! A driver passes each [`Input`] to [`Reconciler::handle`] and executes the returned [`Effect`]s in
+//! order. The last effect of each batch names the input that comes next. One pass:
+//!
+//! 1. reads the recorded view live if the known one may be stale (V10);
+//! 2. observes the cluster, plans, sends commands to the nodes and publishes the endpoint;
+//! 3. records the planned view, if there is one, and returns to step 2;
+//! 4. schedules background work, unless a failover has priority, and requeues.
+
+mod api_timeout;
+mod background;
+mod endpoint;
+mod events;
+pub mod limits;
+mod messages;
+mod node_commands;
+mod pass;
+mod record;
+mod retry;
+mod session;
+mod spec;
+mod view_freshness;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use standby_api::{StandbyCluster, StandbyClusterStatus};
+use standby_core::{Backoff, Epoch, Micros};
+
+pub use self::api_timeout::ApiTimeout;
+pub use self::background::BackgroundWork;
+pub use self::endpoint::{CachedSlices, Endpoint, EndpointWrite, address_family, endpoint_target};
+pub use self::messages::{
+    ApiFailure, Effect, FailureKind, Input, Report, Requeue, Round, Step, Urgency,
+};
+pub use self::node_commands::{Commands, NodeCommands};
+pub use self::record::{RecordError, ViewRecord, ViewWrite, prepare_write};
+pub use self::session::{Arrival, Command, NodeLink, Session};
+pub use self::spec::{ActiveSpec, SpecContext};
+pub use self::view_freshness::ViewHints;
+
+use self::endpoint::EndpointPublisher;
+use self::events::EventFilter;
+use self::pass::Stage;
+use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
+use crate::resources::view::merge_losses;
+use crate::status::status;
+use crate::tracker::Tracker;
+
+/// The state that the leader keeps for one cluster.
+#[derive(Debug)]
+pub struct Reconciler {
+    /// UID of the `StandbyCluster`. Empty until the first spec is loaded.
+    uid: String,
+    spec: ActiveSpec,
+    tracker: Tracker,
+    /// The last computed status, or initially the one that the previous leader wrote.
+    status: Option<StandbyClusterStatus>,
+
+    recorded: Recorded,
+    record: ViewRecord,
+    /// When `recorded` was last confirmed by a live read or by our own write.
+    confirmed_at: Option<Micros>,
+    /// The round whose view was sent last, until that view is seen recorded.
+    unconfirmed_write: Option<Arc<Round>>,
+
+    stage: Stage,
+    /// Number of plans made in the current pass.
+    rounds: usize,
+    /// Recording a view failed in the current pass.
+    write_failed: bool,
+    /// Delay after failed passes.
+    backoff: Backoff,
+
+    endpoint: EndpointPublisher,
+    background: BackgroundWork,
+    events: EventFilter,
+    /// The epoch that the last reported failover ended.
+    reported_failover: Option<Epoch>,
+    /// Effects of the input that is being handled.
+    effects: Vec<Effect>,
+}
+
+impl Default for Reconciler {
+    fn default() -> Self {
+        Self {
+            uid: String::new(),
+            spec: ActiveSpec::default(),
+            tracker: Tracker::default(),
+            status: None,
+            recorded: Recorded::Unknown,
+            record: ViewRecord::default(),
+            confirmed_at: None,
+            unconfirmed_write: None,
+            stage: Stage::Idle,
+            rounds: 0,
+            write_failed: false,
+            backoff: Backoff::from_millis(limits::RETRY_MIN_MS, limits::FAILOVER_RETRY_MAX_MS),
+            endpoint: EndpointPublisher::default(),
+            background: BackgroundWork::default(),
+            events: EventFilter::default(),
+            reported_failover: None,
+            effects: Vec::new(),
+        }
+    }
+}
+
+impl Reconciler {
+    /// Validates the resource's spec before a pass. If the resource could not be deserialized,
+    /// `resource` holds only its metadata and `decode_error` is the reason.
+    pub fn load_spec(
+        &mut self,
+        resource: &StandbyCluster,
+        decode_error: Option<&str>,
+        context: &SpecContext<'_>,
+        moment: Moment,
+    ) {
+        let uid = resource.metadata.uid.as_deref().unwrap_or_default();
+        if self.uid != uid {
+            if !self.uid.is_empty() {
+                self.forget_previous_resource();
+            }
+            uid.clone_into(&mut self.uid);
+            self.status.clone_from(&resource.status);
+            if let Some(status) = &self.status {
+                self.tracker.restore_from_status(status, moment);
+            }
+        }
+        self.spec.load(resource, decode_error, context);
+    }
+
+    /// Drops what was known about a deleted resource whose name has been reused.
+    fn forget_previous_resource(&mut self) {
+        self.spec = ActiveSpec::default();
+        self.tracker = Tracker::default();
+        self.recorded = Recorded::Unknown;
+        self.record = ViewRecord::default();
+        self.endpoint.invalidate();
+        self.events = EventFilter::default();
+    }
+
+    /// Completes the driver's facts into the observation that [`Effect::Observe`] asks for.
+    #[must_use]
+    pub fn observation(
+        &self,
+        cluster: ClusterFacts,
+        nodes: BTreeMap<String, NodeFacts>,
+        wall: Timestamp,
+    ) -> Observation {
+        // The status preserves the losses if the view object was lost.
+        let status = self.status.as_ref();
+        let in_status = status.map_or(&[][..], |status| &status.data_loss);
+        Observation {
+            cluster,
+            wall,
+            recorded: self.recorded.clone(),
+            losses: merge_losses(self.record.losses(), in_status),
+            nodes,
+        }
+    }
+
+    /// Computes the cluster's status at the end of a pass.
+    pub fn update_status(&mut self, round: &Round, moment: Moment) -> StandbyClusterStatus {
+        let updated = status(
+            &round.observation,
+            &round.plan,
+            &self.tracker,
+            self.spec.error(),
+            self.status.as_ref(),
+            moment,
+        );
+        self.status = Some(updated.clone());
+        updated
+    }
+
+    /// Whether an Event raised by the driver is new. Each is emitted at most once per epoch.
+    pub fn should_emit(&mut self, event: &Event) -> bool {
+        self.events.is_new(self.epoch(), event)
+    }
+
+    /// The epoch of the recorded view, or 0 if there is none or it is unknown.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        match &self.recorded {
+            Recorded::View(view) => view.epoch,
+            Recorded::Unknown | Recorded::Absent => Epoch(0),
+        }
+    }
+
+    /// The UID of the `StandbyCluster`.
+    #[must_use]
+    pub fn uid(&self) -> &str {
+        &self.uid
+    }
+
+    /// The spec in effect.
+    #[must_use]
+    pub fn spec(&self) -> &ActiveSpec {
+        &self.spec
+    }
+
+    /// The planner's tracker.
+    #[must_use]
+    pub fn tracker(&self) -> &Tracker {
+        &self.tracker
+    }
+
+    /// Lets the simulator's mutation tests corrupt the tracker.
+    pub fn tracker_mut(&mut self) -> &mut Tracker {
+        &mut self.tracker
+    }
+
+    /// The state of background work. The driver reports to it when a batch starts and finishes.
+    pub fn background(&mut self) -> &mut BackgroundWork {
+        &mut self.background
+    }
+}

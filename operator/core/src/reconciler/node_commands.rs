@@ -1,0 +1,85 @@
+//! Extracts from a plan the commands to send to each node.
+
+use std::collections::BTreeSet;
+
+use standby_core::{Epoch, NodeId, View};
+
+use super::messages::Round;
+use crate::model::Action;
+use crate::resources::view::loss_summary;
+
+/// The commands that a plan has for the cluster's nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCommands {
+    /// The recorded view, including a summary of all approved data losses.
+    pub view: Option<View>,
+    /// The pending standbys that the primary must wait for (V4).
+    pub await_nodes: BTreeSet<NodeId>,
+    /// The previous primary is proven to have stopped serving (V5).
+    pub previous_stopped: bool,
+    /// The name and IP address of every pod that has one.
+    pub peers: Vec<(String, String)>,
+    /// The node that must step down, and in which epoch.
+    step_down: Option<(String, Epoch)>,
+}
+
+impl NodeCommands {
+    /// `None` if the plan pushes no view, in which case the streams keep their current commands.
+    pub(super) fn from_round(Round { observation, plan }: &Round) -> Option<Self> {
+        let actions = || plan.actions.iter().map(|planned| &planned.action);
+        let (await_nodes, previous_stopped) = actions().find_map(|action| match action {
+            Action::PushView {
+                await_nodes,
+                previous_stopped,
+            } => Some((await_nodes.clone(), *previous_stopped)),
+            _ => None,
+        })?;
+        let step_down = actions().find_map(|action| match action {
+            Action::StepDown { node, epoch } => Some((node.clone(), *epoch)),
+            _ => None,
+        });
+        let view = observation.view().map(|view| View {
+            loss: loss_summary(&observation.losses),
+            ..view.clone()
+        });
+        let nodes = observation.nodes.iter();
+        let peers = nodes
+            .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
+            .collect();
+        Some(Self {
+            view,
+            await_nodes,
+            previous_stopped,
+            peers,
+            step_down,
+        })
+    }
+
+    /// The commands for one node. `push` is the driver's encoding of this value's public fields.
+    #[must_use]
+    pub fn for_node<P>(&self, name: &str, push: P) -> Commands<P> {
+        let step_down = self.step_down.as_ref().filter(|(node, _)| node == name);
+        Commands {
+            push: Some(push),
+            step_down: step_down.map(|(_, epoch)| *epoch),
+        }
+    }
+}
+
+/// The current commands for one node. They are sent whenever they change and at the start of every session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commands<P> {
+    /// The view to push, with the peers' addresses.
+    pub push: Option<P>,
+    /// The epoch in which the node must step down.
+    pub step_down: Option<Epoch>,
+}
+
+impl<P> Default for Commands<P> {
+    fn default() -> Self {
+        Self {
+            push: None,
+            step_down: None,
+        }
+    }
+}

@@ -1,0 +1,375 @@
+//! The state machine of one reconcile pass.
+
+use std::mem;
+use std::sync::Arc;
+
+use standby_api::StandbyView;
+use standby_api::reasons::{EventReason, Phase};
+use standby_core::{Micros, View, ViewChange};
+
+use super::endpoint::{CachedSlices, Endpoint, Publication};
+use super::messages::{
+    ApiFailure, Effect, FailureKind, Input, Report, Requeue, Round, Step, Urgency,
+};
+use super::node_commands::NodeCommands;
+use super::record::{self, RecordError};
+use super::view_freshness::{self, ViewHints};
+use super::{Reconciler, limits};
+use crate::model::{Event, Moment, Observation, Recorded, Stream};
+use crate::plan::{Plan, plan};
+
+/// The input that a pass is waiting for.
+#[derive(Debug)]
+pub(super) enum Stage {
+    /// No pass is running.
+    Idle,
+    /// The live view, before the first plan.
+    Refreshing { started: Micros },
+    /// An observation.
+    Observing,
+    /// The live view, because there is no object to base the planned write on.
+    ReadingForWrite(Arc<Round>),
+    /// The response to a view write.
+    Writing(Arc<Round>, ViewChange),
+    /// The live view, after the plan was superseded.
+    Rereading,
+    /// Confirmation that the driver has scheduled background work.
+    Scheduling(Arc<Round>),
+}
+
+type ViewResult = Result<Option<Box<StandbyView>>, ApiFailure>;
+
+/// Why reading or writing the view failed.
+#[derive(Debug, thiserror::Error)]
+enum ViewFailure {
+    #[error("{}", .0.message)]
+    Api(ApiFailure),
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+impl Reconciler {
+    /// Advances the loop by one input and returns the effects to execute, in order.
+    ///
+    /// # Panics
+    /// If `input` is not the one that the previous effects asked for.
+    pub fn handle(&mut self, input: Input, moment: Moment) -> Vec<Effect> {
+        let now = moment.now;
+        match (mem::replace(&mut self.stage, Stage::Idle), input) {
+            (Stage::Idle, Input::Start(hints)) => self.start(hints, now),
+            (Stage::Idle, Input::StartFailed(error)) => self.abort(error),
+            (Stage::Idle, Input::EndpointWritten(result)) => self.on_endpoint_written(result, now),
+            (Stage::Refreshing { started }, Input::ViewRead { result, watermark }) => {
+                self.on_refreshed(result, watermark.as_ref(), started, moment);
+            }
+            (Stage::Observing, Input::Observed(observation, slices)) => {
+                self.on_observed(*observation, slices, now);
+            }
+            (Stage::ReadingForWrite(round), Input::ViewRead { result, .. }) => match result {
+                Ok(object) => self.write_view(round, object.map(|object| *object), now),
+                Err(failure) => self.on_write_failed(ViewFailure::Api(failure), now),
+            },
+            (Stage::Writing(round, change), Input::ViewWritten(result)) => {
+                self.on_view_written(&round, change, result, moment);
+            }
+            (Stage::Rereading, Input::ViewRead { result, .. }) => self.on_reread(result, moment),
+            (Stage::Scheduling(round), Input::BackgroundScheduled { deferred }) => {
+                let deferred = deferred.filter(|_| !self.background.is_running());
+                self.requeue(&round, deferred, now);
+            }
+            (stage, input) => panic!("unexpected input {input:?} in stage {stage:?}"),
+        }
+        mem::take(&mut self.effects)
+    }
+
+    fn start(&mut self, hints: ViewHints, now: Micros) {
+        if self.spec.cluster().is_none() {
+            self.emit_spec_error();
+            let retry = Requeue::after(Micros::from_millis(limits::RETRY_MAX_MS));
+            self.effects.push(Effect::Requeue(retry));
+            return;
+        }
+        (self.rounds, self.write_failed) = (0, false);
+        if view_freshness::needs_live_read(&self.recorded, hints, self.confirmed_at, now) {
+            let urgency = match self.confirmed_at {
+                None => Urgency::Takeover,
+                Some(_) => Urgency::Failover,
+            };
+            self.read_view(urgency, Stage::Refreshing { started: now });
+        } else {
+            self.observe(now);
+        }
+    }
+
+    /// Ends a pass that failed before its first plan.
+    fn abort(&mut self, error: String) {
+        self.report(Report::StepFailed(Step::Prepare, error));
+        self.back_off();
+    }
+
+    fn read_view(&mut self, urgency: Urgency, stage: Stage) {
+        self.record.take_object();
+        self.stage = stage;
+        self.effects.push(Effect::ReadView(urgency));
+    }
+
+    /// Stores the result of a live read as the recorded view.
+    fn accept_view(&mut self, result: ViewResult, moment: Moment) -> Result<(), ViewFailure> {
+        let object = result.map_err(ViewFailure::Api)?.map(|object| *object);
+        self.recorded = self.record.on_read(object, moment.wall)?;
+        Ok(())
+    }
+
+    fn on_refreshed(
+        &mut self,
+        result: ViewResult,
+        watermark: Option<&View>,
+        started: Micros,
+        moment: Moment,
+    ) {
+        if let Err(failure) = self.accept_view(result, moment) {
+            return self.abort(failure.to_string());
+        }
+        // The watermark predates the read, so a live view below it was restored from a backup (V10).
+        if let Some(view) = watermark {
+            self.tracker.observe_recorded_view(view);
+        }
+        self.confirmed_at = Some(started);
+        self.observe(moment.now);
+    }
+
+    /// Starts a round.
+    fn observe(&mut self, now: Micros) {
+        self.rounds += 1;
+        self.confirm_write(now);
+        self.stage = Stage::Observing;
+        self.effects.push(Effect::Observe);
+    }
+
+    /// Accounts for the last view write once that view is seen recorded. The write's response may have been
+    /// late or lost, and a failover must appear in the status, Events and metrics regardless.
+    fn confirm_write(&mut self, now: Micros) {
+        let Recorded::View(view) = &self.recorded else {
+            return;
+        };
+        let is_recorded = |round: &mut Arc<Round>| {
+            let planned = round.plan.view_to_record();
+            planned.is_some_and(|(next, _)| next.agrees_with(view))
+        };
+        let Some(round) = self.unconfirmed_write.take_if(is_recorded) else {
+            return;
+        };
+        self.tracker.view_recorded(view, now);
+        self.report(Report::ViewConfirmed);
+        if matches!(round.plan.phase, Phase::FailingOver | Phase::SwitchingOver) {
+            let failover = self.tracker.failover.as_ref();
+            self.report(Report::PrimaryChanged(failover.map(|it| it.reason)));
+        }
+        let planned = round.plan.view_to_record();
+        if planned.is_some_and(|(_, precondition)| precondition.is_recovery()) {
+            // The read-write slice was restored along with the view.
+            self.endpoint.invalidate();
+        }
+        self.emit_plan_events(&round.plan);
+    }
+
+    fn on_observed(&mut self, observation: Observation, slices: CachedSlices, now: Micros) {
+        self.tracker.observe(&observation, now);
+        let plan = plan(&observation, &mut self.tracker, now);
+        let round = Arc::new(Round { observation, plan });
+        self.effects.push(Effect::Planned(round.clone()));
+        let commands = NodeCommands::from_round(&round);
+        self.effects.extend(commands.map(Effect::CommandNodes));
+        self.publish_endpoint(&round, slices, now);
+
+        let may_write = !self.write_failed && self.rounds <= limits::VIEW_WRITES_PER_PASS_MAX;
+        if !may_write || round.plan.view_to_record().is_none() {
+            return self.finish(round, now);
+        }
+        self.unconfirmed_write = Some(round.clone());
+        match self.record.take_object() {
+            Some(object) => self.write_view(round, Some(object), now),
+            None => self.read_view(Urgency::Failover, Stage::ReadingForWrite(round)),
+        }
+    }
+
+    fn publish_endpoint(&mut self, round: &Round, slices: CachedSlices, now: Micros) {
+        let Some(endpoint) = Endpoint::from_round(round) else {
+            return;
+        };
+        let had_failover = self.tracker.failover.is_some();
+        match self.endpoint.publish(endpoint, slices, had_failover, now) {
+            Publication::Skip => {}
+            Publication::Write(write) => self.effects.push(Effect::PublishEndpoint(write)),
+            Publication::Overwritten => {
+                // As after a conflict, another operator may have recorded a newer view.
+                self.recorded = Recorded::Unknown;
+                self.report(Report::EndpointOverwritten);
+                self.effects.push(Effect::Wake);
+            }
+        }
+    }
+
+    fn on_endpoint_written(&mut self, result: Result<Option<String>, ApiFailure>, now: Micros) {
+        match result {
+            Ok(version) => {
+                if let Some(primary) = self.endpoint.on_written(version, now) {
+                    self.tracker.endpoint_published(primary, now);
+                }
+            }
+            Err(failure) => {
+                self.endpoint.on_failed(failure.kind, now);
+                // Another operator may have recorded a newer view. Read it before writing the slice again.
+                if failure.kind == FailureKind::Conflict {
+                    self.recorded = Recorded::Unknown;
+                }
+                self.report(Report::StepFailed(Step::Publish, failure.message));
+                self.emit_all(&failure.event);
+            }
+        }
+    }
+
+    /// Writes the round's view on top of `current`, if that is what the plan assumed.
+    fn write_view(&mut self, round: Arc<Round>, current: Option<StandbyView>, now: Micros) {
+        let cluster = self.spec.cluster().expect("a pass starts only with a spec");
+        let planned = round.plan.view_to_record().expect("the plan has a view");
+        match record::prepare_write(cluster, current, planned, &round.observation.losses) {
+            Ok((write, change)) => {
+                self.stage = Stage::Writing(round, change);
+                self.effects.push(Effect::WriteView(write));
+            }
+            Err(RecordError::Superseded) => self.on_superseded(),
+            Err(error) => self.on_write_failed(error.into(), now),
+        }
+    }
+
+    fn on_view_written(
+        &mut self,
+        round: &Round,
+        change: ViewChange,
+        result: Result<Box<StandbyView>, ApiFailure>,
+        moment: Moment,
+    ) {
+        let now = moment.now;
+        let stored = match result {
+            Ok(stored) => *stored,
+            Err(failure) => {
+                return match failure.kind {
+                    FailureKind::Conflict | FailureKind::NotFound => self.on_superseded(),
+                    FailureKind::Rejected | FailureKind::NoResponse => {
+                        self.on_write_failed(ViewFailure::Api(failure), now);
+                    }
+                };
+            }
+        };
+        let view = match self.record.on_written(stored, moment.wall) {
+            Ok(view) => view,
+            Err(error) => return self.on_write_failed(error.into(), now),
+        };
+        self.recorded = Recorded::View(view.clone());
+        self.confirmed_at = Some(now);
+        let why = round.plan.why.clone();
+        self.report(Report::ViewRecorded { view, change, why });
+        self.observe(now);
+    }
+
+    fn on_superseded(&mut self) {
+        self.report(Report::PlanSuperseded);
+        self.read_view(Urgency::Failover, Stage::Rereading);
+    }
+
+    fn on_reread(&mut self, result: ViewResult, moment: Moment) {
+        if let Err(failure) = self.accept_view(result, moment) {
+            self.mark_write_failed(&failure);
+        }
+        self.observe(moment.now);
+    }
+
+    fn on_write_failed(&mut self, failure: ViewFailure, now: Micros) {
+        self.mark_write_failed(&failure);
+        if let ViewFailure::Api(failure) = failure {
+            self.emit_all(&failure.event);
+        }
+        self.observe(now);
+    }
+
+    /// The write may or may not have taken effect. Only a live read in the next pass can tell.
+    fn mark_write_failed(&mut self, failure: &ViewFailure) {
+        self.recorded = Recorded::Unknown;
+        self.write_failed = true;
+        self.report(Report::StepFailed(Step::Record, failure.to_string()));
+    }
+
+    /// Continues after the last round of a pass.
+    fn finish(&mut self, round: Arc<Round>, now: Micros) {
+        self.report_completed_failover();
+        self.emit_plan_events(&round.plan);
+        if self.tracker.failover_has_priority(round.plan.phase, now) {
+            let poll = Micros::from_millis(limits::BACKGROUND_DEFERRED_POLL_MS);
+            return self.requeue(&round, Some(poll), now);
+        }
+        let actions = self.background.due_actions(&round, &self.spec, now);
+        self.stage = Stage::Scheduling(round.clone());
+        let schedule = Effect::ScheduleBackground { round, actions };
+        self.effects.push(schedule);
+    }
+
+    /// Ends a pass. `deferred` is the time until background work that was not started should be reconsidered.
+    fn requeue(&mut self, round: &Round, deferred: Option<Micros>, now: Micros) {
+        if self.write_failed {
+            return self.back_off();
+        }
+        self.backoff.reset();
+        let retries = [
+            deferred,
+            self.endpoint.retry_in(now),
+            self.background.retry_in(now),
+        ];
+        let retries = retries.into_iter().flatten();
+        let nodes = round.observation.nodes.iter();
+        let alive = nodes.filter(|(_, facts)| facts.stream == Stream::Alive);
+        self.effects.push(Effect::Requeue(Requeue {
+            after: retries.fold(round.plan.requeue_after, Micros::min),
+            alive: alive.map(|(name, _)| name.clone()).collect(),
+            thresholds: round.observation.cluster.thresholds,
+        }));
+    }
+
+    fn back_off(&mut self) {
+        let retry = Requeue::after(self.backoff.next_delay());
+        self.effects.push(Effect::Requeue(retry));
+    }
+
+    fn report(&mut self, report: Report) {
+        self.effects.push(Effect::Report(report));
+    }
+
+    fn report_completed_failover(&mut self) {
+        let Some(failover) = &self.tracker.failover else {
+            return;
+        };
+        if failover.synchronous.is_some() && self.reported_failover != Some(failover.from) {
+            self.reported_failover = Some(failover.from);
+            self.report(Report::FailoverCompleted(failover.clone()));
+        }
+    }
+
+    fn emit_plan_events(&mut self, plan: &Plan) {
+        self.emit_spec_error();
+        self.emit_all(&plan.events);
+    }
+
+    fn emit_spec_error(&mut self) {
+        let error = self.spec.error();
+        let event = error.map(|message| Event::new(EventReason::Invalid, message));
+        self.emit_all(&event);
+    }
+
+    fn emit_all<'a>(&mut self, events: impl IntoIterator<Item = &'a Event>) {
+        for event in events {
+            if self.should_emit(event) {
+                self.effects.push(Effect::Emit(event.clone()));
+            }
+        }
+    }
+}

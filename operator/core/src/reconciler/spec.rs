@@ -1,0 +1,96 @@
+//! Chooses the spec to reconcile with. An invalid edit must never stop a failover.
+
+use std::sync::Arc;
+
+use standby_api::StandbyCluster;
+use standby_core::ClusterId;
+
+use crate::model::{Action, Observation};
+use crate::spec::validate::{Settings, ValidatedCluster, validate, validate_for_failover};
+
+/// What validation needs in addition to the resource. The closures are called only while no valid spec is known.
+pub struct SpecContext<'a> {
+    /// The operator's settings.
+    pub settings: &'a Settings,
+    /// Returns the cluster ID of the existing view or retained PVCs, if any.
+    pub adopted_id: &'a dyn Fn() -> Option<ClusterId>,
+    /// Returns the highest serial number among the existing pods and PVCs.
+    pub highest_serial: &'a dyn Fn() -> u32,
+}
+
+/// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
+#[derive(Debug, Default)]
+pub struct ActiveSpec {
+    cluster: Option<Arc<ValidatedCluster>>,
+    partial: bool,
+    /// The resource could not be deserialized, for example because another version wrote it.
+    undecodable: bool,
+    error: Option<String>,
+}
+
+impl ActiveSpec {
+    /// The spec in effect, or `None` if not even a partial one could be derived.
+    #[must_use]
+    pub fn cluster(&self) -> Option<&Arc<ValidatedCluster>> {
+        self.cluster.as_ref()
+    }
+
+    /// Whether the spec in effect was derived from an invalid one, with defaults for everything that failover does
+    /// not need. No objects may be built from it, except pods for existing volumes.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.partial
+    }
+
+    /// What is wrong with the resource's spec, as a message for the user.
+    #[must_use]
+    pub fn error(&self) -> Option<&str> {
+        self.error.as_deref()
+    }
+
+    pub(super) fn load(
+        &mut self,
+        resource: &StandbyCluster,
+        decode_error: Option<&str>,
+        context: &SpecContext<'_>,
+    ) {
+        self.undecodable = decode_error.is_some();
+        if let Some(error) = decode_error {
+            return self.fall_back(resource, error, context);
+        }
+        // Once chosen, the cluster ID never changes.
+        let id = match &self.cluster {
+            Some(known) => Some(known.id.clone()),
+            None => (context.adopted_id)(),
+        };
+        match validate(resource, context.settings, id) {
+            Ok(cluster) => {
+                (self.error, self.partial) = (None, false);
+                if self.cluster.as_deref() != Some(&cluster) {
+                    self.cluster = Some(Arc::new(cluster));
+                }
+            }
+            Err(error) => self.fall_back(resource, &error.to_string(), context),
+        }
+    }
+
+    fn fall_back(&mut self, resource: &StandbyCluster, error: &str, context: &SpecContext<'_>) {
+        if self.cluster.is_none() || self.partial {
+            let (id, serial) = ((context.adopted_id)(), (context.highest_serial)());
+            let partial = validate_for_failover(resource, context.settings, id, serial);
+            self.partial = partial.is_some();
+            self.cluster = partial.map(Arc::new);
+        }
+        let consequence = if self.partial {
+            "until this is fixed, the operator only fails over and recreates missing pods"
+        } else {
+            "the last valid spec remains in effect"
+        };
+        self.error = Some(format!("{error}; {consequence}"));
+    }
+
+    /// Whether enough of the spec is known to execute `action`.
+    pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
+        !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
+    }
+}

@@ -1,0 +1,37 @@
+//! Which background actions a pass offers, and when a batch may start.
+
+use standby_operator_core::reconciler::limits::CACHE_LAG_MS;
+
+use super::driver::Driver;
+use crate::support::ObservationExt;
+
+#[test]
+fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
+    let mut driver = Driver::steady();
+    driver.world.pod_of(3).role_label = None;
+    driver.start();
+    let actions = driver.offered.take().expect("background work");
+    assert_eq!(actions.len(), 1, "{actions:?}");
+    let (background, now) = (driver.reconciler.background(), driver.now);
+    assert!(background.try_start(now));
+    assert!(!background.try_start(now), "one batch at a time");
+    background.finish(true, actions.clone(), now);
+
+    driver.start();
+    assert_eq!(driver.offered, Some(Vec::new()));
+    assert_eq!(driver.requeue_ms(), CACHE_LAG_MS + 1);
+    driver.advance(CACHE_LAG_MS + 1);
+    driver.start();
+    assert_eq!(driver.offered, Some(actions));
+}
+
+#[test]
+fn deferred_batch_shortens_the_requeue_time() {
+    let mut driver = Driver::steady();
+    let (background, now) = (driver.reconciler.background(), driver.now);
+    assert!(background.try_start(now));
+    background.finish(false, Vec::new(), now);
+    assert!(!background.try_start(now));
+    driver.start();
+    assert_eq!(driver.requeue_ms(), 201);
+}

@@ -1,0 +1,6 @@
+//! Tests of whole reconcile passes, with a scripted driver.
+
+mod background;
+mod driver;
+mod failover;
+mod spec;

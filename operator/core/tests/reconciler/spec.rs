@@ -1,0 +1,62 @@
+//! Reconciling with an invalid or replaced spec.
+
+use serde_json::{Value, json};
+use standby_api::reasons::EventReason;
+use standby_core::Epoch;
+use standby_operator_core::model::Action;
+use standby_operator_core::reconciler::Effect;
+use standby_operator_core::tracker::Tracker;
+
+use super::driver::{Driver, resource, valid_spec};
+use crate::support::{ObservationExt, healthy_view};
+
+fn invalid_spec() -> Value {
+    json!({"storage": {"size": "1Gi"}, "instances": 0})
+}
+
+fn invalid_events(driver: &Driver) -> usize {
+    driver.count(|it| matches!(it, Effect::Emit(event) if event.reason == EventReason::Invalid))
+}
+
+#[test]
+fn invalid_edit_keeps_the_last_valid_spec_and_emits_one_event() {
+    let mut driver = Driver::steady();
+    let before = driver.reconciler.spec().cluster().cloned();
+    driver.load(&resource("c0ffee", &invalid_spec()), None);
+    assert_eq!(driver.reconciler.spec().cluster(), before.as_ref());
+    assert!(!driver.reconciler.spec().is_partial());
+    for expected in [1, 0] {
+        driver.start();
+        assert_eq!(invalid_events(&driver), expected);
+    }
+    driver.load(&resource("c0ffee", &valid_spec()), None);
+    assert_eq!(driver.reconciler.spec().error(), None);
+}
+
+#[test]
+fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
+    for (decode_error, recreates) in [(None, true), (Some("unknown variant"), false)] {
+        let mut driver = Driver::without_spec();
+        driver.load(&resource("c0ffee", &invalid_spec()), decode_error);
+        assert!(driver.reconciler.spec().is_partial());
+        driver.world.pod_of(2).role_label = None;
+        driver.world.node_of(3).pod = None;
+        driver.start();
+        driver.view_read(&healthy_view(), "41");
+        let offered = driver.offered.expect("background work");
+        let actions: Vec<Action> = offered.into_iter().map(|it| it.action).collect();
+        let node = "db-3".to_owned();
+        let expected = recreates.then_some(Action::CreatePod { node });
+        assert_eq!(actions, expected.as_slice());
+    }
+}
+
+#[test]
+fn new_resource_with_the_same_name_starts_from_scratch() {
+    let mut driver = Driver::steady();
+    driver.load(&resource("decaf", &valid_spec()), None);
+    assert_eq!(driver.reconciler.epoch(), Epoch(0));
+    assert_eq!(driver.reconciler.tracker(), &Tracker::default());
+    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    assert_eq!(cluster.id.0, "decaf");
+}

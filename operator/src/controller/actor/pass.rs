@@ -1,0 +1,187 @@
+//! Drives the reconciler through one pass by executing its effects.
+
+use std::sync::Arc;
+
+use kube::ResourceExt;
+use standby_api::{StandbyCluster, StandbyClusterSpec};
+use standby_operator_core::model::{Observation, cluster_facts};
+use standby_operator_core::reconciler::{
+    CachedSlices, Effect, EndpointWrite, Input, Requeue, SpecContext, Urgency, ViewHints,
+};
+use standby_operator_core::resources::endpoint_slice::Family;
+use standby_operator_core::spec::validate::ValidatedCluster;
+
+use super::events::api_failure;
+use super::{Actor, Done, telemetry};
+use crate::controller::apply::{StepError, endpoints, pki, view};
+use crate::controller::observe;
+use crate::k8s::cache::InvalidCluster;
+use crate::k8s::call::{CallPolicy, FAILOVER, TAKEOVER};
+use crate::nodes::stream::NodeStream;
+
+impl Actor {
+    /// Runs one pass for the cached resource.
+    pub(super) async fn run_pass(
+        &mut self,
+        cached: Result<StandbyCluster, Box<InvalidCluster>>,
+    ) -> Requeue {
+        let resource = self.load_spec(cached);
+        let mut input = match self.load_identity(&resource).await {
+            Ok(()) => Input::Start(self.view_hints()),
+            Err(error) => Input::StartFailed(error.to_string()),
+        };
+        loop {
+            let mut effects = self.reconciler.handle(input, self.context.clock.moment());
+            let last = effects.pop().expect("every step of a pass has an effect");
+            for effect in effects {
+                self.execute_now(effect);
+            }
+            input = match last {
+                Effect::ReadView(urgency) => {
+                    let watermark = self.context.caches.view_watermark(&self.key);
+                    let result = view::read(&self.context, &self.key, policy(urgency)).await;
+                    let result = result.map(|it| it.map(Box::new)).map_err(api_failure);
+                    Input::ViewRead { result, watermark }
+                }
+                Effect::Observe => {
+                    let observation = Box::new(self.observe(&resource));
+                    Input::Observed(observation, self.cached_slices())
+                }
+                Effect::WriteView(write) => {
+                    let result = view::write(&self.context, &self.key, &write).await;
+                    Input::ViewWritten(result.map(Box::new).map_err(api_failure))
+                }
+                Effect::ScheduleBackground { round, actions } => {
+                    let deferred = self.schedule_background(&round, actions);
+                    Input::BackgroundScheduled { deferred }
+                }
+                Effect::Requeue(requeue) => return requeue,
+                other => unreachable!("{other:?} does not continue the pass"),
+            };
+        }
+    }
+
+    /// Executes an effect that the pass does not wait for.
+    pub(super) fn execute_now(&mut self, effect: Effect) {
+        match effect {
+            Effect::Planned(round) => {
+                let reachability = &self.context.reachability;
+                reachability.record(&self.key, &round.observation);
+            }
+            Effect::CommandNodes(commands) => self.command_nodes(&commands),
+            Effect::PublishEndpoint(write) => self.publish_endpoint(write),
+            Effect::Emit(event) => self.emit(&event),
+            Effect::Report(report) => telemetry::record(&self.context.metrics, report),
+            Effect::Wake => self.wake.notify_one(),
+            Effect::ReadView(_)
+            | Effect::Observe
+            | Effect::WriteView(_)
+            | Effect::ScheduleBackground { .. }
+            | Effect::Requeue(_) => unreachable!("{effect:?} must be the last effect of a step"),
+        }
+    }
+
+    /// The spec in effect during a pass.
+    pub(super) fn cluster(&self) -> Arc<ValidatedCluster> {
+        let cluster = self.reconciler.spec().cluster();
+        cluster.expect("a pass starts only with a spec").clone()
+    }
+
+    /// Passes the cached resource to the reconciler. One that cannot be deserialized gets a placeholder spec.
+    fn load_spec(&mut self, cached: Result<StandbyCluster, Box<InvalidCluster>>) -> StandbyCluster {
+        let (context, key) = (&self.context, &self.key);
+        let (resource, decode_error) = match cached {
+            Ok(resource) => (resource, None),
+            Err(invalid) => {
+                let mut resource = StandbyCluster::new(&key.name, StandbyClusterSpec::for_unread());
+                resource.metadata = invalid.metadata;
+                (resource, Some(invalid.error))
+            }
+        };
+        let spec_context = SpecContext {
+            settings: &context.settings,
+            adopted_id: &|| observe::adopted_id(context, key, &resource.uid().unwrap_or_default()),
+            highest_serial: &|| observe::highest_serial(context, key),
+        };
+        let (error, moment) = (decode_error.as_deref(), context.clock.moment());
+        self.reconciler
+            .load_spec(&resource, error, &spec_context, moment);
+        resource
+    }
+
+    /// Reads the TLS identity for the streams if it is not known yet. A cluster that is being deleted needs none,
+    /// and the permission to read it may have been deleted with the namespace.
+    async fn load_identity(&self, resource: &StandbyCluster) -> Result<(), StepError> {
+        let has_spec = self.reconciler.spec().cluster().is_some();
+        let deleting = resource.metadata.deletion_timestamp.is_some();
+        if has_spec
+            && !deleting
+            && self.tls.borrow().is_none()
+            && let Some(tls) =
+                pki::identity(&self.context, &self.key, self.reconciler.uid()).await?
+        {
+            self.set_identity(Arc::new(tls));
+        }
+        Ok(())
+    }
+
+    fn view_hints(&self) -> ViewHints {
+        ViewHints {
+            cached_epoch: self.context.caches.view_epoch(&self.key),
+            adopted_epoch: self.streams.values().filter_map(NodeStream::adopted).max(),
+        }
+    }
+
+    /// Collects the facts from the caches and streams, and starts or stops streams to match the pods.
+    fn observe(&mut self, resource: &StandbyCluster) -> Observation {
+        let (cluster, now) = (self.cluster(), self.context.clock.now());
+        let facts = cluster_facts(&cluster, resource);
+        let caches = &self.context.caches;
+        let hosts = || caches.hosts().collect();
+        self.volumes.place(caches.hosts_version(), hosts);
+        let mut nodes = observe::nodes(
+            &self.context,
+            &self.key,
+            self.reconciler.uid(),
+            &self.volumes,
+            &mut self.first_seen,
+            now,
+        );
+        observe::mark_movable(hosts, &self.volumes, &cluster, &mut nodes);
+        self.sync_streams(&cluster, &nodes);
+        for (name, node) in &mut nodes {
+            if let Some(stream) = self.streams.get(name) {
+                (node.stream, node.report) = stream.state(now, &facts.thresholds);
+            }
+        }
+        let wall = self.context.clock.moment().wall;
+        self.reconciler.observation(facts, nodes, wall)
+    }
+
+    fn cached_slices(&self) -> CachedSlices {
+        let caches = &self.context.caches;
+        CachedSlices {
+            lists: caches.slice_lists(),
+            v4: caches.slice_version(&self.key, Family::V4),
+            v6: caches.slice_version(&self.key, Family::V6),
+            reapply_interval: self.reapply_interval(),
+        }
+    }
+
+    fn publish_endpoint(&self, write: EndpointWrite) {
+        let (context, cluster) = (self.context.clone(), self.cluster());
+        self.spawn(async move {
+            let (endpoint, policy) = (&write.endpoint, policy(write.urgency));
+            let written =
+                endpoints::read_write(&context, &cluster, endpoint, write.version, policy);
+            Done::Endpoint(written.await)
+        });
+    }
+}
+
+fn policy(urgency: Urgency) -> CallPolicy {
+    match urgency {
+        Urgency::Failover => FAILOVER,
+        Urgency::Takeover => TAKEOVER,
+    }
+}
