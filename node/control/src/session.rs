@@ -92,16 +92,6 @@ where
         Ok(())
     }
 
-    #[doc(hidden)] // COMPAT
-    pub fn tell(&mut self, message: &Out) -> Result<(), SessionError> {
-        self.send(message)
-    }
-
-    #[doc(hidden)] // COMPAT
-    pub async fn hear(&mut self) -> Result<Option<In>, SessionError> {
-        self.recv().await
-    }
-
     /// Receives the next message; `None` once the peer has closed the session. Also flushes queued
     /// messages, without waiting for the flush. Cancel safe.
     ///

@@ -112,11 +112,6 @@ impl Detector {
         self.last_arrival = self.last_arrival.max(now);
     }
 
-    #[doc(hidden)] // COMPAT
-    pub fn heard(&mut self, now: Micros, regular: bool) {
-        self.record_arrival(now, regular);
-    }
-
     /// Records a reconnect, so that the gap before it is not sampled as an interval.
     pub fn reconnected(&mut self) {
         self.last_reply = None;

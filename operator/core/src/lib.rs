@@ -31,15 +31,3 @@ mod rules;
 pub mod spec;
 pub mod status;
 pub mod tracker;
-
-pub use election as lease; // COMPAT
-pub use health as readers; // COMPAT
-pub use model as facts; // COMPAT
-pub use model as observe; // COMPAT
-pub use resources as build; // COMPAT
-pub use spec::policy; // COMPAT
-pub use spec::requests as orders; // COMPAT
-pub use spec::validate; // COMPAT
-pub use standby_core::detect; // COMPAT
-pub use status as words; // COMPAT
-pub use tracker as memory; // COMPAT

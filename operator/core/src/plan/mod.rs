@@ -27,10 +27,6 @@ pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::rollout::RolloutStep;
 use crate::tracker::Tracker;
 
-pub use self::output::Notice; // COMPAT
-pub use crate::model::{Action, PlannedAction, Precondition, Recovery, check_record, phase_exits}; // COMPAT
-pub use standby_api::reasons::Phase; // COMPAT
-
 /// Plans one reconcile of a cluster.
 ///
 /// `tracker` must already have seen `observation` through [`Tracker::observe`]. This function

@@ -12,15 +12,6 @@ use crate::model::{Action, Deferred, Event, PlannedAction, Precondition};
 use crate::rules::candidates::CandidateVerdict;
 use crate::rules::rollout::RolloutStep;
 
-/// COMPAT: use [`Event`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "COMPAT")]
-pub struct Notice {
-    pub reason: &'static str,
-    pub warning: bool,
-    pub message: String,
-}
-
 /// What to do about one cluster, and why.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
@@ -35,8 +26,6 @@ pub struct Plan {
     pub withheld: Option<Vec<PlannedAction>>,
     /// The Events to emit.
     pub events: Vec<Event>,
-    /// COMPAT: use `events`.
-    pub notices: Vec<Notice>,
     /// Steps that are waiting for some condition.
     pub deferred: Vec<Deferred>,
     /// For each node, whether it could be promoted now.
@@ -61,7 +50,6 @@ impl Plan {
             actions: Vec::new(),
             withheld: None,
             events: Vec::new(),
-            notices: Vec::new(), // COMPAT
             deferred: Vec::new(),
             candidates: Vec::new(),
             requests: Vec::new(),

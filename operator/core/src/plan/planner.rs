@@ -131,14 +131,7 @@ impl<'a> Planner<'a> {
 
     /// Adds the promotion candidates and the administrator's options, and returns the plan.
     pub(super) fn finish(self) -> Plan {
-        // COMPAT
-        let notices = self.plan.events.iter().map(|event| super::output::Notice {
-            reason: event.reason.as_str(),
-            warning: event.kind == EventType::Warning,
-            message: event.message.clone(),
-        });
         Plan {
-            notices: notices.collect(), // COMPAT
             candidates: candidates::verdicts(self.ctx),
             options: manual_options(self.ctx, self.situation),
             ..self.plan

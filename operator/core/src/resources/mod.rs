@@ -15,7 +15,3 @@ pub mod secret;
 pub mod secret_keys;
 pub mod service;
 pub mod view;
-
-pub use ca_rotation as rotation; // COMPAT
-pub use pdb as pod_disruption_budget; // COMPAT
-pub use pvc as volume_claim; // COMPAT

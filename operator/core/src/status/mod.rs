@@ -23,9 +23,6 @@ use crate::model::Observation;
 use crate::plan::Plan;
 use crate::tracker::Tracker;
 
-pub use self::normalize::strip_numbers as meaning; // COMPAT
-pub use crate::model::Moment; // COMPAT
-
 /// Builds the current status. `spec_error` explains why the spec is invalid, if it is, and
 /// `previous` is the status stored in the API server.
 #[must_use]
