@@ -160,7 +160,7 @@ fn assess_standbys(observation: &Observation, view: &View, primary: &NodeReport)
             .map(|node| node.name.as_str())
             .collect();
         let mut why = format!(
-            "{} acknowledges with {}",
+            "{} replicates synchronously to {}",
             view.primary.name,
             names.join(", ")
         );

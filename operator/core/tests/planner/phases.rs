@@ -23,7 +23,7 @@ pub(super) fn text(observation: &Observation) -> String {
 fn healthy_cluster_only_gets_its_view_and_endpoint() {
     assert_eq!(
         text(&observed(Some(healthy_view()))),
-        "Healthy: db-1 acknowledges with db-2\n\
+        "Healthy: db-1 replicates synchronously to db-2\n\
          - push, await []\n    because every node must know the recorded view\n\
          - publish db-1 at 10.0.0.1\n    because db-1 is primary in epoch 2\n"
     );
