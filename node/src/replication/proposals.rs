@@ -46,27 +46,4 @@ impl<O> Proposals<O> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_first_queued_command_wakes_the_driver() {
-        let proposals = Proposals::<()>::default();
-        let proposal = || (Bytes::new(), tokio::sync::oneshot::channel().0);
-        assert!(proposals.add(proposal()));
-        assert!(!proposals.add(proposal()));
-        assert_eq!(proposals.take().len(), 2);
-        assert!(proposals.add(proposal()));
-    }
-
-    #[test]
-    fn abandoned_commands_are_pruned() {
-        let proposals = Proposals::<()>::default();
-        let (reply, _waits) = tokio::sync::oneshot::channel();
-        let abandoned = tokio::sync::oneshot::channel().0;
-        let must_wake = [reply, abandoned].map(|reply| proposals.add((Bytes::new(), reply)));
-        assert_eq!(must_wake, [true, false]);
-        proposals.prune_abandoned();
-        assert_eq!(proposals.take().len(), 1);
-    }
-}
+mod tests;

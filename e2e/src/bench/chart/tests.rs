@@ -1,0 +1,15 @@
+use super::{dot_plot, round_up};
+
+#[test]
+fn the_axis_ends_at_a_round_number() {
+    assert!((round_up(1_234.0) - 2_000.0).abs() < f64::EPSILON);
+    assert!((round_up(5_000.0) - 5_000.0).abs() < f64::EPSILON);
+}
+
+#[test]
+fn draws_one_dot_per_sample() {
+    let rows = vec![("killed".to_owned(), vec![10.0, 20.0, 30.0])];
+    let svg = dot_plot("times", &rows);
+    assert_eq!(svg.matches("<circle").count(), 3);
+    assert!(svg.contains("killed"));
+}

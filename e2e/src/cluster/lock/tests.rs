@@ -1,0 +1,13 @@
+use super::lock_file;
+
+#[test]
+fn the_lock_is_exclusive_until_dropped() {
+    let path = std::env::temp_dir().join(format!("lock-{}", std::process::id()));
+    let first = lock_file(&path).expect("the lock is free");
+    let error = lock_file(&path).expect_err("the lock is held").to_string();
+    let own = format!("process {} uses", std::process::id());
+    assert!(error.contains(&own), "{error}");
+    drop(first);
+    lock_file(&path).expect("the lock was released");
+    std::fs::remove_file(path).expect("the lock file exists");
+}

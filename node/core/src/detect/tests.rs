@@ -1,0 +1,75 @@
+use super::*;
+
+const PING_MS: u64 = 500;
+
+fn beats(intervals_ms: impl IntoIterator<Item = u64>) -> (Detector, Micros) {
+    let mut now = Micros::from_millis(1_000);
+    let mut detector = Detector::new(now, Micros::from_millis(PING_MS));
+    for interval in intervals_ms {
+        now = now.plus(Micros::from_millis(interval));
+        detector.record_arrival(now, true);
+    }
+    (detector, now)
+}
+
+fn lost_after_ms(detector: &Detector, now: Micros) -> u64 {
+    detector
+        .lost_at(&Thresholds::default())
+        .since(now)
+        .as_millis()
+}
+
+#[test]
+fn regular_stream_is_lost_after_minimum_silence() {
+    let (detector, now) = beats([500; 50]);
+    assert_eq!(lost_after_ms(&detector, now), SILENCE_MIN_MS);
+}
+
+#[test]
+fn half_second_delay_is_not_a_loss() {
+    let (detector, now) = beats([500; 50]);
+    let later = now.plus(Micros::from_millis(1_000));
+    assert_eq!(detector.lost(later, &Thresholds::default()), None);
+}
+
+#[test]
+fn jitter_of_300_ms_extends_the_timeout_moderately() {
+    let (detector, now) = beats((0..50).map(|at| if at % 2 == 0 { 200 } else { 800 }));
+    let after = lost_after_ms(&detector, now);
+    assert!((1_500..3_500).contains(&after), "{after}");
+}
+
+#[test]
+fn timeout_is_capped_at_maximum_silence() {
+    let (detector, now) = beats((0..50).map(|at| if at % 2 == 0 { 100 } else { 9_000 }));
+    assert_eq!(lost_after_ms(&detector, now), SILENCE_MAX_MS);
+}
+
+#[test]
+fn stream_that_never_replied_is_lost() {
+    let detector = Detector::new(Micros(0), Micros::from_millis(PING_MS));
+    let late = Micros::from_millis(SILENCE_MIN_MS);
+    assert!(detector.lost(late, &Thresholds::default()).is_some());
+}
+
+#[test]
+fn lost_at_agrees_with_lost() {
+    for pattern in [[500_u64, 500], [200, 800], [50, 1_200]] {
+        let (detector, _) = beats(pattern.into_iter().cycle().take(60));
+        let thresholds = Thresholds::default();
+        let at = detector.lost_at(&thresholds);
+        let before = Micros(at.0 - 2_000);
+        assert_eq!(detector.lost(before, &thresholds), None, "{pattern:?}");
+        let after = at.plus(Micros(2_000));
+        assert!(detector.lost(after, &thresholds).is_some(), "{pattern:?}");
+    }
+}
+
+#[test]
+fn gap_before_reconnect_is_not_sampled() {
+    let (mut detector, now) = beats([500; 50]);
+    detector.reconnected();
+    let later = now.plus(Micros::from_millis(60_000));
+    detector.record_arrival(later, true);
+    assert_eq!(lost_after_ms(&detector, later), SILENCE_MIN_MS);
+}

@@ -1,0 +1,65 @@
+use std::collections::BTreeSet;
+
+use standby_core::{Epoch, Index};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::*;
+
+fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
+    let shared = Arc::new(Shared::new(Index(7)));
+    let unassigned = RoleInfo {
+        role: Role::Unassigned,
+        epoch: Epoch(0),
+        primary: None,
+        primary_alive: false,
+    };
+    let role = watch::Sender::new(unassigned).subscribe();
+    let metrics = NodeMetrics::new(shared, role.clone()).expect("valid metric definitions");
+    let registry = Registry::new();
+    let registered = registry.register(Box::new(metrics));
+    registered.expect("the registry is empty");
+    (registry, role)
+}
+
+#[test]
+fn docs_list_exactly_the_node_metrics() {
+    let families = registry().0.gather();
+    let registered = families.iter().map(|family| family.name().to_owned());
+    let registered: BTreeSet<String> = registered.collect();
+    let documented: BTreeSet<String> = include_str!("../../../docs/monitoring.md")
+        .split(|c: char| !c.is_ascii_lowercase() && c != '_')
+        .filter(|word| word.starts_with("standby_node_"))
+        .map(str::to_owned)
+        .collect();
+    assert_eq!(registered, documented);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_time_out_and_free_their_slots() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+    let address = listener.local_addr().expect("local address");
+    let (registry, role) = registry();
+    let shutdown = CancellationToken::new();
+    let serving = tokio::spawn(serve(listener, role, registry, shutdown.clone()));
+    let mut silent = Vec::new();
+    for _ in 0..=PROBE_CONNECTIONS_MAX {
+        silent.push(TcpStream::connect(address).await.expect("accepted"));
+    }
+    // Idle connections occupy every slot until they time out; the probe is queued behind them.
+    let mut probe = TcpStream::connect(address).await.expect("accepted");
+    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    probe.write_all(request).await.expect("taken");
+    let mut answer = String::new();
+    probe.read_to_string(&mut answer).await.expect("answered");
+    assert!(answer.contains("standby_node_applied_index 7"), "{answer}");
+    for mut stream in silent {
+        let mut received = Vec::new();
+        let closed = stream.read_to_end(&mut received);
+        let limit = Duration::from_millis(3 * PROBE_CONNECTION_MS);
+        let closed = tokio::time::timeout(limit, closed).await;
+        // Either EOF or a reset is fine.
+        let _ = closed.expect("the idle connection is closed");
+    }
+    shutdown.cancel();
+    serving.await.expect("no panic");
+}

@@ -1,0 +1,38 @@
+
+use clap::CommandFactory;
+
+use super::*;
+
+#[test]
+fn the_clap_definition_is_valid() {
+    Arguments::command().debug_assert();
+}
+
+#[test]
+fn durations_need_a_unit_and_are_capped() {
+    assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
+    assert_eq!(duration("1m30s"), Ok(Duration::from_secs(90)));
+    assert!(duration("90").is_err());
+    assert!(duration("25h").is_err());
+}
+
+#[test]
+fn data_loss_flags_require_each_other() {
+    let args = ["x", "promote", "db", "db-3", "--accept-data-loss"];
+    assert!(Arguments::try_parse_from(args).is_err());
+    let all = [
+        &args[..],
+        &[
+            "--loses-up-to",
+            "9",
+            "--cluster",
+            "shop/db",
+            "--reason",
+            "r",
+        ],
+    ]
+    .concat();
+    assert!(Arguments::try_parse_from(all).is_ok());
+    let without = ["x", "promote", "db", "db-3", "--loses-up-to", "9"];
+    assert!(Arguments::try_parse_from(without).is_err());
+}

@@ -1,0 +1,118 @@
+use http::Method;
+use jiff::SignedDuration;
+use serde_json::json;
+
+use super::*;
+use crate::test_support::{cluster, context, failure, key, serve};
+
+/// A recently deleted cluster with the same name.
+fn earlier() -> ValidatedCluster {
+    let mut earlier = cluster();
+    earlier.uid = "earlier".into();
+    earlier
+}
+
+#[tokio::test]
+async fn ca_of_an_earlier_cluster_is_not_reused() {
+    let (context, mut server) = context();
+    let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
+    let stored = json!(secret::authority(&earlier(), &ca));
+    let run = tokio::spawn(async move { ensure(&context, &cluster(), &[]).await });
+    serve(&mut server, 200, stored.clone()).await;
+    let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
+    assert_eq!(method, Method::POST, "must create, not update");
+    serve(&mut server, 200, stored).await;
+    let error = run
+        .await
+        .expect("task finishes")
+        .expect_err("the old Secret still exists");
+    assert!(matches!(error, StepError::LeftOver { .. }), "{error}");
+    let more = server.next_request().await;
+    assert!(more.is_none(), "the old CA issues nothing");
+}
+
+#[tokio::test]
+async fn missing_secret_is_not_created_while_paused() {
+    let (context, mut server) = context();
+    let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
+    let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
+    serve(&mut server, 200, json!(secret::authority(&cluster(), &ca))).await;
+    let (method, _) = serve(&mut server, 404, failure(404, "NotFound")).await;
+    assert_eq!(method, Method::GET);
+    let outcome = run.await.expect("task finishes").expect("no error");
+    assert!(outcome.tls.is_none() && outcome.failed.is_none());
+    let more = server.next_request().await;
+    assert!(more.is_none(), "nothing is created");
+}
+
+#[tokio::test]
+async fn certificates_of_a_paused_cluster_are_renewed_before_they_expire() {
+    let (context, mut server) = context();
+    let now = Timestamp::now();
+    let ca = Authority::new("db", "shop", now).expect("a CA");
+    let long_ago = now - SignedDuration::from_hours(24 * 3 * 365);
+    let issue = |subject, at| ca.issue(subject, at).expect("certificate is issued");
+    let stored = json!(secret::authority(&cluster(), &ca));
+    let client = json!(secret::client(
+        &cluster(),
+        &issue(&Subject::Client, long_ago)
+    ));
+    let operator = json!(secret::operator(
+        &cluster(),
+        &issue(&Subject::Operator, now)
+    ));
+    let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
+    for secret in [&stored, &client, &operator, &stored, &client] {
+        serve(&mut server, 200, secret.clone()).await;
+    }
+    let (method, _) = serve(&mut server, 200, client).await;
+    assert_eq!(method, Method::PATCH, "the client certificate had expired");
+    serve(&mut server, 200, operator).await;
+    let outcome = run.await.expect("task finishes").expect("no error");
+    assert!(outcome.issued_any && outcome.failed.is_none());
+}
+
+#[tokio::test]
+async fn secret_of_an_earlier_cluster_is_not_overwritten() {
+    let (context, mut server) = context();
+    let now = Timestamp::now();
+    let ca = Authority::new("db", "shop", now).expect("a CA");
+    let subject = Subject::Node {
+        cluster: "db",
+        namespace: "shop",
+        pod: "db-1",
+    };
+    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
+    let client = json!(secret::client(&cluster(), &issue(&Subject::Client)));
+    let node = json!(secret::node(&earlier(), "db-1", &issue(&subject)));
+    let operator = json!(secret::operator(&cluster(), &issue(&Subject::Operator)));
+    let stored = json!(secret::authority(&cluster(), &ca));
+    let pods = ["db-1".to_owned()];
+    let run = tokio::spawn(async move { ensure(&context, &cluster(), &pods).await });
+    serve(&mut server, 200, stored).await;
+    serve(&mut server, 200, client).await;
+    serve(&mut server, 200, node).await;
+    let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
+    assert_eq!(method, Method::POST, "must create, not update");
+    serve(&mut server, 200, operator).await;
+    let outcome = run.await.expect("task finishes");
+    outcome.expect_err("the pod must not start with a Secret that is about to be deleted");
+}
+
+#[tokio::test]
+async fn identity_of_an_earlier_cluster_is_ignored() {
+    let now = Timestamp::now();
+    let ca = Authority::new("db", "shop", now).expect("a CA");
+    let issued = ca
+        .issue(&Subject::Operator, now)
+        .expect("certificate is issued");
+    let stored = |cluster: &ValidatedCluster| json!(secret::operator(cluster, &issued));
+    for (stored, taken) in [(stored(&earlier()), false), (stored(&cluster()), true)] {
+        let (context, mut server) = context();
+        let uid = cluster().uid;
+        let run = tokio::spawn(async move { identity(&context, &key(), &uid).await });
+        serve(&mut server, 200, stored).await;
+        let found = run.await.expect("task finishes").expect("read succeeds");
+        assert_eq!(found.is_some(), taken);
+    }
+}

@@ -1,0 +1,139 @@
+use super::*;
+use crate::test_support::{Server, failure, serve, server};
+use http::Method;
+use serde_json::{Value, json};
+
+fn candidate() -> (Candidate, Server) {
+    let (client, server) = server("operators");
+    let candidate = Candidate {
+        leases: Api::namespaced(client, "operators"),
+        name: "standby-operator".into(),
+        identity: "a".into(),
+        times: LeaseTimes::default(),
+        clock: Clock::start(),
+        readiness: Arc::new(Readiness::default()),
+    };
+    (candidate, server)
+}
+
+fn stored(holder: &str, version: &str) -> Value {
+    json!({
+        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+        "metadata": {"name": "standby-operator", "namespace": "operators",
+            "resourceVersion": version},
+        "spec": {"holderIdentity": holder, "leaseTransitions": 4}
+    })
+}
+
+#[tokio::test]
+async fn acquires_a_released_lease_with_compare_and_swap() {
+    let (candidate, mut server) = candidate();
+    let (leading, is_leading) = watch::channel(false);
+    let stop = CancellationToken::new();
+    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    let (method, _) = serve(&mut server, 200, stored("", "7")).await;
+    assert_eq!(method, Method::GET);
+    let (method, written) = serve(&mut server, 200, stored("a", "8")).await;
+    assert_eq!(method, Method::PUT);
+    assert_eq!(written["metadata"]["resourceVersion"], "7");
+    assert_eq!(written["spec"]["holderIdentity"], "a");
+    assert_eq!(written["spec"]["leaseTransitions"], 5);
+    is_leading
+        .clone()
+        .wait_for(|leads| *leads)
+        .await
+        .expect("acquires the lease");
+    stop.cancel();
+    let (_, released) = serve(&mut server, 200, stored("", "9")).await;
+    assert_eq!(released["spec"]["holderIdentity"], "");
+    assert_eq!(released["metadata"]["resourceVersion"], "8");
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
+    let (candidate, mut server) = candidate();
+    let (times, clock) = (candidate.times, candidate.clock);
+    let readiness = candidate.readiness.clone();
+    let (leading, _is_leading) = watch::channel(false);
+    let run = tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    serve(&mut server, 200, stored("", "7")).await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    let took = clock.now();
+    serve(&mut server, 500, failure(500, "InternalError")).await;
+    let _unanswered = server.next_request().await.expect("a retry");
+    let why = readiness.missing().join("\n");
+    assert!(why.starts_with("election: write the lease: "), "{why}");
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
+    let after = clock.now().since(took);
+    let late = Micros::from_millis(10);
+    assert!(
+        after >= times.renew_deadline && after < times.renew_deadline.plus(late),
+        "{after:?}"
+    );
+    let why = readiness.missing().join("\n");
+    assert!(why.starts_with("election: leadership was lost"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_survives_one_unanswered_renewal() {
+    let (candidate, mut server) = candidate();
+    let stop = CancellationToken::new();
+    let (leading, _is_leading) = watch::channel(false);
+    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    serve(&mut server, 200, stored("", "7")).await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    let _unanswered = server.next_request().await.expect("a renewal");
+    serve(&mut server, 200, stored("a", "9")).await;
+    let (_, next) = serve(&mut server, 200, stored("a", "10")).await;
+    assert_eq!(next["metadata"]["resourceVersion"], "9");
+    stop.cancel();
+    serve(&mut server, 200, stored("", "11")).await;
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_survives_a_second_of_failed_renewals() {
+    let (candidate, mut server) = candidate();
+    let clock = candidate.clock;
+    let stop = CancellationToken::new();
+    let (leading, _is_leading) = watch::channel(false);
+    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    serve(&mut server, 200, stored("", "7")).await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    serve(&mut server, 500, failure(500, "InternalError")).await;
+    let started = clock.now();
+    while clock.now().since(started) < Micros::from_millis(1_000) {
+        serve(&mut server, 500, failure(500, "InternalError")).await;
+    }
+    serve(&mut server, 200, stored("a", "9")).await;
+    stop.cancel();
+    serve(&mut server, 200, stored("", "10")).await;
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn candidate_requests_a_longer_lease_after_a_write_timeout() {
+    let (candidate, mut server) = candidate();
+    let (leading, _is_leading) = watch::channel(false);
+    tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    serve(&mut server, 200, stored("", "7")).await;
+    let _unanswered = server.next_request().await.expect("a write");
+    let _hedged = server.next_request().await.expect("the hedged write");
+    serve(&mut server, 200, stored("", "7")).await;
+    let (_, longer) = serve(&mut server, 200, stored("a", "8")).await;
+    assert_eq!(longer["spec"]["leaseDurationSeconds"], 6);
+}
+
+#[tokio::test]
+async fn leader_steps_down_when_another_replica_holds_the_lease() {
+    let (mut candidate, mut server) = candidate();
+    candidate.times.renew_every = Micros::from_millis(1);
+    let (leading, _is_leading) = watch::channel(false);
+    let run = tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    serve(&mut server, 200, stored("", "7")).await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    serve(&mut server, 409, failure(409, "Conflict")).await;
+    serve(&mut server, 200, stored("b", "9")).await;
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
+}

@@ -1,0 +1,56 @@
+use super::*;
+
+#[test]
+fn forgotten_cluster_is_not_counted() {
+    let metrics = Metrics::new().expect("metrics register");
+    let key = crate::test_support::key();
+    let mut status = StandbyClusterStatus::default();
+    status
+        .conditions
+        .push(k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition {
+            type_: "Ready".into(),
+            status: "True".into(),
+            reason: "ClusterIsReady".into(),
+            message: String::new(),
+            last_transition_time: k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(
+                jiff::Timestamp::UNIX_EPOCH,
+            ),
+            observed_generation: None,
+        });
+    metrics.record_status(&key, &status);
+    let line = "standby_operator_clusters{condition=\"Ready\",status=\"True\"} 1";
+    assert!(metrics.text().expect("text").contains(line));
+    metrics.forget(&key);
+    assert!(!metrics.text().expect("text").contains(line));
+}
+
+/// The operator metric names that the manual mentions, without labels.
+fn documented() -> std::collections::BTreeSet<String> {
+    include_str!("../../../docs/monitoring.md")
+        .split(|c: char| !c.is_ascii_lowercase() && c != '_')
+        .filter(|word| word.starts_with("standby_operator_"))
+        .map(str::to_owned)
+        .collect()
+}
+
+#[test]
+fn manual_lists_exactly_the_registered_metrics() {
+    let metrics = Metrics::new().expect("metrics register");
+    // A labeled metric is exported only after its first observation.
+    metrics.failovers.with_label_values(&["Handover"]).inc();
+    metrics
+        .reconcile_errors
+        .with_label_values(&["status"])
+        .inc();
+    metrics.record_step("detected", Some(1));
+    metrics.clusters.with_label_values(&["Ready", "True"]).inc();
+    CALLS.queued(Priority::Background, Duration::ZERO);
+    CALLS.duration(Priority::Background, Duration::ZERO);
+    let families = metrics.registry.gather();
+    let registered = families.iter().map(|family| family.name().to_owned());
+    let ours = registered.filter(|name| name.starts_with("standby_"));
+    assert_eq!(
+        ours.collect::<std::collections::BTreeSet<_>>(),
+        documented()
+    );
+}

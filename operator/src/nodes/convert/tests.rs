@@ -1,0 +1,52 @@
+use super::*;
+
+#[test]
+fn report_without_a_node_is_rejected() {
+    let error = report(v1::Report::default(), "pod", Micros(0)).expect_err("the node is missing");
+    assert_eq!(error.to_string(), "report: node is missing");
+}
+
+#[test]
+fn milli_phi_and_milliseconds_are_converted() {
+    let node = v1::NodeId {
+        name: "db-1".into(),
+        volume: "00ff".into(),
+    };
+    let link = v1::PrimaryLink {
+        state: v1::LinkState::Silent.into(),
+        silent_ms: 1_700,
+        phi_milli: 8_500,
+        commits_stuck_ms: 0,
+    };
+    let wire = v1::Report {
+        node: Some(node),
+        primary_link: Some(link),
+        ..v1::Report::default()
+    };
+    let link = report(wire, "pod", Micros(0))
+        .expect("whole")
+        .link
+        .expect("has a link");
+    assert_eq!(link.state, LinkState::Silent);
+    assert_eq!(link.silent, Micros::from_millis(1_700));
+    assert!((link.phi - 8.5).abs() < f64::EPSILON);
+}
+
+#[test]
+fn pod_ports_and_operator_identity_match_the_protocol() {
+    use standby_operator_core::resources::{limits, pki};
+    let built = [
+        limits::PORT_CLIENT,
+        limits::PORT_PEER,
+        limits::PORT_CONTROL,
+        limits::PORT_PROBE,
+    ];
+    let state = [
+        standby_control::CLIENT_PORT,
+        standby_control::PEER_PORT,
+        standby_control::CONTROL_PORT,
+        standby_control::PROBE_PORT,
+    ];
+    assert_eq!(built, state);
+    assert_eq!(pki::SAN_OPERATOR, standby_control::OPERATOR_IDENTITY);
+}
