@@ -122,7 +122,7 @@ impl PriorityLimiter {
         let _ = timeout(ms(API_YIELD_MAX_MS), higher_idle).await;
         Some(Permit {
             limiter: self,
-            permit: Some(permit),
+            slot: Some(permit),
             pending,
             started: Instant::now(),
         })
@@ -132,14 +132,14 @@ impl PriorityLimiter {
 /// Permission to make one call.
 pub struct Permit<'a> {
     limiter: &'a PriorityLimiter,
-    permit: Option<SemaphorePermit<'a>>,
+    slot: Option<SemaphorePermit<'a>>,
     pending: PendingCall<'a>,
     started: Instant,
 }
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let Some(permit) = self.permit.take() else {
+        let Some(permit) = self.slot.take() else {
             return;
         };
         if self.pending.priority != Priority::Background {

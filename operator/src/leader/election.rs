@@ -55,8 +55,8 @@ impl Candidate {
         let mut election = Election::default();
         let mut lease: Option<Lease> = None;
         loop {
-            let step = self.step(&mut election, &mut lease, &leading);
-            let Some(wait) = step.await else {
+            let next_wait = self.step(&mut election, &mut lease, &leading);
+            let Some(wait) = next_wait.await else {
                 let why = "leadership was lost and this replica is rejoining the election: the lease \
                      was taken or not renewed";
                 self.readiness.wait(TOPIC, why);

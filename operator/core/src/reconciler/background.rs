@@ -4,8 +4,8 @@ use standby_api::reasons::Phase;
 use standby_core::Micros;
 
 use super::limits::{CACHE_LAG_MS, RETRY_MAX_MS};
-use super::messages::Round;
 use super::retry::Retry;
+use super::round::Round;
 use super::spec::ActiveSpec;
 use crate::model::PlannedAction;
 

@@ -4,9 +4,10 @@ use std::mem;
 
 use standby_core::Micros;
 
+use super::api_call::{FailureKind, Urgency};
 use super::limits::FAILOVER_RETRY_MAX_MS;
-use super::messages::{FailureKind, Round, Urgency};
 use super::retry::Retry;
+use super::round::Round;
 use crate::health::may_read;
 use crate::model::{Action, Observation, role_in};
 use crate::resources::endpoint_slice::{self, Family, Target};

@@ -7,12 +7,13 @@ use standby_api::reasons::Fault;
 use standby_core::detect::Thresholds;
 use standby_core::{Micros, View, ViewChange};
 
+use super::api_call::{ApiFailure, Urgency};
 use super::endpoint::{CachedSlices, EndpointWrite};
 use super::node_commands::NodeCommands;
 use super::record::ViewWrite;
+use super::round::Round;
 use super::view_freshness::ViewHints;
 use crate::model::{Event, Observation, PlannedAction};
-use crate::plan::Plan;
 use crate::tracker::Failover;
 
 /// What a driver reports to the reconciler.
@@ -74,48 +75,6 @@ pub enum Effect {
     },
     /// The pass has ended.
     Requeue(Requeue),
-}
-
-/// An observation and the plan made from it. A pass has one round, plus one for each view it tries to record.
-#[derive(Debug)]
-pub struct Round {
-    /// The planner's input.
-    pub observation: Observation,
-    /// The planner's output.
-    pub plan: Plan,
-}
-
-/// Why an API call is urgent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Urgency {
-    /// A failover may be waiting for it.
-    Failover,
-    /// A new leader makes this call for every cluster, so it must not delay an actual failover.
-    Takeover,
-}
-
-/// A failed API call.
-#[derive(Clone, Debug)]
-pub struct ApiFailure {
-    /// What is known about the outcome.
-    pub kind: FailureKind,
-    /// The error, for the log.
-    pub message: String,
-    /// The Event to emit if this failure blocks writes.
-    pub event: Option<Event>,
-}
-
-/// What is known about the outcome of a failed API call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureKind {
-    /// Another client modified or created the object first.
-    Conflict,
-    /// The object does not exist.
-    NotFound,
-    /// The API server rejected the request for another reason.
-    Rejected,
-    /// The call timed out or the connection failed. A write may still have taken effect.
-    NoResponse,
 }
 
 /// Something to log or count.

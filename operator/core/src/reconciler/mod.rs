@@ -8,6 +8,7 @@
 //! 3. records the planned view, if there is one, and returns to step 2;
 //! 4. schedules background work, unless a failover has priority, and requeues.
 
+mod api_call;
 mod api_timeout;
 mod background;
 mod endpoint;
@@ -18,6 +19,7 @@ mod node_commands;
 mod pass;
 mod record;
 mod retry;
+mod round;
 mod session;
 mod spec;
 mod view_freshness;
@@ -29,14 +31,14 @@ use jiff::Timestamp;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::{Backoff, Epoch, Micros};
 
+pub use self::api_call::{ApiFailure, FailureKind, Urgency};
 pub use self::api_timeout::ApiTimeout;
 pub use self::background::BackgroundWork;
 pub use self::endpoint::{CachedSlices, Endpoint, EndpointWrite, address_family, endpoint_target};
-pub use self::messages::{
-    ApiFailure, Effect, FailureKind, Input, Report, Requeue, Round, Step, Urgency,
-};
+pub use self::messages::{Effect, Input, Report, Requeue, Step};
 pub use self::node_commands::{Commands, NodeCommands};
 pub use self::record::{RecordError, ViewRecord, ViewWrite, prepare_write};
+pub use self::round::Round;
 pub use self::session::{Arrival, Command, NodeLink, Session};
 pub use self::spec::{ActiveSpec, SpecContext};
 pub use self::view_freshness::ViewHints;

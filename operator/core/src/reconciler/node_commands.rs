@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use standby_core::{Epoch, NodeId, View};
 
-use super::messages::Round;
+use super::round::Round;
 use crate::model::Action;
 use crate::resources::view::loss_summary;
 

@@ -7,12 +7,12 @@ use standby_api::StandbyView;
 use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View, ViewChange};
 
+use super::api_call::{ApiFailure, FailureKind, Urgency};
 use super::endpoint::{CachedSlices, Endpoint, Publication};
-use super::messages::{
-    ApiFailure, Effect, FailureKind, Input, Report, Requeue, Round, Step, Urgency,
-};
+use super::messages::{Effect, Input, Report, Requeue, Step};
 use super::node_commands::NodeCommands;
 use super::record::{self, RecordError};
+use super::round::Round;
 use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
 use crate::model::{Event, Moment, Observation, Recorded, Stream};

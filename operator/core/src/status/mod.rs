@@ -19,6 +19,7 @@ use standby_api::{StandbyClusterStatus, names};
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
 use self::inputs::Inputs;
 pub use self::normalize::{differs, strip_numbers};
+use crate::model::Moment;
 use crate::model::Observation;
 use crate::plan::Plan;
 use crate::tracker::Tracker;

@@ -211,7 +211,7 @@ impl World {
 
     fn execute_effect(&mut self, which: usize, effect: Effect) {
         match effect {
-            Effect::Planned(round) => self.on_planned(which, round),
+            Effect::Planned(round) => self.on_planned(which, &round),
             Effect::CommandNodes(mut commands) => {
                 if let Some(mutant) = self.mutant.and_then(AnyMutant::for_operators) {
                     mutant.alter_output(&mut commands);
@@ -251,7 +251,7 @@ impl World {
     }
 
     /// Checks a new plan and records its phase, which may trigger a fault.
-    fn on_planned(&mut self, which: usize, round: Arc<Round>) {
+    fn on_planned(&mut self, which: usize, round: &Arc<Round>) {
         let plan = &round.plan;
         self.report.plans += 1;
         if plan.why.is_empty() {

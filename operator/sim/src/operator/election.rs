@@ -90,10 +90,10 @@ impl World {
                 return;
             }
             (Purpose::ReadLease(_), Response::Timeout) => {
-                operator.election.record_timeout(Call::Read, now)
+                operator.election.record_timeout(Call::Read, now);
             }
             (Purpose::WriteLease(_), Response::Timeout) => {
-                operator.election.record_timeout(Call::Write, now)
+                operator.election.record_timeout(Call::Write, now);
             }
             _ => {}
         }
@@ -101,10 +101,10 @@ impl World {
         match evaluate(&operator.election, &name, &times, self.operator_now(which)) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } => {
-                self.schedule_for_operator(which, wait.0, OperatorEvent::Election)
+                self.schedule_for_operator(which, wait.0, OperatorEvent::Election);
             }
             Verdict::Renew => {
-                self.schedule_for_operator(which, LEASE_RETRY_MS * MS, OperatorEvent::Election)
+                self.schedule_for_operator(which, LEASE_RETRY_MS * MS, OperatorEvent::Election);
             }
             _ => self.schedule_for_operator(which, times.retry_every.0, OperatorEvent::Election),
         }

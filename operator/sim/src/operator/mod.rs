@@ -52,19 +52,19 @@ impl Cache {
     fn take(&mut self, update: CacheUpdate) -> bool {
         match update {
             CacheUpdate::Pods(sequence, pods) if sequence >= self.pods.0 => {
-                self.pods = (sequence, pods)
+                self.pods = (sequence, pods);
             }
             CacheUpdate::Pvcs(sequence, pvcs) if sequence >= self.pvcs.0 => {
                 self.pvcs = (sequence, pvcs);
             }
             CacheUpdate::Hosts(sequence, hosts) if sequence >= self.hosts.0 => {
-                self.hosts = (sequence, hosts)
+                self.hosts = (sequence, hosts);
             }
             CacheUpdate::Cluster(sequence, cluster) if sequence >= self.cluster.0 => {
                 self.cluster = (sequence, Some(cluster));
             }
             CacheUpdate::View(sequence, epoch) if sequence >= self.view.0 => {
-                self.view = (sequence, epoch)
+                self.view = (sequence, epoch);
             }
             CacheUpdate::Slice(sequence, version) if sequence >= self.slice.0 => {
                 self.slice = (sequence, version);
@@ -272,7 +272,7 @@ impl World {
                 self.on_election_response(which, purpose, response);
             }
             Purpose::Actor(call, timeout) => {
-                self.on_actor_response(which, call, timeout, &response)
+                self.on_actor_response(which, call, timeout, &response);
             }
         }
     }
