@@ -1,5 +1,5 @@
 //! Runs the history checker on a recorded history. The checker is a Go program
-//! (`e2e/go/check_history`), so that it can use etcd's robustness packages and porcupine.
+//! (`e2e/go/judge`), so that it can use etcd's robustness packages and porcupine.
 
 use std::path::{Path, PathBuf};
 

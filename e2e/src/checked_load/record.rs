@@ -1,4 +1,4 @@
-//! The history of one run, in the JSON format that the checker (`e2e/go/check_history`) reads.
+//! The history of one run, in the JSON format that the checker (`e2e/go/judge`) reads.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

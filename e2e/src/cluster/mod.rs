@@ -167,7 +167,8 @@ impl Cluster {
         program.start(self.layout, &self.programs)?;
         if program == Program::ApiServer {
             api_ready(self.layout, &self.programs).await?;
-            // Both lose their leases and exit during a long API server outage.
+            // The controller manager and the scheduler lose their leases and exit during a long API
+            // server outage.
             Program::Controllers.start(self.layout, &self.programs)?;
             Program::Scheduler.start(self.layout, &self.programs)?;
         }

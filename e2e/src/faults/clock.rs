@@ -26,7 +26,7 @@ const CLOCK_FUNCTION: &str = "__vdso_clock_gettime";
 const BEFORE_SECONDS: [u8; 14] = [
     0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06,
 ];
-/// `ret`.
+/// The `ret` instruction that ends the replacement code.
 const AFTER_SECONDS: u8 = 0xc3;
 
 /// Shifts the wall clock of a container's processes by `seconds`, which may be negative.

@@ -297,7 +297,8 @@ impl Suite {
         if self.operator_installed {
             // The test's objects cannot be deleted without an operator.
             operator::scale_operator(&env.cluster, OPERATORS).await?;
-            // Delete them right away, so that the next test has the operators to itself.
+            // Delete the test's clusters right away, so that the operators serve only the next
+            // test.
             let name = &namespace.name;
             let delete = ["-n", name, "delete", "sbc", "--all", "--wait=false"];
             env.cluster.api.kubectl(&delete).await?;

@@ -49,7 +49,8 @@ pub(super) fn open(
     };
     let kept_in = quarantine.display();
     tracing::error!(error = %format!("{damage:#}"), %kept_in, "the state is damaged; starting empty and rebuilding it");
-    // An existing quarantined state has all the data; this one is only an unfinished rebuild.
+    // An existing quarantined state has all the data; the damaged one is then only an unfinished
+    // rebuild.
     let is_second = quarantine.exists();
     if is_second {
         FjallEngine::destroy(&dir).context("removing a damaged state")?;

@@ -65,7 +65,7 @@ pub const REPEATED_FAILOVER: Bounds = Bounds {
 
 /// The primary's volume is rolled back while it is down, around a failover.
 pub const ROLLBACK: Bounds = Bounds {
-    // Released as a value of `--only` and in the JSON report.
+    // This name is a value of `--only` and appears in the JSON report, so it must not change.
     name: "put back",
     epochs: 4,
     budget: Budget {

@@ -1,9 +1,9 @@
 //! Deterministic simulation of the whole system on one thread. The same seed always gives the same
 //! run.
 //!
-//! Nodes run the real replication core and etcd state machine. Two operators run the real planner
-//! and leader election. The API server, kubelets, hosts, network, disks, clocks and clients are
-//! simulated.
+//! Nodes run the real replication core and etcd state machine. Two operators run the real
+//! reconciler, planner and leader election. The API server, kubelets, hosts, network, disks, clocks
+//! and clients are simulated.
 //!
 //! A run consists of several storms of random faults. Every [`Invariant`] is checked throughout,
 //! and after each storm the cluster must heal. A [`Script`] replaces the operators and the random

@@ -79,7 +79,8 @@ pub struct Reconciler {
     endpoint: EndpointPublisher,
     background: BackgroundWork,
     events: EventFilter,
-    /// The epoch that the last reported failover ended.
+    /// The old primary's last epoch in the failover that was reported last, so that each is
+    /// reported only once.
     reported_failover: Option<Epoch>,
     /// Effects of the input that is being handled.
     effects: Vec<Effect>,

@@ -1,8 +1,8 @@
 //! Validates a `StandbyCluster` and converts it to a [`ValidatedCluster`].
 //!
 //! The rest of the operator reads the validated form, not the raw spec (except for one field, in
-//! [`crate::facts`]). The API server has already checked most of the spec. This module also catches
-//! what it cannot check and what an older schema accepted.
+//! [`cluster_facts`](crate::model::cluster_facts)). The API server has already checked most of the
+//! spec. This module also catches what it cannot check and what an older schema accepted.
 
 pub use super::invalid::{Invalid, InvalidCluster};
 pub use super::quantity::whole as bytes;

@@ -71,7 +71,7 @@ fn standby_on_the_primary_host_is_replaced_by_one_elsewhere() {
         (&next.primary, &next.synchronous),
         (&id(1), &[id(3)].into())
     );
-    // No node is farther from the primary.
+    // No other node is better isolated from the primary, so the standby stays.
     observation.pod_of(3).host = Some("host-1".into());
     observation.pod_of(3).zone = Some("zone-2".into());
     assert_eq!(steady_plan(&observation).phase, Phase::Healthy);

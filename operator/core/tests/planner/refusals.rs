@@ -10,7 +10,7 @@ use super::safety::{deletes_pod, with_instances};
 use super::{NOW, planned};
 use crate::support::{ObservationExt, healthy_view, id, observed, up};
 
-/// `db-1` was promoted with a rolled-back volume, and `db-2` has eventd.
+/// `db-1` was promoted with a rolled-back volume, and `db-2` has noticed.
 fn rolled_back() -> Observation {
     let view = healthy_view().promote(id(1));
     let mut observation = observed(Some(view));

@@ -319,7 +319,7 @@ fn v11_wait_for_the_other_copy_starts_when_it_becomes_unreachable() {
         plan(&observation, &mut tracker, NOW).phase,
         Phase::FailingOver
     );
-    // Recording that view failed.
+    // Suppose that the write of that view failed, and db-2 is lost afterward.
     let later = NOW.plus(Micros::from_millis(90_000));
     observation.lose(2);
     tracker.observe(&observation, later);

@@ -41,7 +41,7 @@ impl Sim {
         }
     }
 
-    /// Marks a node's PVC as lost. A process that still uses the volume does not event.
+    /// Marks a node's PVC as lost. A process that still uses the volume does not notice.
     pub(super) fn lose_volume(&mut self, name: &str) {
         if let Some(pvc) = self.pvcs.get_mut(name) {
             pvc.lost = true;

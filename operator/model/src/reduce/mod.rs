@@ -252,8 +252,8 @@ fn views(state: &mut State, outlook: Outlook) {
         state.views[at] = if is_live {
             PackedView::new(view.primary(), view.synchronous(), view.alone(), complete)
         } else if counted {
-            // Mark it alone. In a view that cannot acknowledge, the primary would seem able to
-            // lead.
+            // Mark the view as `alone`. In a view that cannot acknowledge, the primary would seem
+            // able to lead.
             PackedView::new(view.primary(), NodeSet::NONE, true, complete)
         } else {
             PackedView::NONE

@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// Reinstances the volume with an empty one that has the identity `node`.
+    /// Replaces the volume with an empty one that has the identity `node`.
     pub fn destroy(&mut self, at: usize, node: NodeId) {
         self.kill(at);
         self.instances[at].node = node;

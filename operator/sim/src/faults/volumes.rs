@@ -98,7 +98,8 @@ impl World {
             .as_ref()
             .is_some_and(|backup| backup.log.last().index < primary.replica.commit());
         let primary_serves = primary.replica.serves() && primary.paused_until <= self.now;
-        // A primary that is being deleted would soon forget.
+        // A primary that is being deleted would soon exit, and so lose its record of what the
+        // standby acknowledged.
         let pod = self.api.objects.pods.get(&primary.node.name);
         let primary_stays =
             pod.is_some_and(|pod| pod.uid == primary.pod_uid && pod.deleting.is_none());

@@ -7,7 +7,7 @@
 //!   refuse that primary (V11), so it cannot acknowledge anything.
 //! - The node has not received the newest view and follows an earlier primary, which neither has
 //!   the entry nor knows that it has since been committed. The model checker allows the same
-//!   (`operator/model/src/check.rs`).
+//!   (`truncation` in `operator/model/src/invariants.rs`).
 
 use standby_core::Index;
 

@@ -50,8 +50,8 @@ impl World {
             return;
         }
         if !process.replica.begin_snapshot(SessionId(conn)) {
-            // Close like the real node, which could not tell the following messages from the
-            // snapshot.
+            // Close the connection like the real node, which could not distinguish the following
+            // messages from the snapshot's data.
             self.close_session(proc, conn);
             return;
         }

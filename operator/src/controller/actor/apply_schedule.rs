@@ -32,8 +32,8 @@ impl ApplySchedule {
     }
 
     /// Whether to apply the objects now: immediately after a spec change, with backoff after a
-    /// rejection or while a Service has drifted, and otherwise once per `every`. `services` tells
-    /// for each Service whether it matches the spec, or `None` if it is missing.
+    /// rejection or while a Service has drifted, and otherwise once per `every`. `services` has one
+    /// entry per Service: whether it matches the spec, or `None` if it is missing.
     pub fn is_due(
         &mut self,
         cluster: &Arc<ValidatedCluster>,

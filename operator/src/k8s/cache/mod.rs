@@ -47,7 +47,7 @@ const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 pub enum Change {
     /// This cluster's resource, view, pods, PVCs, Services or read-write slice changed.
     Cluster(Key),
-    /// A host.
+    /// A host changed in a way that affects readiness or scheduling.
     Host,
     /// A cache was relisted, so anything may have changed.
     Everything,
@@ -329,7 +329,7 @@ impl Caches {
         self.pvcs_of.objects(key, &self.pvcs)
     }
 
-    /// A host.
+    /// The host with this name.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<Arc<Node>> {
         self.hosts.get(&ObjectRef::new(name))

@@ -74,7 +74,7 @@ async fn briefly_forbidden_namespace_is_awaited() {
     let (caches, readiness) = (start_caches(&back), Readiness::default());
     let ready = caches.ready(&readiness);
     let repair = async {
-        // Before the list is retried.
+        // Check before the failed list is retried.
         tokio::time::sleep(ms(500)).await;
         let missing = readiness.missing().join("\n");
         assert!(
