@@ -181,8 +181,8 @@ fn failover_is_listed_with_the_times_of_its_steps() {
     let mut observation = observed(Some(healthy_view()));
     observation.lose(1);
     observation.pod_of(1).container.exited = true;
-    let eventd = Micros::from_millis(10_000);
-    let _ = plan(&observation, &mut tracker, eventd);
+    let noticed = Micros::from_millis(10_000);
+    let _ = plan(&observation, &mut tracker, noticed);
     let promoted = healthy_view().promote(id(2));
     tracker.view_recorded(&promoted, Micros::from_millis(10_012));
     tracker.endpoint_published("db-2", Micros::from_millis(10_020));

@@ -294,7 +294,7 @@ impl Projection {
         let next = u8::try_from(self.ids.len()).expect("few");
         assert!(
             usize::from(next) < NODES,
-            "the driver reinstances at most one volume"
+            "the driver replaces at most one volume"
         );
         self.ids.insert(node, next);
     }

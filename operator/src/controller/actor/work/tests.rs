@@ -12,13 +12,13 @@ use super::*;
 use crate::test_support::{cluster, context, context_of, failure, key, mock_client, serve};
 
 /// The mock API server's objects, by path.
-type Prune = Arc<Mutex<BTreeMap<String, Value>>>;
+type ObjectStore = Arc<Mutex<BTreeMap<String, Value>>>;
 
 /// Creates a context whose API server stores every object except the one whose path ends in
 /// `rejected`.
-fn storing_context(rejected: &'static str) -> (Context, Prune) {
-    let objects_by_path = Prune::default();
-    let all = objects_by_path.clone();
+fn storing_context(rejected: &'static str) -> (Context, ObjectStore) {
+    let store = ObjectStore::default();
+    let all = store.clone();
     let client = mock_client(move |method, uri, sent| {
         let mut path = uri.split('?').next().unwrap_or_default().to_owned();
         if method == Method::POST {
@@ -36,7 +36,7 @@ fn storing_context(rejected: &'static str) -> (Context, Prune) {
         Some(found.map_or_else(|| (404, failure(404, "NotFound")), |found| (200, found)))
     });
     let (unanswered, _) = context();
-    (context_of(client, unanswered.caches), objects_by_path)
+    (context_of(client, unanswered.caches), store)
 }
 
 fn work(actions: impl IntoIterator<Item = Action>) -> Work {
@@ -62,11 +62,8 @@ fn create_pod(node: &str) -> Action {
     Action::CreatePod { node: node.into() }
 }
 
-fn holds(objects_by_path: &Prune, path: &str) -> bool {
-    objects_by_path
-        .lock()
-        .keys()
-        .any(|objects_by_path| objects_by_path.ends_with(path))
+fn holds(store: &ObjectStore, path: &str) -> bool {
+    store.lock().keys().any(|stored| stored.ends_with(path))
 }
 
 #[tokio::test]
@@ -94,7 +91,7 @@ async fn name_conflict_does_not_block_later_steps() {
 /// back.
 #[tokio::test]
 async fn rejected_service_does_not_block_other_objects() {
-    let (context, objects_by_path) = storing_context("/services/db-rw");
+    let (context, store) = storing_context("/services/db-rw");
     let work = Work {
         objects: Some(vec!["db-1".into()]),
         budget: Some(Budget(Some(1))),
@@ -107,7 +104,7 @@ async fn rejected_service_does_not_block_other_objects() {
         "/secrets/db-1-tls",
         "/pods/db-1",
     ] {
-        assert!(holds(&objects_by_path, outcome), "{outcome}");
+        assert!(holds(&store, outcome), "{outcome}");
     }
     assert_eq!(done.failed, None, "pods are not delayed");
     assert!(
@@ -120,22 +117,22 @@ async fn rejected_service_does_not_block_other_objects() {
 
 #[tokio::test]
 async fn rejected_secret_blocks_only_its_own_pod() {
-    let (context, objects_by_path) = storing_context("/secrets/db-4-tls");
+    let (context, store) = storing_context("/secrets/db-4-tls");
     let work = work([create_pod("db-4"), create_pod("db-2")]);
     let done = run(&context, &key(), work).await;
     assert!(
-        !holds(&objects_by_path, "/pods/db-4"),
+        !holds(&store, "/pods/db-4"),
         "the pod could not start without its Secret"
     );
-    assert!(holds(&objects_by_path, "/pods/db-2"));
+    assert!(holds(&store, "/pods/db-2"));
     assert_eq!(done.failed, Some("actions"));
 }
 
 #[tokio::test]
 async fn new_ca_reloads_the_identity_and_marks_certificates_outdated() {
-    let (context, objects_by_path) = storing_context("/nothing");
+    let (context, store) = storing_context("/nothing");
     let done = run(&context, &key(), work([create_pod("db-1")])).await;
-    let stored = objects_by_path.lock()["/api/v1/namespaces/shop/secrets/db-operator-tls"].clone();
+    let stored = store.lock()["/api/v1/namespaces/shop/secrets/db-operator-tls"].clone();
     let stored: Secret = serde_json::from_value(stored).expect("a Secret");
     assert_eq!(
         done.tls.as_deref(),
