@@ -322,7 +322,7 @@ impl LogThread {
         // no state.
         let destroyed = FjallEngine::destroy(&self.volume.engine_dir());
         destroyed.unwrap_or_else(|error| fatal("discarding the state", &error));
-        // The primary that rejected this node has everything that the quarantined state held.
+        // The primary that rejected this node has all of the quarantined data.
         let destroyed = FjallEngine::destroy(&self.volume.damaged_engine_dir());
         destroyed.unwrap_or_else(|error| fatal("discarding the quarantined state", &error));
         let reset = self.log.reset(Position::START);
