@@ -164,6 +164,10 @@ impl Engine for Checked {
         checked_pairs(&self.rebuildable, self.engine.range(from, to))
     }
 
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        checked(&self.rebuildable, self.engine.last(from, to))
+    }
+
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
         self.engine.write(batch)
     }

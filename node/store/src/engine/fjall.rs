@@ -32,7 +32,7 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::{Mutex, RwLock};
 
-use super::{Batch, Engine, EngineError, EngineSnapshot, PairIter, Reclaimed};
+use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
 use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
 
@@ -209,6 +209,11 @@ impl Engine for FjallEngine {
             .keyspaces
             .range(&store.database.snapshot(), (from, to));
         keep_alive(store, pairs)
+    }
+
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        let store = self.store();
+        store.keyspaces.last(&store.database.snapshot(), (from, to))
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::{Batch, Engine, EngineError, EngineSnapshot, PairIter, Reclaimed, is_empty_range};
+use super::{
+    Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed, is_empty_range,
+};
 
 /// The contents of a [`MemoryEngine`]. Shared through an `Arc` and copied on write.
 pub type Content = BTreeMap<Bytes, Bytes>;
@@ -70,6 +72,15 @@ impl Engine for MemoryEngine {
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         Box::new(range_of(&self.map.read(), from, to).into_iter().map(Ok))
+    }
+
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        if is_empty_range(from, to) {
+            return Ok(None);
+        }
+        let map = self.map.read();
+        let last = map.range::<[u8], _>((from, to)).next_back();
+        Ok(last.map(|(key, value)| (key.clone(), value.clone())))
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {

@@ -83,6 +83,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns the pairs between the bounds in ascending key order, consistent as of the call.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
 
+    /// Returns the pair with the greatest key between the bounds.
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError>;
+
     /// Applies the batch atomically. It is visible at once and durable after [`Engine::persist`].
     /// After a crash the engine holds a prefix of the batches written.
     fn write(&self, batch: Batch) -> Result<(), EngineError>;

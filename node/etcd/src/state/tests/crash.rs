@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Mutex;
 
 use proptest::prelude::*;
-use standby_store::engine::{Batch, EngineError, EngineSnapshot, PairIter, Reclaimed};
+use standby_store::engine::{Batch, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
 
 use super::property::commands;
 use super::*;
@@ -40,6 +40,10 @@ impl Engine for CrashingEngine {
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         self.inner.range(from, to)
+    }
+
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        self.inner.last(from, to)
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {

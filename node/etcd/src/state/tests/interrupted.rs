@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use standby_store::engine::{Batch, EngineError, EngineSnapshot, PairIter, Reclaimed};
+use standby_store::engine::{Batch, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
 
 use super::*;
 use crate::limits::{READ_ATTEMPTS, RECORD_CACHE_BYTES};
@@ -46,6 +46,10 @@ impl Engine for HookedEngine {
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         run_hook(&self.before_range);
         self.engine.range(from, to)
+    }
+
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        self.engine.last(from, to)
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {

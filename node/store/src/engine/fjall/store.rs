@@ -111,6 +111,23 @@ impl Keyspaces {
         // Every key in the main keyspace sorts before every hot key.
         Box::new(of(&self.main).chain(of(&self.hot)).map(pair_of))
     }
+
+    pub fn last(
+        &self,
+        snapshot: &Snapshot,
+        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> Result<Option<Pair>, EngineError> {
+        if is_empty_range(from, to) {
+            return Ok(None);
+        }
+        let of = |keyspace| snapshot.range::<&[u8], _>(keyspace, (from, to)).next_back();
+        let reaches_main = match (from, self.hot_keys_from) {
+            (Bound::Included(from) | Bound::Excluded(from), Some(hot)) => from < hot,
+            _ => true,
+        };
+        let last = of(&self.hot).or_else(|| reaches_main.then(|| of(&self.main)).flatten());
+        last.map(pair_of).transpose()
+    }
 }
 
 /// Removes the database's directory on drop, if requested.
