@@ -3,8 +3,10 @@
 
 mod machine;
 mod replication;
+mod writer;
 
 pub use machine::{MachineError, SnapshotChunk, SnapshotSource, StateMachine};
 pub use replication::{
     MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
+pub use writer::{OrderedReplication, Writer};

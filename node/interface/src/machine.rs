@@ -45,9 +45,10 @@ pub trait StateMachine: Send + 'static {
     /// The result of applying an entry, returned to the client that proposed it.
     type Outcome: Send + 'static;
 
-    /// Applies a prefix of `entries` and returns one outcome per applied entry. Applies at least
-    /// one, and stops early to bound the memory of the outcomes. The last position is stored
-    /// atomically with the effects (F4), but is not durable until [`StateMachine::checkpoint`].
+    /// Applies a prefix of `entries` and returns one outcome per applied entry. Stops early to
+    /// bound the memory of the outcomes. It may apply none if it made progress on a large first
+    /// entry; the caller then passes that entry again. The last position is stored atomically with
+    /// the effects (F4), but is not durable until [`StateMachine::checkpoint`].
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<Self::Outcome>, MachineError>;
 
     /// Like [`StateMachine::apply`], for entries whose outcomes no client awaits; returns the
@@ -67,8 +68,37 @@ pub trait StateMachine: Send + 'static {
     /// Opens a snapshot of the currently applied state.
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError>;
 
+    /// The durable position of a state that checkpoints itself in the background. The caller then
+    /// calls [`StateMachine::checkpoint`] only to shut down or to free disk space.
+    fn background_checkpoint(&self) -> Option<Position> {
+        None
+    }
+
+    /// Describes what this state already holds, for the node that will send it a snapshot. Empty if
+    /// it always needs everything.
+    fn snapshot_cursor(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    /// Opens a snapshot that omits what a receiver with this `cursor` already holds.
+    fn snapshot_after(&self, _cursor: &[u8]) -> Result<Box<dyn SnapshotSource>, MachineError> {
+        self.snapshot()
+    }
+
+    /// Ends an unfinished restore. Returns `true` if the state is still readable at
+    /// [`StateMachine::applied`] and keeps what it received for the next attempt, or `false` if the
+    /// process must restart.
+    fn suspend_restore(&mut self) -> Result<bool, MachineError> {
+        Ok(false)
+    }
+
+    /// Whether the state lacks old revisions that a fast recovery skipped.
+    fn has_holes(&self) -> bool {
+        false
+    }
+
     /// Starts restoring a snapshot, which arrives through [`StateMachine::restore_chunk`]. Reads
-    /// are unavailable meanwhile. Until [`StateMachine::finish_restore`], a restart finds the old
+    /// may be unavailable meanwhile. Until [`StateMachine::finish_restore`], a restart finds the old
     /// state (or an empty one, if the disk cannot hold both), never a partial one.
     fn begin_restore(&mut self) -> Result<(), MachineError>;
 
