@@ -1,0 +1,1 @@
+//! The ZEO server: connections, transactions and pack, on top of the replicated object store.
