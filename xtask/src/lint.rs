@@ -1,12 +1,13 @@
 //! Lints the Go and Python files in the repository.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use standby_venv::Venv;
 
-use crate::{cargo, machine};
+use crate::cargo;
 
 /// Go files that predate the lints and are exempt from them.
 const UNLINTED_GO: &[&str] = &[
@@ -23,7 +24,7 @@ const UNLINTED_GO: &[&str] = &[
     "node/etcd/differential/go/main.go",
 ];
 
-const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+const PYTHON_TOOLS: &str = include_str!("lint/requirements.txt");
 
 /// Runs `gofmt`, `go vet`, `ruff` and `mypy` on the files below `root`.
 pub fn run(root: &Path) -> Result<()> {
@@ -115,27 +116,30 @@ fn lint_python(root: &Path, files: &[&Path]) -> Result<()> {
     if files.is_empty() {
         return Ok(());
     }
-    let tools = python_tools()?;
+    let tools = Venv::get("lint", PYTHON_TOOLS)?;
     let tool = |name: &str| {
-        let mut command = Command::new(tools.join(name));
+        let mut command = Command::new(tools.bin(name));
         command.current_dir(root);
         command
     };
     cargo::output(tool("ruff").args(["check", "--no-cache"]).args(files))?;
-    let sources: Vec<_> = files.iter().filter(|file| !is_python_test(file)).collect();
-    if sources.is_empty() {
-        return Ok(());
+    // One run per import root: scripts in different directories may have the same module name.
+    let mut roots: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for file in files.iter().filter(|file| !is_python_test(file)) {
+        roots.entry(import_root(root, file)).or_default().push(file);
     }
-    cargo::output(
-        tool("mypy")
-            .args([
-                "--disallow-untyped-defs",
-                "--ignore-missing-imports",
-                "--cache-dir=/dev/null",
-            ])
-            .args(sources),
-    )
-    .map(drop)
+    roots.into_values().try_for_each(|sources| {
+        let mut mypy = tool("mypy");
+        mypy.args(["--disallow-untyped-defs", "--ignore-missing-imports"]);
+        cargo::output(mypy.arg("--cache-dir=/dev/null").args(sources)).map(drop)
+    })
+}
+
+/// The closest directory above `file` that is not a package.
+fn import_root<'a>(root: &Path, file: &'a Path) -> Option<&'a Path> {
+    file.ancestors()
+        .skip(1)
+        .find(|directory| !root.join(directory).join("__init__.py").exists())
 }
 
 fn is_python_test(file: &Path) -> bool {
@@ -144,35 +148,6 @@ fn is_python_test(file: &Path) -> bool {
         || stem.starts_with("test_")
         || stem.ends_with("_test")
         || stem == "conftest"
-}
-
-/// Installs the pinned tools into a virtualenv next to the build output, and returns its `bin`.
-fn python_tools() -> Result<PathBuf> {
-    let venv = cargo::built_binary(&format!(
-        "venv-{}",
-        PYTHON_TOOLS.join("-").replace("==", "-")
-    ))?;
-    let installed = venv.join("installed");
-    if !installed.exists() {
-        let has_venv = Command::new("python3")
-            .args(["-c", "import ensurepip"])
-            .output();
-        if !has_venv.is_ok_and(|output| output.status.success()) {
-            machine::install(&["python3-venv"])?;
-        }
-        cargo::run(
-            Command::new("python3")
-                .args(["-m", "venv", "--clear"])
-                .arg(&venv),
-        )?;
-        cargo::run(
-            Command::new(venv.join("bin/pip"))
-                .args(["install", "--quiet"])
-                .args(PYTHON_TOOLS),
-        )?;
-        std::fs::write(&installed, "").with_context(|| installed.display().to_string())?;
-    }
-    Ok(venv.join("bin"))
 }
 
 #[cfg(test)]

@@ -48,6 +48,8 @@ const GO_MIN: (u32, u32) = (1, 26);
 pub enum Needs {
     /// Compiling the Rust crates.
     Build,
+    /// Creating Python virtual environments, for the ZEO clients and the lints.
+    Python,
     /// Building Go programs: the tests use a real etcd and Helm.
     Go,
     /// Running the local Kubernetes.
@@ -71,6 +73,9 @@ pub fn prepare(needs: Needs) -> Result<()> {
                 still_missing.join(", ")
             );
         }
+    }
+    if needs >= Needs::Python && !has_python_venv() {
+        install(&["python3-venv"])?;
     }
     if needs == Needs::Cluster {
         for module in ["br_netfilter", "loop", "overlay"] {
@@ -119,6 +124,13 @@ fn stdout_of(program: &str, arguments: &[&str]) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
+fn has_python_venv() -> bool {
+    let output = Command::new("python3")
+        .args(["-c", "import ensurepip"])
+        .output();
+    output.is_ok_and(|output| output.status.success())
+}
+
 fn user_id() -> Option<u32> {
     stdout_of("id", &["-u"])?.parse().ok()
 }
@@ -151,7 +163,7 @@ fn exists(file: &str) -> bool {
         .any(|directory| Path::new(directory).join(file).exists())
 }
 
-pub fn install(packages: &[&str]) -> Result<()> {
+fn install(packages: &[&str]) -> Result<()> {
     let list = packages.join(" ");
     if !exists("apt-get") || user_id() != Some(0) {
         bail!("install these packages (Debian's names): {list}");

@@ -39,3 +39,12 @@ fn python_is_linted_everywhere_and_type_checked_outside_tests() {
     let error = lint(&[("tests/a.py", "import os\n")]).unwrap_err();
     assert!(error.contains("F401"), "{error}");
 }
+
+#[test]
+fn python_modules_may_share_a_name_and_import_packages_without_stubs() {
+    let script = "import ZODB\n\nprint(ZODB)\n";
+    assert_eq!(
+        lint(&[("a/main.py", script), ("b/main.py", script)]),
+        Ok(())
+    );
+}

@@ -1,0 +1,28 @@
+use super::{INSTALLED, Venv, check_pinned};
+
+#[test]
+fn requirements_must_be_pinned() {
+    check_pinned("# comment\n\nZEO==6.2  # why\n").unwrap();
+    for unpinned in ["ZEO", "ZEO>=6", "ZEO # ==6.2", "ZEO; os_name == 'posix'"] {
+        let error = check_pinned(unpinned).unwrap_err().to_string();
+        assert!(error.contains("must be pinned"), "{error}");
+    }
+}
+
+#[test]
+fn concurrent_callers_share_one_installation() {
+    let cache = tempfile::tempdir().unwrap();
+    let get = || {
+        let venv = Venv::get_in(cache.path(), "empty", "# nothing\n").unwrap();
+        let marker = std::fs::metadata(venv.directory.join(INSTALLED)).unwrap();
+        (marker.modified().unwrap(), venv)
+    };
+    let (first, second) = std::thread::scope(|scope| {
+        let other = scope.spawn(get);
+        (get(), other.join().unwrap())
+    });
+    assert_eq!(first.0, second.0);
+    let in_venv = "import sys; assert sys.prefix != sys.base_prefix";
+    let status = first.1.python().args(["-c", in_venv]).status().unwrap();
+    assert!(status.success());
+}
