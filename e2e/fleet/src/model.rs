@@ -206,6 +206,7 @@ impl Cluster {
                 awaited: primary.awaited.contains(&node.id),
                 complete: primary.complete.contains(&node.id),
                 in_snapshot: false,
+                lag_bytes: 0,
             })
             .collect()
     }

@@ -21,7 +21,8 @@ pub mod view;
 pub use backoff::Backoff;
 pub use entry::{Entry, EntryKind, NewHistory, Position};
 pub use ids::{
-    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, ParseNodeIdError, VolumeId,
+    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, OTHER_INTERFACE_MESSAGE,
+    ParseNodeIdError, VolumeId,
 };
 pub use log_index::{LogIndex, LogOutline};
 pub use message::{Hello, Message, RejectReason};

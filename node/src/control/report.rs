@@ -85,6 +85,7 @@ impl Session {
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.applying.running_ms()),
             syncing_ms: if_long(self.shared.syncing.running_ms()),
+            ..v1::Report::default()
         }
     }
 }
@@ -99,5 +100,6 @@ fn peer_report(peer: &PeerStatus) -> v1::PeerReport {
         awaited: peer.awaited,
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
+        ..v1::PeerReport::default()
     }
 }

@@ -454,6 +454,7 @@ impl LoopbackCluster {
                 .map(|peer| peer.client_url.clone())
                 .unwrap_or_default(),
             peers,
+            level: 0,
         };
         for session in self.sessions.iter().flatten() {
             session

@@ -69,7 +69,7 @@ impl Replica {
     }
 
     /// Sends a `Hello`. It is resent if no reply arrives in time.
-    fn send_hello(&mut self, session: SessionId) {
+    pub(super) fn send_hello(&mut self, session: SessionId) {
         // There is no log to describe during a restore; a `Hello` is sent afterwards.
         if self.restoring || !matches!(self.role, Role::Follower(_)) {
             return;
@@ -247,41 +247,6 @@ impl Replica {
             follower.in_snapshot = true;
             follower.link = LinkState::Up;
             follower.last_message_at = now;
-        }
-    }
-
-    /// Accepts the snapshot arriving on `session` if the stored view's primary announced it there
-    /// and no restore is in progress. Until [`super::Input::SnapshotInstalled`], this node then
-    /// neither handshakes nor acknowledges: its old log is about to be dropped, along with anything
-    /// appended to it.
-    ///
-    /// A process that cannot finish an accepted restore must exit.
-    pub fn begin_snapshot(&mut self, session: SessionId) -> bool {
-        let announced = matches!(&self.role, Role::Follower(follower) if follower.in_snapshot);
-        let accepted = announced
-            && !self.restoring
-            && self.storing.is_none()
-            && self.connected == Some(session);
-        if accepted {
-            self.restoring = true;
-            // Replies still in flight refer to the old log.
-            self.hello_attempt += 1;
-        }
-        accepted
-    }
-
-    /// Whether a snapshot restore is in progress.
-    pub fn is_restoring(&self) -> bool {
-        self.restoring
-    }
-
-    pub(super) fn on_snapshot_installed(&mut self, position: Position) {
-        self.restoring = false;
-        self.log.reset(position);
-        self.commit = self.commit.max(position.index);
-        self.outputs.push(Output::Commit(self.commit));
-        if let Some(session) = self.connected {
-            self.send_hello(session);
         }
     }
 

@@ -12,6 +12,7 @@ mod mutant;
 mod primary;
 mod reads;
 mod refusals;
+mod restore;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -72,6 +72,7 @@ impl Actor {
             previous_primary_stopped: commands.previous_stopped,
             peers: commands.peers.iter().map(peer).collect(),
             client_url: format!("{scheme}://{service}.{namespace}.svc:{CLIENT_PORT}"),
+            level: 0,
         });
         for (name, stream) in &self.streams {
             stream.set_commands(commands.for_node(name, push.clone()));

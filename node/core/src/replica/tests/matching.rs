@@ -266,6 +266,24 @@ fn v1_nothing_is_acknowledged_during_a_restore() {
 }
 
 #[test]
+fn suspended_restore_handshakes_again_with_the_old_log() {
+    let mut node = recovered_node("c").log(&[(1, 1)]).settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    let outputs = node.step(Input::Connected(SessionId(9)));
+    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    node.receive(9, Message::SnapshotFollows { epoch, attempt });
+    assert!(node.replica.begin_snapshot(SessionId(9)));
+    node.step(Input::Closed(SessionId(9)));
+    assert_eq!(node.step(Input::Connected(SessionId(10))), []);
+    node.replica.suspend_snapshot(node.now);
+    let attempt = attempt_of(&node.replica.drain());
+    assert_eq!(node.replica.log().last(), at(1, 1));
+    assert!(!node.replica.begin_snapshot(SessionId(10)), "unannounced");
+    node.receive(10, Message::SnapshotFollows { epoch, attempt });
+    assert!(node.replica.begin_snapshot(SessionId(10)));
+}
+
+#[test]
 fn unexpected_snapshot_is_refused() {
     let mut node = matched_follower();
     assert!(!node.replica.begin_snapshot(SessionId(9)));

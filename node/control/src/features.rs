@@ -1,0 +1,9 @@
+//! The names of optional features, which a node lists in its reports and peer handshakes. A message
+//! that needs a feature goes only to a node that names it.
+
+/// The node stores format levels, and reports refused commands.
+pub const LEVELS: &str = "levels";
+/// The node exchanges a cursor before a snapshot, so that an interrupted resync can resume.
+pub const RESUMABLE_SNAPSHOT: &str = "resumable-snapshot";
+/// The node can serve ZEO.
+pub const ZEO: &str = "zeo";
