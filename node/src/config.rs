@@ -1,23 +1,27 @@
 //! Node configuration from flags, environment variables and a file, in that order of precedence.
 //! All three use the same names, and an error names the flag.
 
+mod file;
+
 use std::ffi::{OsStr, OsString};
+use std::fmt;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, FromArgMatches, Parser, ValueEnum};
-use standby_control::{CLIENT_PORT, PROBE_PORT};
-use standby_etcd::limits::DEFAULT_QUOTA_BYTES;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
+use standby_control::PROBE_PORT;
+use standby_interface::{InterfaceOptions, ListenAddress};
 use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
-use crate::limits::{
-    COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
-    SEGMENT_MIN_BYTES,
-};
+use crate::interfaces::EtcdOptions;
+use crate::limits::SEGMENT_MIN_BYTES;
 use crate::tls::ClientTls;
+
+use file::{command_line, config_file, file_arguments};
 
 /// A node of a Standby cluster: a primary, its synchronous standby, or a read replica.
 ///
@@ -43,8 +47,8 @@ pub struct Config {
     pub cluster_id: Option<String>,
 
     /// The client protocol to serve.
-    #[arg(long, env = "STANDBY_INTERFACE", value_enum, default_value_t = Interface::Etcd)]
-    pub interface: Interface,
+    #[arg(long, env = "STANDBY_INTERFACE", value_enum, default_value_t = InterfaceName::Etcd)]
+    pub interface: InterfaceName,
 
     /// Directory for the log and the state. Only one process may use it at a time.
     #[arg(long, env = "STANDBY_DATA_DIR", value_name = "DIR")]
@@ -52,7 +56,7 @@ pub struct Config {
 
     /// Listen address for clients. Default: 0.0.0.0:2379, or 127.0.0.1:2379 with --standalone.
     #[arg(long, env = "STANDBY_CLIENT_LISTEN", value_name = "ADDRESS:PORT")]
-    pub client_listen: Option<SocketAddr>,
+    pub client_listen: Option<ListenAddress>,
 
     /// Listen address for the other nodes.
     #[arg(
@@ -92,17 +96,6 @@ pub struct Config {
     #[arg(long, env = "STANDBY_INSECURE_LOOPBACK", conflicts_with = "tls_dir")]
     pub insecure_loopback: bool,
 
-    /// State size in bytes above which writes are refused. 0 means 2 GiB, as in etcd. half-disk
-    /// means half of the disk space left after the log and journals, up to 2 GiB. Default: limited
-    /// only by the disk.
-    #[arg(long, env = "STANDBY_QUOTA_BACKEND_BYTES", value_name = "BYTES|half-disk", value_parser = quota)]
-    pub quota_backend_bytes: Option<Quota>,
-
-    /// Compact history older than this many milliseconds (at least 60000). 0 leaves compaction to
-    /// clients. Default: compact only when the quota is nearly reached, or 0 with --standalone.
-    #[arg(long, env = "STANDBY_AUTO_COMPACTION_RETENTION_MS", value_name = "MS", value_parser = retention_ms)]
-    pub auto_compaction_retention_ms: Option<u64>,
-
     /// How the primary confirms that it is still primary for a linearizable read.
     #[arg(long, env = "STANDBY_READS", value_enum, default_value_t = Reads::Leased)]
     pub reads: Reads,
@@ -119,12 +112,6 @@ pub struct Config {
     #[arg(long, env = "STANDBY_LOG_SEGMENT_BYTES", value_name = "BYTES", value_parser = segment_bytes)]
     pub log_segment_bytes: Option<u64>,
 
-    /// Interval in milliseconds between progress notifications, for watchers that request them.
-    /// Default: 5 seconds.
-    #[arg(long, env = "STANDBY_WATCH_PROGRESS_INTERVAL_MS", value_name = "MS",
-          value_parser = clap::value_parser!(u64).range(100..))]
-    pub watch_progress_interval_ms: Option<u64>,
-
     /// Log output format.
     #[arg(long, env = "STANDBY_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
@@ -137,34 +124,53 @@ pub struct Config {
     /// and environment variables take precedence.
     #[arg(long, env = "STANDBY_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
+
+    /// The flags of the etcd interface.
+    #[command(flatten)]
+    pub etcd: EtcdOptions,
 }
 
 /// A client protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Interface {
+pub enum InterfaceName {
     /// etcd v3.
     Etcd,
 }
 
-/// The limit on the state's size.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Quota {
-    /// A fixed number of bytes.
-    Bytes(u64),
-    /// Half of the disk space left after the log and journals, so that the whole state can be
-    /// rewritten next to the old copy. Capped at etcd's default quota.
-    HalfDisk,
+impl InterfaceName {
+    /// The flags that only this interface takes.
+    fn flags(self) -> clap::Command {
+        let empty = clap::Command::new("");
+        match self {
+            Self::Etcd => EtcdOptions::augment_args(empty),
+        }
+    }
+
+    /// Refuses the flags of other interfaces, which would be ignored.
+    fn refuse_other_flags(self, matches: &ArgMatches) -> Result<(), String> {
+        for other in Self::value_variants()
+            .iter()
+            .filter(|other| **other != self)
+        {
+            for flag in other.flags().get_arguments() {
+                let name = match (matches.value_source(flag.get_id().as_str()), flag.get_env()) {
+                    (None | Some(ValueSource::DefaultValue), _) => continue,
+                    (Some(ValueSource::EnvVariable), Some(name)) => name.display().to_string(),
+                    _ => format!("--{}", flag.get_long().unwrap_or_default()),
+                };
+                return Err(format!(
+                    "{name} applies only to --interface {other}, but the interface is {self}"
+                ));
+            }
+        }
+        Ok(())
+    }
 }
 
-impl Quota {
-    /// The quota in bytes on a disk of `disk_bytes`.
-    #[must_use]
-    pub fn bytes(self, disk_bytes: u64) -> u64 {
-        match self {
-            Self::Bytes(bytes) => bytes,
-            Self::HalfDisk => (disk_bytes.saturating_sub(QUOTA_HEADROOM_BYTES) / 2)
-                .clamp(QUOTA_MIN_BYTES, DEFAULT_QUOTA_BYTES),
-        }
+impl fmt::Display for InterfaceName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = self.to_possible_value().ok_or(fmt::Error)?;
+        f.write_str(value.get_name())
     }
 }
 
@@ -185,34 +191,6 @@ pub enum LogFormat {
     Json,
     /// Human-readable text.
     Text,
-}
-
-fn quota(text: &str) -> Result<Quota, String> {
-    if text == "half-disk" {
-        return Ok(Quota::HalfDisk);
-    }
-    let bytes = text.parse().map(Quota::Bytes);
-    bytes.map_err(|_| "must be a number of bytes or half-disk".to_owned())
-}
-
-/// How much history to keep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// Keep everything until a client compacts.
-    All,
-    /// Keep everything until the state nears its quota; then keep at most about a fifth of this
-    /// many milliseconds.
-    UntilNearQuota(u64),
-    /// Keep this many milliseconds, or less when the state nears its quota.
-    Milliseconds(u64),
-}
-
-fn retention_ms(text: &str) -> Result<u64, String> {
-    let given = text.parse::<u64>().ok();
-    let fits = |ms: &u64| *ms == 0 || *ms >= COMPACTION_RETENTION_MIN_MS;
-    given
-        .filter(fits)
-        .ok_or_else(|| format!("must be 0, or at least {COMPACTION_RETENTION_MIN_MS}"))
 }
 
 fn segment_bytes(text: &str) -> Result<u64, String> {
@@ -289,9 +267,9 @@ impl Config {
         from_file: Option<String>,
     ) -> Result<Self, clap::Error> {
         let parsed = command.clone().try_get_matches_from(args);
-        let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
+        let parsed = parsed.and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)));
         match parsed {
-            Ok(config) => match config.check() {
+            Ok((config, matches)) => match config.check(&matches) {
                 Ok(()) => Ok(config),
                 Err(what) => {
                     let text = [what].into_iter().chain(from_file);
@@ -309,26 +287,29 @@ impl Config {
         }
     }
 
-    /// The client listen address.
-    #[must_use]
-    pub fn client_address(&self) -> SocketAddr {
-        let default: ([u8; 4], u16) = if self.standalone {
-            ([127, 0, 0, 1], CLIENT_PORT)
-        } else {
-            ([0, 0, 0, 0], CLIENT_PORT)
-        };
-        self.client_listen.unwrap_or_else(|| default.into())
+    /// The flags of the chosen interface.
+    fn interface_options(&self) -> &dyn InterfaceOptions {
+        match self.interface {
+            InterfaceName::Etcd => &self.etcd,
+        }
     }
 
-    /// How much history to keep.
+    /// The client listen address.
     #[must_use]
-    pub fn retention(&self) -> Retention {
-        match self.auto_compaction_retention_ms {
-            Some(0) => Retention::All,
-            Some(retention_ms) => Retention::Milliseconds(retention_ms),
-            None if self.standalone => Retention::All,
-            None => Retention::UntilNearQuota(COMPACTION_RETENTION_MS),
-        }
+    pub fn client_address(&self) -> ListenAddress {
+        let ip = if self.standalone {
+            [127, 0, 0, 1]
+        } else {
+            [0, 0, 0, 0]
+        };
+        let default = ListenAddress::Tcp((ip, self.interface_options().client_port()).into());
+        self.client_listen.clone().unwrap_or(default)
+    }
+
+    /// The listen address for read-only clients, if they have a port of their own.
+    #[must_use]
+    pub fn read_only_address(&self) -> Option<ListenAddress> {
+        self.interface_options().read_only_address(self.standalone)
     }
 
     /// The default client URL.
@@ -355,100 +336,48 @@ impl Config {
     }
 
     /// Validates what clap cannot check.
-    fn check(&self) -> Result<(), String> {
-        if !self.insecure_loopback {
-            return Ok(());
-        }
+    fn check(&self, matches: &ArgMatches) -> Result<(), String> {
+        self.interface.refuse_other_flags(matches)?;
+        self.interface_options().check(self.standalone)?;
         let addresses = [
             ("--client-listen", Some(self.client_address())),
-            ("--peer-listen", Some(self.peer_listen)),
-            ("--control-listen", Some(self.control_listen)),
-            ("--probe-listen", self.probe_address()),
+            ("--read-only-listen", self.read_only_address()),
+            ("--peer-listen", Some(ListenAddress::Tcp(self.peer_listen))),
+            (
+                "--control-listen",
+                Some(ListenAddress::Tcp(self.control_listen)),
+            ),
+            (
+                "--probe-listen",
+                self.probe_address().map(ListenAddress::Tcp),
+            ),
         ];
         for (flag, address) in addresses {
-            if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
-                return Err(format!(
-                    "{flag} is {address}: with --insecure-loopback it must be a loopback address, \
-                     such as 127.0.0.1:{}",
-                    address.port()
-                ));
+            if let Some(address) = address {
+                let checked = self.check_address(&address);
+                checked.map_err(|what| format!("{flag} is {address}: {what}"))?;
             }
         }
         Ok(())
     }
-}
 
-/// The config file named by the arguments or the environment. Found before parsing, because its
-/// values are parsed along with the arguments.
-fn config_file(args: &[OsString]) -> Option<PathBuf> {
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        if arg == "--config" {
-            return args.next().map(PathBuf::from);
-        }
-        if let Some(file) = arg.to_str().and_then(|arg| arg.strip_prefix("--config=")) {
-            return Some(PathBuf::from(file));
+    fn check_address(&self, address: &ListenAddress) -> Result<(), String> {
+        match address {
+            ListenAddress::Tcp(tcp) if self.insecure_loopback && !address.is_local() => {
+                Err(format!(
+                    "with --insecure-loopback it must be a loopback address, such as 127.0.0.1:{}",
+                    tcp.port()
+                ))
+            }
+            ListenAddress::Unix(_) if !self.interface_options().supports_unix_sockets() => Err(
+                format!("--interface {} does not serve Unix sockets", self.interface),
+            ),
+            ListenAddress::Unix(_) if !self.standalone => {
+                Err("a Unix socket requires --standalone".to_owned())
+            }
+            _ => Ok(()),
         }
     }
-    std::env::var_os("STANDBY_CONFIG").map(PathBuf::from)
-}
-
-/// Converts the file's values to arguments, so that all of clap's rules apply to them. Skips values
-/// that a flag or an environment variable overrides.
-fn file_arguments(
-    command: &clap::Command,
-    file: &Path,
-    given: &[OsString],
-    in_environment: impl Fn(&OsStr) -> bool,
-) -> Result<Vec<OsString>, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let values: serde_yaml::Mapping =
-        serde_yaml::from_str(&text).map_err(|error| error.to_string())?;
-    let mut arguments = Vec::new();
-    for (name, value) in values {
-        let name = name.as_str().unwrap_or_default();
-        let flag = command.get_arguments().find(|arg| {
-            arg.get_long() == Some(name) && !matches!(name, "config" | "help" | "version")
-        });
-        let text = match value {
-            serde_yaml::Value::String(text) => Some(text),
-            serde_yaml::Value::Number(number) => Some(number.to_string()),
-            serde_yaml::Value::Bool(flag) => Some(flag.to_string()),
-            _ => None,
-        };
-        let (Some(flag), Some(text)) = (flag, text) else {
-            return Err(format!("{name:?} is not a known flag with a scalar value"));
-        };
-        if is_given(given, name) || flag.get_env().is_some_and(&in_environment) {
-            continue;
-        }
-        if flag.get_action().takes_values() {
-            arguments.push(format!("--{name}={text}").into());
-            continue;
-        }
-        match text.as_str() {
-            "true" => arguments.push(format!("--{name}").into()),
-            "false" => {}
-            _ => return Err(format!("{name} must be true or false, not {text:?}")),
-        }
-    }
-    Ok(arguments)
-}
-
-/// Whether the flag `name` is among the arguments.
-fn is_given(args: &[OsString], name: &str) -> bool {
-    args.iter().filter_map(|arg| arg.to_str()).any(|arg| {
-        let rest = arg
-            .strip_prefix("--")
-            .and_then(|arg| arg.strip_prefix(name));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
-    })
-}
-
-/// Formats arguments as a command line.
-fn command_line(arguments: &[OsString]) -> String {
-    let texts = arguments.iter().map(|argument| argument.to_string_lossy());
-    texts.collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -82,11 +82,6 @@ pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
 /// Minimum disk size: enough for the log, the state, the reserve and some data. A 512 MiB volume
 /// has this much after formatting.
 pub const DISK_MIN_BYTES: u64 = 448 << 20;
-/// Space excluded from a disk-derived quota: three log segments, the engine's journal (about 80
-/// MiB), and the headroom that a merge leaves.
-pub const QUOTA_HEADROOM_BYTES: u64 = 528 << 20;
-/// Lower bound of a disk-derived quota.
-pub const QUOTA_MIN_BYTES: u64 = 16 << 20;
 /// Applying pauses below this much free space, because running out inside the engine is fatal.
 pub const APPLY_MIN_FREE_BYTES: u64 = 40 << 20;
 /// Free space needed for a checkpoint. It writes little, but fails on a completely full disk.
@@ -95,17 +90,6 @@ pub const CHECKPOINT_MIN_FREE_BYTES: u64 = 8 << 20;
 pub const DISK_SPACE_TIMEOUT_MS: u64 = 600_000;
 /// A log or state machine operation that runs this long is reported to the operator.
 pub const STALL_REPORT_MS: u64 = 1_000;
-/// Number of times per retention period that the current revision is sampled for compaction.
-pub const COMPACTION_SAMPLES: usize = 10;
-/// The retention period that sets the sampling interval when none is configured. All history is
-/// then kept while there is space.
-pub const COMPACTION_RETENTION_MS: u64 = 3_600_000;
-/// Interval between checks for whether space pressure requires a compaction.
-pub const COMPACTION_CHECK_MS: u64 = 5_000;
-/// Maximum number of those checks between compactions of a state that stays full: one hour.
-pub const COMPACTION_BACKOFF_CHECKS_MAX: u32 = 720;
-/// Minimum configurable history retention.
-pub const COMPACTION_RETENTION_MIN_MS: u64 = 60_000;
 /// Interval between polls of the free disk space.
 pub const DISK_CHECK_MS: u64 = 500;
 /// Maximum number of polls for which the state waits for the log to release space.
@@ -164,33 +148,12 @@ pub const REPORT_PACE_MS: u64 = 5;
 pub const WRITE_STALL_REPORT_MS: u64 = 150;
 /// Interval between certificate reloads.
 pub const TLS_RELOAD_MS: u64 = 30_000;
-/// Delays after losing the primary role at which client connections are closed. The first lets
-/// hosts pick up the Service's new endpoint (about 20 ms). The others catch clients that
-/// reconnected too early: a second endpoint change within a second can take up to a second to reach
-/// the hosts.
-pub const CLIENTS_CLOSED_AFTER_MS: [u64; 3] = [40, 300, 1_500];
-/// How long a node that stepped down forwards requests to the new primary. Hosts pick up a Service
-/// change within one second, or two if it closely follows another.
-pub const FORWARD_MS: u64 = 4_000;
-/// Number of attempts to connect to the new primary for forwarding.
-pub const FORWARD_ATTEMPTS: u32 = 5;
-/// Delay between those attempts.
-pub const FORWARD_RETRY_MS: u64 = 20;
-/// Delays at which client connections are closed during forwarding: once while it is active, and
-/// once after it ends, for clients that reconnected to this node.
-pub const FORWARD_CLOSED_AFTER_MS: [u64; 2] = [2_500, 4_100];
-/// How long a terminating node keeps forwarding requests before it exits.
-pub const FORWARD_BEFORE_EXIT_MS: u64 = 1_500;
+/// How long a primary waits for its interface to finish the work in progress before it steps down.
+pub const QUIESCE_MS: u64 = 50;
 /// How long a terminating primary waits for a switchover.
 pub const SHUTDOWN_SWITCHOVER_MS: u64 = 10_000;
 /// Timeout for a client's switchover request. Matches etcd's.
 pub const SWITCHOVER_REQUEST_MS: u64 = 7_000;
-/// Interval between quota checks, which also recompute a disk-derived quota.
-pub const QUOTA_CHECK_MS: u64 = 1_000;
-/// Delay before the first repeated merge of a state that is near its quota. Doubles each time.
-pub const MERGE_RETRY_MIN_MS: u64 = 30_000;
-/// Maximum delay between such merges.
-pub const MERGE_RETRY_MAX_MS: u64 = 3_600_000;
 /// Grace period for requests in flight at shutdown.
 pub const DRAIN_MS: u64 = 2_000;
 /// Timeout for a status query to the driver.

@@ -1,10 +1,9 @@
 //! Assembles a node, runs it, and shuts it down gracefully.
 
-mod clients;
-mod compaction;
+mod checked;
 mod engine;
+mod host;
 mod ports;
-mod quota;
 mod signals;
 mod state;
 
@@ -13,38 +12,40 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use crossbeam_channel::bounded;
 use prometheus::Registry;
-use standby_core::View;
 use standby_core::replica::Input;
-use standby_etcd::server::{EtcdServer, Forwarder, ServerOptions};
-use standby_etcd::services::node::{MonotonicClock, Node, NodeParts};
-use standby_etcd::state::Outcome;
-use standby_interface::{Role, RoleInfo};
+use standby_core::{Epoch, View};
+use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, ServeParts};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::{Config, Quota};
+use crate::config::{Config, InterfaceName};
 use crate::control::Session;
-use crate::limits::{DRAIN_MS, FORWARD_BEFORE_EXIT_MS, SHUTDOWN_SWITCHOVER_MS};
+use crate::interfaces::Etcd;
+use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::probe::{self, NodeMetrics};
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::Tls;
 
-use clients::Clients;
-use compaction::compact;
 use engine::Engine;
+use host::NodeHost;
 use ports::{PortWatch, Ports, move_to_runtime};
-use quota::watch_quota;
 use signals::Signals;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
+    match config.interface {
+        InterfaceName::Etcd => run_with::<Etcd>(config, &config.etcd),
+    }
+}
+
+fn run_with<I: Interface>(config: &Config, options: &I::Options) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(
             std::thread::available_parallelism()
@@ -55,7 +56,7 @@ pub fn run(config: &Config) -> anyhow::Result<()> {
         .build()
         .context("cannot start the runtime")?;
     let signals = Signals::watch(runtime.handle())?;
-    let engine = engine::start(config, runtime.handle())?;
+    let engine = engine::start::<I>(config, options, runtime.handle())?;
     let control_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("control")
@@ -67,14 +68,14 @@ pub fn run(config: &Config) -> anyhow::Result<()> {
     result
 }
 
-async fn serve(
+async fn serve<I: Interface>(
     config: &Config,
-    engine: Engine,
+    engine: Engine<I>,
     control_runtime: &Handle,
     signals: Signals,
 ) -> anyhow::Result<()> {
     let tls = match &config.tls_dir {
-        Some(dir) => Some(Tls::load(dir, config.client_tls)?),
+        Some(dir) => Some(Tls::load(dir, config.client_tls, I::ALPN)?),
         None => None,
     };
     let ports = Ports::open(config, &engine.handles.driver_thread).await?;
@@ -103,20 +104,29 @@ async fn serve(
             control_runtime,
         );
     }
-    let server = engine.etcd_server(config, registry);
-    tokio::spawn(engine.clients(&server, tls.clone()).run());
-    let (serving, until) = (server.clone(), shutdown.clone());
-    let client_tls = tls.and_then(|tls| tls.client_source());
-    let address = ports.client.local_addr()?;
-    let clients = async move { serving.serve(vec![ports.client], client_tls, until).await };
-    tasks.spawn(watch.port("--client-listen", clients));
+    let address = ports.client.address().clone();
+    let read_only = ports
+        .read_only
+        .as_ref()
+        .map(|port| port.address().to_string());
+    let clients = Arc::clone(&engine.interface).serve(ServeParts {
+        replication: engine.replication(),
+        host: engine.host(tls.clone()),
+        client_port: ports.client,
+        read_only_port: ports.read_only,
+        tls: tls.and_then(|tls| tls.client_source()),
+        registry,
+        standalone: config.standalone,
+        shutdown: shutdown.clone(),
+    });
+    tasks.spawn(watch.port(
+        "--client-listen",
+        clients.map_err(|error| anyhow!("{error}"))?,
+    ));
     if config.standalone {
         engine.lead_alone();
-        if !address.ip().is_loopback() {
-            tracing::warn!(%address, "serving without TLS: anyone who can reach this address can read and write");
-        }
     }
-    tracing::info!(node = %engine.node, cluster = %engine.cluster_id, %address,
+    tracing::info!(node = %engine.node, cluster = %engine.cluster_id, interface = I::NAME, %address, read_only,
         epoch = engine.stored_epoch.0, "node started");
 
     let result = tokio::select! {
@@ -125,9 +135,7 @@ async fn serve(
         Some(error) = unserved.recv() => Err(error),
     };
     if result.is_ok() {
-        engine
-            .prepare_for_exit(config.standalone, server.forwarder())
-            .await;
+        engine.prepare_for_exit(config.standalone).await;
     }
     shutdown.cancel();
     tasks.close();
@@ -138,7 +146,25 @@ async fn serve(
     result
 }
 
-impl Engine {
+/// Lets the interface finish its work in progress, unless the replica will ignore the command to
+/// step down from `epoch`.
+async fn quiesce<I: Interface>(interface: Arc<I>, info: RoleInfo, epoch: Epoch) {
+    if info.epoch != epoch || !matches!(info.role, Role::Primary | Role::PrimaryWaiting) {
+        return;
+    }
+    let limit = Duration::from_millis(QUIESCE_MS);
+    if tokio::time::timeout(limit, interface.quiesce())
+        .await
+        .is_err()
+    {
+        tracing::info!(
+            waited_ms = QUIESCE_MS,
+            "stepping down with work in progress"
+        );
+    }
+}
+
+impl<I: Interface> Engine<I> {
     fn serve_peers(
         &self,
         peer: TcpListener,
@@ -171,6 +197,7 @@ impl Engine {
     }
 
     fn session(&self) -> Arc<Session> {
+        let (interface, role) = (Arc::clone(&self.interface), self.handles.role.clone());
         Arc::new(Session {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -179,15 +206,18 @@ impl Engine {
             shared: Arc::clone(&self.shared),
             clock: self.clock,
             changed: self.handles.changed.clone(),
+            quiesce: Arc::new(move |epoch| {
+                Box::pin(quiesce(
+                    Arc::clone(&interface),
+                    role.borrow().clone(),
+                    epoch,
+                ))
+            }),
         })
     }
 
-    fn etcd_server(
-        &self,
-        config: &Config,
-        registry: Registry,
-    ) -> EtcdServer<Arc<NodeReplication<Outcome>>> {
-        let replication = Arc::new(NodeReplication {
+    fn replication(&self) -> Arc<NodeReplication<OutcomeOf<I>>> {
+        Arc::new(NodeReplication {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
             driver: self.handles.driver.clone(),
@@ -198,39 +228,15 @@ impl Engine {
             view: self.handles.view.clone(),
             addresses: self.handles.addresses.clone(),
             log: self.log.clone(),
-        });
-        let disk_bytes = self.shared.disk_total.load(Ordering::Relaxed);
-        let quota = config.quota_backend_bytes;
-        let node = Node::new(NodeParts {
-            replication,
-            view: self.view.clone(),
-            quota_backend_bytes: quota.map(|quota| quota.bytes(disk_bytes)),
-            clock: Arc::new(MonotonicClock::start()),
-        });
-        let follows_disk = quota == Some(Quota::HalfDisk);
-        let quota_task = watch_quota(node.clone(), Arc::clone(&self.shared), follows_disk);
-        tokio::spawn(quota_task);
-        tokio::spawn(compact(node.clone(), config.retention()));
-        let watch_progress_interval_ms = config.watch_progress_interval_ms;
-        let options = ServerOptions {
-            watch_progress_interval_ms,
-            registry,
-            forwarder: self.forwarder.clone(),
-        };
-        EtcdServer::new(node, self.hub.clone(), options)
+        })
     }
 
-    fn clients(
-        &self,
-        server: &EtcdServer<Arc<NodeReplication<Outcome>>>,
-        tls: Option<Tls>,
-    ) -> Clients {
-        Clients {
-            server: server.clone(),
-            role: self.handles.role.clone(),
+    fn host(&self, tls: Option<Tls>) -> Arc<NodeHost> {
+        Arc::new(NodeHost {
+            shared: Arc::clone(&self.shared),
             addresses: self.handles.addresses.clone(),
             tls,
-        }
+        })
     }
 
     /// Makes a standalone node primary. It first leads a view that cannot acknowledge, as V3
@@ -271,9 +277,8 @@ impl Engine {
         let _ = self.handles.driver.send(command);
     }
 
-    /// Before shutdown, a primary requests a switchover and waits for it. A node that is forwarding
-    /// requests keeps doing so briefly.
-    async fn prepare_for_exit(&self, standalone: bool, forwarder: &Forwarder) {
+    /// Before shutdown, a primary requests a switchover and waits for it.
+    async fn prepare_for_exit(&self, standalone: bool) {
         let mut role = self.handles.role.clone();
         let leads = role.borrow().role.is_primary();
         if !standalone && leads {
@@ -292,9 +297,7 @@ impl Engine {
                 return;
             }
         }
-        if forwarder.is_active() {
-            tokio::time::sleep(Duration::from_millis(FORWARD_BEFORE_EXIT_MS)).await;
-        }
+        self.interface.before_exit().await;
     }
 
     /// Checkpoints the state and marks the log. Not needed for safety, but shortens the next start.

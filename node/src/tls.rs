@@ -11,6 +11,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use standby_interface::TlsSource;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -77,6 +78,9 @@ pub enum ClientTls {
     Disabled,
 }
 
+/// A list of ALPN protocol names.
+type Alpn = &'static [&'static [u8]];
+
 #[derive(Debug)]
 struct Configs {
     mutual: Arc<ServerConfig>,
@@ -89,16 +93,18 @@ struct Configs {
 pub struct Tls {
     dir: PathBuf,
     clients: ClientTls,
+    client_alpn: Alpn,
     configs: Arc<RwLock<Arc<Configs>>>,
 }
 
 impl Tls {
-    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
-    pub fn load(dir: &Path, client_tls: ClientTls) -> Result<Self, TlsError> {
-        let configs = Arc::new(RwLock::new(Arc::new(read(dir, client_tls)?)));
+    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`. The client ports offer `client_alpn`.
+    pub fn load(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Self, TlsError> {
+        let configs = Arc::new(RwLock::new(Arc::new(read(dir, client_tls, client_alpn)?)));
         Ok(Self {
             dir: dir.to_owned(),
             clients: client_tls,
+            client_alpn,
             configs,
         })
     }
@@ -107,7 +113,7 @@ impl Tls {
     pub async fn reload_periodically(self) {
         loop {
             tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
-            match read(&self.dir, self.clients) {
+            match read(&self.dir, self.clients, self.client_alpn) {
                 Ok(configs) => *self.configs.write() = Arc::new(configs),
                 Err(error) => tracing::warn!(%error, "cannot reload the certificates"),
             }
@@ -121,7 +127,7 @@ impl Tls {
     /// Returns a source of the client port's current configuration, to call for each connection;
     /// `None` if client TLS is disabled.
     #[must_use]
-    pub fn client_source(&self) -> Option<Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>> {
+    pub fn client_source(&self) -> Option<TlsSource> {
         if self.clients == ClientTls::Disabled {
             return None;
         }
@@ -185,7 +191,7 @@ fn certificates(dir: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-fn read(dir: &Path, client_tls: ClientTls) -> Result<Configs, TlsError> {
+fn read(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Configs, TlsError> {
     let chain = certificates(dir, "tls.crt")?;
     let (path, bytes) = read_file(dir, "tls.key")?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
@@ -209,9 +215,7 @@ fn read(dir: &Path, client_tls: ClientTls) -> Result<Configs, TlsError> {
             .with_no_client_auth()
             .with_single_cert(chain.clone(), key.clone_key())?
     };
-    clients.alpn_protocols = standby_etcd::server::ALPN_PROTOCOLS
-        .map(<[u8]>::to_vec)
-        .to_vec();
+    clients.alpn_protocols = client_alpn.iter().map(|name| name.to_vec()).collect();
     let mut control = mutual;
     control.alpn_protocols = vec![standby_control::session::PROTOCOL.to_vec()];
     let dial = ClientConfig::builder()

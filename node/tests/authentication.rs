@@ -30,7 +30,7 @@ fn cluster_ca(cluster: &LoopbackCluster) -> &Certificates {
 
 fn node_of(certificates: &Certificates, name: &str) -> Tls {
     let dir = certificates.for_node(name).expect("issue a certificate");
-    Tls::load(&dir, ClientTls::Mutual).expect("load the certificate")
+    Tls::load(&dir, ClientTls::Mutual, &[]).expect("load the certificate")
 }
 
 async fn dial(tls: &Tls, address: String, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {

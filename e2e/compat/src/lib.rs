@@ -20,9 +20,11 @@ use standby_api::reasons::{ConditionReason, EventReason, Fault};
 pub use item::{Item, Surface};
 use source::Source;
 
-/// Each program with a command line, and the directory of its source.
+/// The sources of the node process. Each interface declares its own flags and metrics.
+const NODE: [&str; 3] = ["node/src", "node/etcd/src", "node/zeo/src"];
+
+/// Each other program with a command line, and the directory of its source.
 const PROGRAMS: &[(&str, &str)] = &[
-    ("node", "node/src"),
     ("operator", "operator/src"),
     ("plugin", "operator/kubectl/src"),
     ("xtask", "xtask/src"),
@@ -42,9 +44,14 @@ pub fn surface(root: &Path) -> Result<Surface> {
     for (program, path) in PROGRAMS {
         items.extend(cli::items(program, &read(path)?)?);
     }
-    for path in ["node/src", "node/etcd/src", "operator/src"] {
-        items.extend(metrics::items(&read(path)?));
+    let mut node = Source { files: Vec::new() };
+    // Older checkouts lack some interfaces.
+    for path in NODE.into_iter().filter(|path| root.join(path).exists()) {
+        node.files.extend(read(path)?.files);
     }
+    items.extend(cli::items("node", &node)?);
+    items.extend(metrics::items(&node));
+    items.extend(metrics::items(&read("operator/src")?));
     let plugin = read("operator/kubectl/src")?;
     items.extend(cli::exit_codes("plugin", &plugin));
     items.extend(json::derived("plugin", &plugin));

@@ -9,6 +9,7 @@ pub mod command;
 pub mod error;
 pub mod health;
 pub mod http;
+pub mod interface;
 pub mod lessor;
 pub mod limits;
 pub mod pb;

@@ -188,3 +188,45 @@ pub const REQUESTS_HELD_MS: u64 = 2_000;
 /// Window of the single connection that carries all forwarded requests: the maximum that HTTP/2
 /// allows.
 pub const H2_SHARED_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
+// Quota, automatic compaction and redirecting clients.
+
+/// Space excluded from a disk-derived quota: three log segments, the engine's journal (about 80
+/// MiB), and the headroom that a merge leaves.
+pub const QUOTA_HEADROOM_BYTES: u64 = 528 << 20;
+/// Lower bound of a disk-derived quota.
+pub const QUOTA_MIN_BYTES: u64 = 16 << 20;
+/// Number of times per retention period that the current revision is sampled for compaction.
+pub const COMPACTION_SAMPLES: usize = 10;
+/// The retention period that sets the sampling interval when none is configured. All history is
+/// then kept while there is space.
+pub const COMPACTION_RETENTION_MS: u64 = 3_600_000;
+/// Interval between checks for whether space pressure requires a compaction.
+pub const COMPACTION_CHECK_MS: u64 = 5_000;
+/// Maximum number of those checks between compactions of a state that stays full: one hour.
+pub const COMPACTION_BACKOFF_CHECKS_MAX: u32 = 720;
+/// Minimum configurable history retention.
+pub const COMPACTION_RETENTION_MIN_MS: u64 = 60_000;
+/// Delays after losing the primary role at which client connections are closed. The first lets
+/// hosts pick up the Service's new endpoint (about 20 ms). The others catch clients that
+/// reconnected too early: a second endpoint change within a second can take up to a second to reach
+/// the hosts.
+pub const CLIENTS_CLOSED_AFTER_MS: [u64; 3] = [40, 300, 1_500];
+/// How long a node that stepped down forwards requests to the new primary. Hosts pick up a Service
+/// change within one second, or two if it closely follows another.
+pub const FORWARD_MS: u64 = 4_000;
+/// Number of attempts to connect to the new primary for forwarding.
+pub const FORWARD_ATTEMPTS: u32 = 5;
+/// Delay between those attempts.
+pub const FORWARD_RETRY_MS: u64 = 20;
+/// Delays at which client connections are closed during forwarding: once while it is active, and
+/// once after it ends, for clients that reconnected to this node.
+pub const FORWARD_CLOSED_AFTER_MS: [u64; 2] = [2_500, 4_100];
+/// How long a terminating node keeps forwarding requests before it exits.
+pub const FORWARD_BEFORE_EXIT_MS: u64 = 1_500;
+/// Interval between quota checks, which also recompute a disk-derived quota.
+pub const QUOTA_CHECK_MS: u64 = 1_000;
+/// Delay before the first repeated merge of a state that is near its quota. Doubles each time.
+pub const MERGE_RETRY_MIN_MS: u64 = 30_000;
+/// Maximum delay between such merges.
+pub const MERGE_RETRY_MAX_MS: u64 = 3_600_000;

@@ -17,4 +17,5 @@ pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};
 pub use forward::Forwarder;
-pub use listen::{ALPN_PROTOCOLS, ClientServer, TlsSource};
+pub use listen::{ALPN_PROTOCOLS, ClientServer};
+pub use standby_interface::TlsSource;

@@ -1,3 +1,7 @@
+use std::path::Path;
+
+use standby_etcd::interface::Quota;
+
 use super::*;
 
 fn parse(args: &[&str]) -> Result<Config, String> {
@@ -34,7 +38,7 @@ fn half_disk_quota_follows_the_disk_size() {
     let with = |value: &str| {
         let flag = format!("--quota-backend-bytes={value}");
         let config = parse(&["--standalone", "--data-dir", "d", &flag])?;
-        Ok::<_, String>(config.quota_backend_bytes.expect("the quota is set"))
+        Ok::<_, String>(config.etcd.quota_backend_bytes.expect("the quota is set"))
     };
     let half = with("half-disk").expect("valid quota");
     assert_eq!(half.bytes(1 << 30), 248 << 20);
@@ -138,7 +142,7 @@ fn config_file_can_set_every_required_flag() {
     assert_eq!(config.cluster_id.as_deref(), Some("c"));
     assert_eq!(config.tls_dir.as_deref(), Some(Path::new("certificates")));
     assert_eq!(config.client_tls, ClientTls::ServerOnly);
-    assert_eq!(config.quota_backend_bytes, Some(Quota::Bytes(0)));
+    assert_eq!(config.etcd.quota_backend_bytes, Some(Quota::Bytes(0)));
     assert!(!config.standalone);
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
@@ -31,7 +32,13 @@ pub struct Session {
     pub clock: Clock,
     /// Incremented when a change should be reported to the operator.
     pub changed: watch::Receiver<u64>,
+    /// Awaited before stepping down.
+    pub quiesce: Quiesce,
 }
+
+/// Lets the interface finish its work in progress, if this node leads the given epoch. It resolves
+/// within a few tens of milliseconds.
+pub type Quiesce = Arc<dyn Fn(Epoch) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// Why this node closed a session.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +76,7 @@ impl Session {
                     silent_at = self::silent_at();
                     self.shared.record_operator_contact(self.clock.now());
                     let sequence = order.sequence;
-                    self.execute(order)?;
+                    self.execute(order).await?;
                     sequence
                 }
                 change = changed.changed() => match change {
@@ -82,10 +89,11 @@ impl Session {
         }
     }
 
-    fn execute(&self, order: v1::Order) -> Result<(), ConvertError> {
+    async fn execute(&self, order: v1::Order) -> Result<(), ConvertError> {
         match order.order {
             Some(v1::order::Order::PushView(push)) => self.push_view(push)?,
             Some(v1::order::Order::StepDown(step_down)) => {
+                (self.quiesce)(Epoch(step_down.epoch)).await;
                 self.send(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
             }
             Some(v1::order::Order::Ping(_)) | None => {}

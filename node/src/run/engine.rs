@@ -7,11 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
-use standby_core::{ClusterId, Epoch, NodeId, View};
-use standby_etcd::server::Forwarder;
-use standby_etcd::state::{EtcdState, Outcome, ReadView};
-use standby_etcd::watch::WatchHub;
-use standby_interface::{Role, RoleInfo, StateMachine};
+use standby_core::{ClusterId, Epoch, NodeId, Position, View};
+use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{Log, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
@@ -32,20 +29,17 @@ use crate::replication::{
 use super::state::EngineFlags;
 
 /// A node whose threads are running, before its ports are served.
-pub(super) struct Engine {
+pub(super) struct Engine<I: Interface> {
     pub cluster_id: ClusterId,
     pub node: NodeId,
     /// A random ID for this run of the process (V3).
     pub run: String,
-    pub handles: Handles,
+    pub handles: Handles<OutcomeOf<I>>,
     pub shared: Arc<Shared>,
     pub clock: Clock,
     pub log: LogReader,
     pub tail: Arc<Tail>,
-    pub view: ReadView,
-    pub hub: WatchHub,
-    /// Forwards client requests to the next primary.
-    pub forwarder: Forwarder,
+    pub interface: Arc<I>,
     pub stored_epoch: Epoch,
 }
 
@@ -66,7 +60,11 @@ fn check_stored(stored: Option<&StoredView>, held: Epoch) -> anyhow::Result<()> 
     Ok(())
 }
 
-pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine> {
+pub(super) fn start<I: Interface>(
+    config: &Config,
+    options: &I::Options,
+    servers: &Handle,
+) -> anyhow::Result<Engine<I>> {
     let mut volume = Volume::open(&config.data_dir, &config.name).context("--data-dir")?;
     disk_watch::check_size(&config.data_dir).context("--data-dir")?;
     let cluster_id = config.cluster_id.clone();
@@ -82,8 +80,13 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     let (mut log, reader, recovered) = open_log(config, &volume)?;
     let flags = EngineFlags::default();
     let can_rebuild = recovery::is_rebuildable(&log, stored.as_ref(), &volume);
-    let opened = super::state::open(&volume, can_rebuild, &flags)?;
-    let (mut state, reconciled) = reconcile(&volume, opened, (&mut log, &recovered))?;
+    let ((interface, state), quarantined) =
+        super::state::open::<I>(&volume, options, can_rebuild, &flags)?;
+    let reconciled = reconcile(
+        &volume,
+        (state.applied(), quarantined),
+        (&mut log, &recovered),
+    )?;
     check_stored(stored.as_ref(), reconciled.outline.last.epoch)?;
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();
@@ -104,9 +107,6 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
     let shared = Arc::new(shared(&state, &volume, flags));
     disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
-    let view = state.view();
-    let hub = WatchHub::new(view.current_revision());
-    state.set_event_sink(Arc::new(hub.clone()));
     let stored_epoch = replica.epoch();
     let parts = Parts {
         log,
@@ -117,9 +117,9 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         reader: reader.clone(),
         retain_bytes: retain_bytes(config, &shared),
     };
-    let forwarder = Forwarder::default();
+    let interface = Arc::new(interface);
     let client_url = config.client_url();
-    let handles = start_threads(parts, &shared, (clock, &client_url, &forwarder), servers)?;
+    let handles = start_threads(parts, &shared, (clock, &client_url, &interface), servers)?;
     disk_watch::start(
         config.data_dir.clone(),
         Arc::clone(&shared),
@@ -135,9 +135,7 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
         clock,
         log: reader,
         tail,
-        view,
-        hub,
-        forwarder,
+        interface,
         stored_epoch,
     })
 }
@@ -146,19 +144,19 @@ pub(super) fn start(config: &Config, servers: &Handle) -> anyhow::Result<Engine>
 /// until then it may be the best copy.
 fn reconcile(
     volume: &Volume,
-    (state, quarantined): (EtcdState, bool),
+    (applied, quarantined): (Position, bool),
     (log, recovered): (&mut LogWriter, &Recovered),
-) -> anyhow::Result<(EtcdState, Reconciled)> {
-    let reconciled = recovery::reconcile(log, recovered, state.applied())?;
+) -> anyhow::Result<Reconciled> {
+    let reconciled = recovery::reconcile(log, recovered, applied)?;
     if let Some(refusal) = &reconciled.refusal {
         tracing::error!(doubt = %refusal, "this volume cannot become primary");
     } else if !quarantined {
         super::state::remove_quarantined(volume)?;
     }
-    Ok((state, reconciled))
+    Ok(reconciled)
 }
 
-fn shared(state: &EtcdState, volume: &Volume, flags: EngineFlags) -> Shared {
+fn shared(state: &impl StateMachine, volume: &Volume, flags: EngineFlags) -> Shared {
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
     (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
@@ -219,10 +217,10 @@ fn retain_bytes(config: &Config, shared: &Shared) -> u64 {
 }
 
 /// The recovered components that the threads take over.
-struct Parts {
+struct Parts<M> {
     log: LogWriter,
     volume: Volume,
-    state: EtcdState,
+    state: M,
     replica: Replica,
     stored: Option<StoredView>,
     reader: LogReader,
@@ -230,13 +228,13 @@ struct Parts {
 }
 
 /// Channels to and from the threads.
-pub(super) struct Handles {
+pub(super) struct Handles<O> {
     pub driver: mpsc::UnboundedSender<Command>,
     /// The driver's runtime, on which peer connections also run.
     pub driver_thread: Handle,
-    pub proposals: Arc<Proposals<Outcome>>,
+    pub proposals: Arc<Proposals<O>>,
     pub log_jobs: mpsc::UnboundedSender<LogJob>,
-    pub apply_jobs: mpsc::UnboundedSender<ApplyJob<Outcome>>,
+    pub apply_jobs: mpsc::UnboundedSender<ApplyJob<O>>,
     pub role: watch::Receiver<RoleInfo>,
     pub view: watch::Receiver<Option<View>>,
     pub follow: watch::Receiver<Option<NodeId>>,
@@ -245,12 +243,12 @@ pub(super) struct Handles {
     pub tail: Arc<Tail>,
 }
 
-fn start_threads(
-    parts: Parts,
+fn start_threads<I: Interface>(
+    parts: Parts<I::Machine>,
     shared: &Arc<Shared>,
-    (clock, client_url, forwarder): (Clock, &str, &Forwarder),
+    (clock, client_url, interface): (Clock, &str, &Arc<I>),
     servers: &Handle,
-) -> anyhow::Result<Handles> {
+) -> anyhow::Result<Handles<OutcomeOf<I>>> {
     // Unbounded, because the driver must never block. The in-flight limits and the log backlog
     // bound the work on entry.
     let (driver, inbox) = mpsc::unbounded_channel();
@@ -284,7 +282,7 @@ fn start_threads(
         shared: Arc::clone(shared),
         servers: servers.clone(),
     };
-    let forwarder = forwarder.clone();
+    let interface = Arc::clone(interface);
     let driver_task = Driver::new(DriverParts {
         replica: parts.replica,
         inbox,
@@ -300,7 +298,7 @@ fn start_threads(
         addresses,
         changed,
         retain_bytes: parts.retain_bytes,
-        hold_clients: Box::new(move || forwarder.hold()),
+        hold_clients: Box::new(move || interface.hold_requests()),
     });
     spawn("log", move || log_thread.run())?;
     spawn("apply", move || apply_thread.run())?;

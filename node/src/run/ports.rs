@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::{Context as _, anyhow};
+use standby_interface::{ListenAddress, Port};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -20,7 +21,8 @@ pub(super) fn move_to_runtime(listener: TcpListener, to: &Handle) -> std::io::Re
 
 /// The bound ports. They are bound before any is served, so that a port in use fails the startup.
 pub(super) struct Ports {
-    pub(super) client: TcpListener,
+    pub(super) client: Port,
+    pub(super) read_only: Option<Port>,
     pub(super) peer: Option<TcpListener>,
     pub(super) control: Option<TcpListener>,
     pub(super) probe: Option<TcpListener>,
@@ -28,7 +30,11 @@ pub(super) struct Ports {
 
 impl Ports {
     pub(super) async fn open(config: &Config, driver_thread: &Handle) -> anyhow::Result<Self> {
-        let client = bind("--client-listen", config.client_address()).await?;
+        let client = reserve("--client-listen", &config.client_address())?;
+        let read_only = config.read_only_address();
+        let read_only = read_only
+            .map(|address| reserve("--read-only-listen", &address))
+            .transpose()?;
         let (mut peer, mut control, mut probe) = (None, None, None);
         if !config.standalone {
             // A socket is tied to the runtime that creates it.
@@ -41,11 +47,16 @@ impl Ports {
         }
         Ok(Self {
             client,
+            read_only,
             peer,
             control,
             probe,
         })
     }
+}
+
+fn reserve(flag: &str, address: &ListenAddress) -> anyhow::Result<Port> {
+    Port::reserve(address).with_context(|| format!("cannot listen on {flag} {address}"))
 }
 
 async fn bind(flag: &'static str, address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {

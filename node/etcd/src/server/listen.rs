@@ -11,8 +11,9 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use rustls::{CertificateError, ServerConfig};
+use rustls::CertificateError;
 use socket2::{SockRef, TcpKeepalive};
+use standby_interface::TlsSource;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -34,10 +35,6 @@ use crate::limits::{
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
-
-/// Returns the TLS configuration for each new connection, so that rotated certificates take effect.
-/// It must offer [`ALPN_PROTOCOLS`].
-pub type TlsSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 
 /// Manages the client port's connections. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -1,10 +1,13 @@
 //! Tests of opening a damaged state and reclaiming space, on a temporary volume.
 
 use super::*;
+use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
+use standby_etcd::interface::{Etcd, EtcdOptions};
+use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
 use standby_interface::StateMachine as _;
+use standby_store::engine::{Batch, Reclaimed};
 use standby_testkit::Tmpfs;
-use std::path::Path;
 
 /// Number of epoch-opening entries to apply, so that the state is not empty.
 const ENTRIES: u64 = 40;
@@ -32,7 +35,9 @@ fn used_volume(dir: &Path) -> Volume {
 }
 
 fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool)> {
-    open(volume, can_rebuild, &EngineFlags::default())
+    let (options, flags) = (EtcdOptions::default(), EngineFlags::default());
+    let ((_, state), quarantined) = open::<Etcd>(volume, &options, can_rebuild, &flags)?;
+    Ok((state, quarantined))
 }
 
 /// Flips a bit at the start and in the middle of every file under `dir` whose path contains `path`.
@@ -103,7 +108,7 @@ fn checked_engine_reclaims_space() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let engine = Checked {
         engine: FjallEngine::open(dir.path(), &small()).expect("open a new engine"),
-        rebuildable: Arc::default(),
+        policy: Arc::default(),
         log_space: Arc::default(),
         quarantine: dir.path().join("quarantine"),
     };
@@ -131,7 +136,7 @@ fn log_releases_retained_space_when_the_state_needs_it() {
     let opened = FjallEngine::open(&dir.path().join("engine"), &options);
     let engine = Checked {
         engine: opened.expect("open a new engine"),
-        rebuildable: Arc::default(),
+        policy: Arc::default(),
         log_space: Arc::default(),
         quarantine: dir.path().join("quarantine"),
     };
@@ -185,10 +190,10 @@ fn damage_at_run_time_is_fatal_if_rebuildable() {
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
     let read = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
-    let rebuildable = Rebuildable::default();
-    rebuildable.set_from_peer(true);
+    let policy = DamagePolicy::default();
+    policy.rebuildable.set_from_peer(true);
     // Any damage error will do.
-    let _never = checked(&rebuildable, read);
+    let _never = policy.check(read);
 }
 
 #[test]
@@ -197,5 +202,5 @@ fn damage_at_run_time_is_an_error_if_not_rebuildable() {
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
     let read = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
-    assert!(checked(&Rebuildable::default(), read).is_err());
+    assert!(DamagePolicy::default().check(read).is_err());
 }

@@ -2,15 +2,13 @@
 //! enforce the quota.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use standby_etcd::services::node::Node;
-use standby_etcd::state::Outcome;
+use standby_interface::Host;
 
-use crate::config::Quota;
+use super::{Log, Quota};
 use crate::limits::{MERGE_RETRY_MAX_MS, MERGE_RETRY_MIN_MS, QUOTA_CHECK_MS};
-use crate::replication::{NodeReplication, Shared};
+use crate::services::node::Node;
 
 /// Backoff for repeated merges while large requests do not fit under the quota. The last merge may
 /// have been blocked by something temporary, such as a large log or an open snapshot, and no
@@ -55,23 +53,18 @@ impl MergeBackoff {
 }
 
 /// Polls the quota. With `follows_disk`, the quota grows when the volume is expanded online.
-pub(super) async fn watch_quota(
-    node: Node<Arc<NodeReplication<Outcome>>>,
-    shared: Arc<Shared>,
-    follows_disk: bool,
-) {
+pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_disk: bool) {
     let mut merges = MergeBackoff::default();
     loop {
         tokio::time::sleep(Duration::from_millis(QUOTA_CHECK_MS)).await;
         if follows_disk {
-            let disk_bytes = shared.disk_total.load(Ordering::Relaxed);
-            node.set_quota(Quota::HalfDisk.bytes(disk_bytes));
+            node.set_quota(Quota::HalfDisk.bytes(host.disk_bytes()));
         }
         let reached = node.check_quota(1).is_err();
         if merges.is_due(node.is_near_quota(), node.view().compacted_revision()) {
             node.view().reclaim_if_due();
         }
-        if shared.quota_reached.swap(reached, Ordering::Relaxed) != reached {
+        if host.set_quota_reached(reached) != reached {
             let (quota_bytes, state_bytes) = (node.quota_bytes(), node.view().disk_bytes());
             if reached {
                 tracing::warn!(

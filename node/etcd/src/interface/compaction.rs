@@ -3,16 +3,14 @@
 //! being refused.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
-use standby_etcd::services::node::Node;
-use standby_etcd::state::Outcome;
 use standby_interface::Role;
 
-use crate::config::Retention;
+use super::Log;
+use super::options::Retention;
 use crate::limits::{COMPACTION_BACKOFF_CHECKS_MAX, COMPACTION_CHECK_MS, COMPACTION_SAMPLES};
-use crate::replication::NodeReplication;
+use crate::services::node::Node;
 
 /// Periodic samples of the current revision, oldest first.
 #[derive(Default)]
@@ -60,7 +58,7 @@ impl CompactionBackoff {
 
 /// Compacts according to `retention`. Every node samples revisions, so that a new primary can
 /// continue where the old one stopped.
-pub(super) async fn compact(node: Node<Arc<NodeReplication<Outcome>>>, retention: Retention) {
+pub(super) async fn compact(node: Node<Log>, retention: Retention) {
     let (retention_ms, by_time) = match retention {
         Retention::All => return,
         Retention::UntilNearQuota(ms) => (ms, false),

@@ -7,29 +7,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_core::{Epoch, NodeId};
-use standby_etcd::limits::REQUESTS_HELD_MS;
-use standby_etcd::server::{EtcdServer, Forwarder};
-use standby_etcd::state::Outcome;
-use standby_interface::{Role, RoleInfo};
+use standby_interface::{Host, Role, RoleInfo};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use super::Log;
 use crate::limits::{
     CLIENTS_CLOSED_AFTER_MS, FORWARD_ATTEMPTS, FORWARD_CLOSED_AFTER_MS, FORWARD_MS,
-    FORWARD_RETRY_MS, HANDSHAKE_MS,
+    FORWARD_RETRY_MS, REQUESTS_HELD_MS,
 };
-use crate::peers::dialer::{Addresses, connect};
-use crate::peers::network::Tcp;
-use crate::replication::NodeReplication;
-use crate::tls::Tls;
+use crate::server::{EtcdServer, Forwarder};
 
 /// Follows the node's role and redirects its clients.
 pub(super) struct Clients {
-    pub(super) server: EtcdServer<Arc<NodeReplication<Outcome>>>,
+    pub(super) server: EtcdServer<Log>,
     pub(super) role: watch::Receiver<RoleInfo>,
-    pub(super) addresses: Addresses,
-    pub(super) tls: Option<Tls>,
+    pub(super) host: Arc<dyn Host>,
 }
 
 impl Clients {
@@ -136,43 +130,9 @@ impl Clients {
         let Some(next) = info.primary.filter(|_| !info.role.is_primary()) else {
             return Ok(None);
         };
-        let (scheme, address) = self.address_of(&next)?;
-        let stream = connect(&Tcp, &address).await?;
-        // Use the target's scheme, not this node's: a TLS change is rolled out node by node.
-        let connection = match (scheme.as_str(), &self.tls) {
-            ("https", Some(tls)) => {
-                let limit = Duration::from_millis(HANDSHAKE_MS);
-                let stream = tls.connect(stream, &next.name, limit).await;
-                forwarder
-                    .forward_to(stream.map_err(io::Error::other)?)
-                    .await
-            }
-            ("http", _) => forwarder.forward_to(stream).await,
-            _ => {
-                let tls = self
-                    .tls
-                    .as_ref()
-                    .map_or("no certificates", |_| "certificates");
-                return Err(io::Error::other(format!(
-                    "{next} listens at {scheme}://{address}, and this node has {tls}"
-                )));
-            }
-        };
+        let stream = self.host.connect(&next).await?;
+        let connection = forwarder.forward_to(stream).await;
         Ok(Some((next, connection.map_err(io::Error::other)?)))
-    }
-
-    /// The scheme and the `host:port` of a node's client URL.
-    fn address_of(&self, node: &NodeId) -> io::Result<(String, String)> {
-        let addresses = self.addresses.borrow();
-        let url = addresses.0.iter().find(|peer| peer.name == node.name);
-        let url = url.map(|peer| peer.client_url.as_str());
-        let address = url.and_then(|url| url.split_once("://"));
-        match address {
-            Some((scheme, address)) => Ok((scheme.to_owned(), address.to_owned())),
-            None => Err(io::Error::other(format!(
-                "no valid client URL is known for {node}: {url:?}"
-            ))),
-        }
     }
 
     /// Closes client connections after each delay, unless this node is primary again. Clients

@@ -1,0 +1,115 @@
+//! etcd v3 as an [`Interface`] of the node process.
+
+mod clients;
+mod compaction;
+mod options;
+mod quota;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use standby_interface::{
+    Interface, Listener, MachineError, Replication, ServeError, ServeParts, StateDir,
+    warn_if_exposed,
+};
+use standby_store::engine::FjallOptions;
+
+use crate::limits::FORWARD_BEFORE_EXIT_MS;
+use crate::server::{ALPN_PROTOCOLS, EtcdServer, Forwarder, ServerOptions};
+use crate::services::node::{MonotonicClock, Node, NodeParts};
+use crate::state::{EtcdState, HOT_KEYS_FROM, Outcome, ReadView};
+use crate::watch::WatchHub;
+
+use clients::Clients;
+use compaction::compact;
+pub use options::{EtcdOptions, Quota};
+use quota::watch_quota;
+
+/// The node's replication handle.
+type Log = Arc<dyn Replication<Outcome>>;
+
+/// The etcd interface of a node.
+pub struct Etcd {
+    options: EtcdOptions,
+    view: ReadView,
+    hub: WatchHub,
+    /// Forwards client requests to the next primary.
+    forwarder: Forwarder,
+}
+
+impl Interface for Etcd {
+    const NAME: &'static str = "etcd";
+    const ALPN: &'static [&'static [u8]] = &ALPN_PROTOCOLS;
+    const VERIFIES_AT_OPEN: bool = true;
+
+    type Options = EtcdOptions;
+    type Machine = EtcdState;
+
+    fn open(options: &EtcdOptions, dir: &dyn StateDir) -> Result<(Self, EtcdState), MachineError> {
+        let engine_options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
+        let mut state = EtcdState::open(dir.open_engine(dir.path(), &engine_options)?)?;
+        let view = state.view();
+        let hub = WatchHub::new(view.current_revision());
+        state.set_event_sink(Arc::new(hub.clone()));
+        let etcd = Self {
+            options: options.clone(),
+            view,
+            hub,
+            forwarder: Forwarder::default(),
+        };
+        Ok((etcd, state))
+    }
+
+    fn serve(
+        self: Arc<Self>,
+        parts: ServeParts<Outcome>,
+    ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
+        let Listener::Tcp(listener) = parts.client_port.listen()? else {
+            return Err("etcd is served only over TCP".into());
+        };
+        if parts.standalone {
+            warn_if_exposed(&parts.client_port);
+        }
+        let (replication, host): (Log, _) = (parts.replication, parts.host);
+        let role = replication.role();
+        let quota = self.options.quota_backend_bytes;
+        let node = Node::new(NodeParts {
+            replication,
+            view: self.view.clone(),
+            quota_backend_bytes: quota.map(|quota| quota.bytes(host.disk_bytes())),
+            clock: Arc::new(MonotonicClock::start()),
+        });
+        let follows_disk = quota == Some(Quota::HalfDisk);
+        tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
+        let retention = self.options.retention(parts.standalone);
+        tokio::spawn(compact(node.clone(), retention));
+        let options = ServerOptions {
+            watch_progress_interval_ms: self.options.watch_progress_interval_ms,
+            registry: parts.registry,
+            forwarder: self.forwarder.clone(),
+        };
+        let server = EtcdServer::new(node, self.hub.clone(), options);
+        let clients = Clients {
+            server: server.clone(),
+            role,
+            host,
+        };
+        tokio::spawn(clients.run());
+        let (tls, shutdown) = (parts.tls, parts.shutdown);
+        Ok(async move {
+            let result = server.serve(vec![listener], tls, shutdown).await;
+            result.map_err(ServeError::from)
+        })
+    }
+
+    fn hold_requests(&self) {
+        self.forwarder.hold();
+    }
+
+    /// A node that is forwarding requests keeps doing so briefly.
+    async fn before_exit(&self) {
+        if self.forwarder.is_active() {
+            tokio::time::sleep(Duration::from_millis(FORWARD_BEFORE_EXIT_MS)).await;
+        }
+    }
+}

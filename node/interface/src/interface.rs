@@ -1,0 +1,155 @@
+//! A client protocol, as the node process opens, serves and stops it.
+
+use std::error::Error;
+use std::io;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use prometheus::Registry;
+use rustls::ServerConfig;
+use standby_core::NodeId;
+use standby_store::engine::{Engine, FjallOptions};
+use tokio_util::sync::CancellationToken;
+
+use crate::{ListenAddress, MachineError, Port, Replication, StateMachine, Stream};
+
+/// Why a server cannot start or continue. The process exits with it.
+pub type ServeError = Box<dyn Error + Send + Sync>;
+
+/// Returns the TLS configuration for each new connection, so that rotated certificates take effect.
+pub type TlsSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+
+/// Reports damage found in the state at run time. It does not return if the state can be rebuilt:
+/// the process exits, and the next start quarantines the state.
+pub type DamageHandler = Arc<dyn Fn(&dyn Error) + Send + Sync>;
+
+/// The outcome type of an interface's state machine.
+pub type OutcomeOf<I> = <<I as Interface>::Machine as StateMachine>::Outcome;
+
+/// A client protocol: a state machine, and a server in front of it.
+pub trait Interface: Sized + Send + Sync + 'static {
+    /// The value of `--interface`, which is also recorded on the volume.
+    const NAME: &'static str;
+    /// The ALPN protocols that the client ports offer.
+    const ALPN: &'static [&'static [u8]];
+    /// Whether [`Interface::open`] reads the whole state, and so finds any damage by itself.
+    const VERIFIES_AT_OPEN: bool;
+
+    /// The flags that only this interface takes.
+    type Options: InterfaceOptions;
+    /// The state that is built from the log.
+    type Machine: StateMachine;
+
+    /// Opens the state, creating it if the directory is empty. [`MachineError::Undecodable`] or a
+    /// corrupt engine gets the directory quarantined, so nothing in it may stay open after an error.
+    fn open(
+        options: &Self::Options,
+        dir: &dyn StateDir,
+    ) -> Result<(Self, Self::Machine), MachineError>;
+
+    /// Starts listening, and returns the future that serves clients until
+    /// [`ServeParts::shutdown`]. Called once, on the server runtime.
+    fn serve(
+        self: Arc<Self>,
+        parts: ServeParts<OutcomeOf<Self>>,
+    ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError>;
+
+    /// Finishes the work in progress before the primary steps down. The caller stops waiting after
+    /// a few tens of milliseconds.
+    fn quiesce(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    /// Called on the driver thread at the moment of stepping down, before the last queued commands
+    /// are written. Must not block.
+    fn hold_requests(&self) {}
+
+    /// Delays a graceful shutdown for as long as clients still depend on this node.
+    fn before_exit(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+/// What the node's configuration needs from an interface's flags.
+pub trait InterfaceOptions {
+    /// The default port of `--client-listen`.
+    fn client_port(&self) -> u16;
+
+    /// The address of a second client port that serves reads only.
+    fn read_only_address(&self, _standalone: bool) -> Option<ListenAddress> {
+        None
+    }
+
+    /// Whether clients can connect through a Unix socket.
+    fn supports_unix_sockets(&self) -> bool {
+        false
+    }
+
+    /// Validates what clap cannot check. The error names the flag.
+    fn check(&self, _standalone: bool) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// The directory that an interface fills with its state. The node only renames and removes it.
+pub trait StateDir {
+    /// The directory's path. It may not exist yet.
+    fn path(&self) -> &Path;
+
+    /// Opens an engine at or below [`StateDir::path`]. It reports damage by itself.
+    fn open_engine(
+        &self,
+        path: &Path,
+        options: &FjallOptions,
+    ) -> Result<Arc<dyn Engine>, MachineError>;
+
+    /// The handler for damage in files other than the engine's.
+    fn damage_handler(&self) -> DamageHandler;
+
+    /// Returns a function that exits the process, for the failure of a background thread.
+    fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync>;
+}
+
+/// What the node hands to a server.
+pub struct ServeParts<O> {
+    /// The replicated log.
+    pub replication: Arc<dyn Replication<O>>,
+    /// The node's disk and its connections to other nodes.
+    pub host: Arc<dyn Host>,
+    /// The port of `--client-listen`.
+    pub client_port: Port,
+    /// The port of [`InterfaceOptions::read_only_address`].
+    pub read_only_port: Option<Port>,
+    /// The cluster's certificates, unless the client ports are plaintext.
+    pub tls: Option<TlsSource>,
+    /// The registry that `/metrics` exposes.
+    pub registry: Registry,
+    /// Whether this is a single unreplicated node.
+    pub standalone: bool,
+    /// Canceled when the server must close its connections and return.
+    pub shutdown: CancellationToken,
+}
+
+/// The future returned by [`Host::connect`].
+pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
+
+/// Services of the node process other than replication.
+pub trait Host: Send + Sync + 'static {
+    /// The size of the volume's disk at the last poll.
+    fn disk_bytes(&self) -> u64;
+
+    /// Publishes whether writes are refused because of a quota, and returns the previous value.
+    fn set_quota_reached(&self, reached: bool) -> bool;
+
+    /// Connects to another node's client port, with TLS if that node uses it.
+    fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a>;
+}
+
+/// Warns if clients beyond this host can reach `port`, which has no TLS.
+pub fn warn_if_exposed(port: &Port) {
+    let address = port.address();
+    if !address.is_local() {
+        tracing::warn!(%address, "serving without TLS: anyone who can reach this address has access to the data");
+    }
+}

@@ -1,0 +1,3 @@
+//! The client protocols that the node can serve. No other module names their crates.
+
+pub use standby_etcd::interface::{Etcd, EtcdOptions};

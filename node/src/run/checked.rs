@@ -1,0 +1,191 @@
+//! Handles damage that is found in the state at run time, and frees disk space for the engine.
+
+use std::error::Error;
+use std::io::Write as _;
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use bytes::Bytes;
+use standby_store::disk::sync_directory;
+use standby_store::engine::{
+    Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Pair, PairIter, Reclaimed,
+};
+use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
+
+use crate::limits::{DISK_CHECK_MS, LOG_RELEASE_POLLS_MAX};
+use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
+
+/// Exits the process on damage if the state can be rebuilt, so that the next start quarantines the
+/// state. Otherwise this node, and every node resynced from it, would serve wrong or missing data.
+#[derive(Default)]
+pub(super) struct DamagePolicy {
+    pub(super) rebuildable: Arc<Rebuildable>,
+    /// The file in which to record the damage for the next start.
+    pub(super) marker: Option<PathBuf>,
+}
+
+impl DamagePolicy {
+    /// Returns only if the state cannot be rebuilt.
+    pub(super) fn report(&self, damage: &dyn Error) {
+        if !self.rebuildable.holds() {
+            return;
+        }
+        let error = damage.to_string();
+        if let Some(Err(error)) = self.marker.as_deref().map(|path| record(path, &error)) {
+            tracing::warn!(%error, "cannot record the damage for the next start");
+        }
+        exit_fatally(&Fatal {
+            what: "reading the state",
+            error,
+        })
+    }
+
+    /// The damage that an earlier run recorded.
+    pub(super) fn recorded(&self) -> Option<String> {
+        let text = std::fs::read(self.marker.as_ref()?).ok()?;
+        Some(String::from_utf8_lossy(&text).into_owned())
+    }
+
+    /// Returns `read`, after reporting any damage that made it fail.
+    pub(super) fn check<T>(&self, read: Result<T, EngineError>) -> Result<T, EngineError> {
+        read.inspect_err(|error| {
+            if error.is_corruption() {
+                self.report(error);
+            }
+        })
+    }
+
+    fn check_pairs<'a>(&'a self, pairs: PairIter<'a>) -> PairIter<'a> {
+        Box::new(pairs.map(|pair: Result<Pair, _>| self.check(pair)))
+    }
+}
+
+fn record(marker: &Path, damage: &str) -> std::io::Result<()> {
+    let mut file = std::fs::File::create(marker)?;
+    file.write_all(damage.as_bytes())?;
+    file.sync_all()?;
+    marker.parent().map_or(Ok(()), sync_directory)
+}
+
+/// An engine whose reads follow a [`DamagePolicy`].
+pub(super) struct Checked {
+    pub(super) engine: FjallEngine,
+    pub(super) policy: Arc<DamagePolicy>,
+    pub(super) log_space: Arc<LogSpace>,
+    /// The quarantine directory.
+    pub(super) quarantine: PathBuf,
+}
+
+impl Checked {
+    /// Removes the quarantined state if a snapshot restore needs its space.
+    fn free_up_space(&self) -> Result<(), EngineError> {
+        if self.engine.free_bytes() < ENGINE_RESYNC_RESERVE_BYTES {
+            return FjallEngine::destroy(&self.quarantine);
+        }
+        Ok(())
+    }
+
+    /// Asks the log to release what it retains for returning nodes, if that would be enough, and
+    /// returns whether space was freed. Those nodes then resync from a snapshot, and a running
+    /// resync starts over.
+    fn reclaim_log_space(&self, lacking_bytes: u64) -> bool {
+        if !self.log_space.has(lacking_bytes) {
+            return false;
+        }
+        let before_bytes = self.engine.free_bytes();
+        self.log_space.want(true);
+        let poll_interval = Duration::from_millis(DISK_CHECK_MS);
+        let more = (0..LOG_RELEASE_POLLS_MAX).any(|_| {
+            sleep(poll_interval);
+            self.engine.free_bytes() > before_bytes
+        });
+        // Segments are removed one at a time; wait for the rest.
+        sleep(poll_interval);
+        self.log_space.want(false);
+        more
+    }
+}
+
+impl Engine for Checked {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.policy.check(self.engine.get(key))
+    }
+
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.policy.check_pairs(self.engine.range(from, to))
+    }
+
+    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
+        self.policy.check(self.engine.last(from, to))
+    }
+
+    fn write(&self, batch: Batch) -> Result<(), EngineError> {
+        self.engine.write(batch)
+    }
+
+    fn persist(&self) -> Result<(), EngineError> {
+        self.engine.persist()
+    }
+
+    fn snapshot(&self) -> Box<dyn EngineSnapshot> {
+        Box::new(CheckedSnapshot {
+            snapshot: self.engine.snapshot(),
+            policy: Arc::clone(&self.policy),
+        })
+    }
+
+    fn image(&self) -> Box<dyn EngineSnapshot> {
+        Box::new(CheckedSnapshot {
+            snapshot: self.engine.image(),
+            policy: Arc::clone(&self.policy),
+        })
+    }
+
+    fn begin_resync(&self) -> Result<(), EngineError> {
+        self.free_up_space()?;
+        self.engine.begin_resync()
+    }
+
+    fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
+        self.free_up_space()?;
+        self.engine.write_resync(batch)
+    }
+
+    fn finish_resync(&self) -> Result<(), EngineError> {
+        self.engine.finish_resync()
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        self.engine.disk_bytes()
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.engine.free_bytes()
+    }
+
+    fn reclaim(&self) -> Result<Reclaimed, EngineError> {
+        match self.policy.check(self.engine.reclaim())? {
+            Reclaimed::InsufficientSpace {
+                needed_bytes,
+                free_bytes,
+            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => {
+                self.policy.check(self.engine.reclaim())
+            }
+            outcome => Ok(outcome),
+        }
+    }
+}
+
+struct CheckedSnapshot {
+    snapshot: Box<dyn EngineSnapshot>,
+    policy: Arc<DamagePolicy>,
+}
+
+impl EngineSnapshot for CheckedSnapshot {
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.policy.check_pairs(self.snapshot.range(from, to))
+    }
+}
