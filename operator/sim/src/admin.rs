@@ -9,9 +9,10 @@ use standby_api::{StandbyClusterSpec, names};
 
 use crate::report::FaultKind;
 use crate::time::SECOND;
+use crate::workload::Workload;
 use crate::world::{Event, World};
 
-impl World {
+impl<W: Workload> World<W> {
     /// `spec.instances`.
     pub fn wanted(&self) -> usize {
         usize::try_from(self.api.objects.cluster.spec.instances).unwrap_or(0)

@@ -1,14 +1,11 @@
-//! A node's volume: its log, adopted view and storage engine.
+//! A node's volume: its log, adopted view and state.
 //!
 //! Jobs complete in order and in groups, as the real log thread syncs them. A crash keeps a prefix
 //! of the group in flight, possibly including part of an append (a torn write).
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use standby_core::{Entry, Epoch, Index, LogOutline, NodeId, Position, View};
-
-use standby_store::engine::Content;
 
 use crate::rng::Rng;
 
@@ -83,23 +80,23 @@ impl Log {
     }
 }
 
-/// The state that survives a crash.
+/// The state that survives a crash. `I` is the workload's image of its state machine.
 #[derive(Clone, Debug, Default)]
-pub struct Durable {
+pub struct Durable<I> {
     /// The adopted view.
     pub view: Option<View>,
     /// The peer addresses pushed with the view.
     pub peers: Vec<(String, u32)>,
     pub log: Log,
-    /// The engine's content as of the last checkpoint.
-    pub engine: Arc<Content>,
-    /// The last entry applied to `engine`.
+    /// The state machine as of the last checkpoint.
+    pub image: I,
+    /// The last entry applied to `image`.
     pub applied: Position,
 }
 
 /// A job for the log thread.
 #[derive(Clone, Debug)]
-pub enum DiskJob {
+pub enum DiskJob<I> {
     StoreView(View),
     Append(Vec<Entry>),
     /// Removes the entries after this index.
@@ -107,37 +104,37 @@ pub enum DiskJob {
     /// Replaces the log and the state with a snapshot.
     Install {
         position: Position,
-        engine: Arc<Content>,
+        image: I,
     },
     /// Persists the state as of `position`.
     Checkpoint {
         position: Position,
-        engine: Arc<Content>,
+        image: I,
         /// The log may be dropped up to this index.
         release: Option<Index>,
     },
 }
 
-impl Durable {
-    pub fn perform(&mut self, job: DiskJob) {
+impl<I> Durable<I> {
+    pub fn perform(&mut self, job: DiskJob<I>) {
         match job {
             DiskJob::StoreView(view) => self.view = Some(view),
             DiskJob::Append(entries) => self.log.entries.extend(entries),
             DiskJob::Truncate(index) => self.log.truncate_after(index),
-            DiskJob::Install { position, engine } => {
+            DiskJob::Install { position, image } => {
                 self.log = Log {
                     base: position,
                     entries: VecDeque::new(),
                 };
-                self.engine = engine;
+                self.image = image;
                 self.applied = position;
             }
             DiskJob::Checkpoint {
                 position,
-                engine,
+                image,
                 release,
             } => {
-                self.engine = engine;
+                self.image = image;
                 self.applied = position;
                 if let Some(index) = release {
                     self.log.release_through(index.min(position.index));
@@ -159,14 +156,14 @@ pub enum Health {
 /// A persistent volume and the faults that currently affect it.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "independent faults")]
-pub struct Volume {
+pub struct Volume<I> {
     /// The identity of the node on this volume: pod name and random volume ID.
     pub node: NodeId,
     /// The state that survives a crash.
-    pub durable: Durable,
-    pub waiting: VecDeque<DiskJob>,
+    pub durable: Durable<I>,
+    pub waiting: VecDeque<DiskJob<I>>,
     /// The jobs of the sync in progress.
-    pub in_flight: Vec<DiskJob>,
+    pub in_flight: Vec<DiskJob<I>>,
     pub health: Health,
     /// The disk has no space for more entries.
     pub full: bool,
@@ -183,10 +180,10 @@ pub struct Volume {
     /// For a local volume, the host it is pinned to.
     pub host: Option<usize>,
     /// An earlier state to roll back to.
-    pub backup: Option<Box<Durable>>,
+    pub backup: Option<Box<Durable<I>>>,
 }
 
-impl Volume {
+impl<I: Default> Volume<I> {
     /// An empty volume.
     pub fn new(node: NodeId, host: Option<usize>) -> Self {
         Self {

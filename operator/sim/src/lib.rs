@@ -13,7 +13,6 @@
 
 mod admin;
 mod api;
-mod clients;
 mod disk;
 mod failure;
 mod faults;
@@ -31,7 +30,7 @@ mod run;
 mod scenarios;
 mod script;
 mod time;
-mod watchers;
+mod workload;
 mod world;
 
 pub use failure::{Failure, Invariant};

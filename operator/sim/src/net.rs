@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, Packet, ProcRef, World};
 
 /// Identifies a connection. Also used as the replication core's session ID.
@@ -145,7 +146,7 @@ impl Network {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// The site of a connection's end, or `None` if its process has exited.
     pub fn site_of(&self, end: End) -> Option<usize> {
         match end {

@@ -8,6 +8,8 @@ use crate::report::Report;
 use crate::rng::Rng;
 use crate::scenarios::Scenario;
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
+use crate::workload::etcd::Etcd;
 use crate::world::{Event, World};
 
 /// Time for the cluster to start before the first storm.
@@ -36,13 +38,13 @@ pub struct RunOptions {
 
 /// Runs one seed to its end, or to the first violation.
 pub fn run(seed: u64, options: RunOptions) -> Result<Report, Failure> {
-    catch(seed, || simulate(seed, options))
+    catch(seed, || simulate::<Etcd>(seed, options))
 }
 
-fn simulate(seed: u64, options: RunOptions) -> Report {
+fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     let mut rng = Rng::new(seed);
     let profile = Profile::draw(seed, &mut rng);
-    let mut world = World::new(seed, rng, profile, options.mutant);
+    let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;
     world.schedule(SECOND, Event::Admin);
@@ -72,18 +74,18 @@ fn simulate(seed: u64, options: RunOptions) -> Report {
         }
         world.run_until(world.now + SECOND / 2);
     }
-    healed::converged(&world);
+    healed::converged(&mut world);
     if world.rng.permille(100) {
         delete(&mut world);
     }
     let mut report = std::mem::take(&mut world.report);
     report.simulated = world.now;
-    report.leases_expired = world.history.model.expired;
+    world.workload.summarize(&mut report);
     report
 }
 
 /// Deletes the cluster and checks that the operator releases it and retains its volumes.
-fn delete(world: &mut World) {
+fn delete(world: &mut World<impl Workload>) {
     world.delete_cluster();
     world.run_until(world.now + 20 * SECOND);
     if !world.api.released {
@@ -102,7 +104,7 @@ fn delete(world: &mut World) {
 }
 
 /// Runs until the cluster is healthy and acknowledges writes again.
-fn heal(world: &mut World) {
+fn heal(world: &mut World<impl Workload>) {
     let began = world.now;
     let written = world.report.acknowledged;
     let deadline = began + HEAL_TIMEOUT + world.profile.restart_backoff;

@@ -21,6 +21,8 @@ use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
+use crate::workload::etcd::Etcd;
 use crate::world::{ProcRef, Process, Push, World};
 
 /// Time for all pods to be scheduled and started.
@@ -33,12 +35,12 @@ const CATCH_UP_MS: u64 = 1_500;
 /// A copy of a node's volume.
 pub struct Backup {
     node: usize,
-    content: Durable,
+    content: Durable<<Etcd as Workload>::Image>,
 }
 
 /// A cluster under the control of a test. Nodes are numbered from 0, and node `n` runs on host `n`.
 pub struct Script {
-    world: World,
+    world: World<Etcd>,
 }
 
 impl Script {
@@ -51,7 +53,7 @@ impl Script {
     ) -> Result<(), Failure> {
         let mut rng = Rng::new(seed);
         let profile = Profile::scripted(seed, &mut rng, nodes);
-        let mut world = World::new(seed, rng, profile, mutant.map(AnyMutant::Node));
+        let mut world = World::<Etcd>::new(seed, rng, profile, mutant.map(AnyMutant::Node));
         world.clients.stopped = true;
         catch(seed, || {
             for name in (0..nodes).map(pod_name) {
@@ -248,7 +250,7 @@ impl Script {
         }
     }
 
-    fn process(&self, node: usize) -> Option<(ProcRef, &Process)> {
+    fn process(&self, node: usize) -> Option<(ProcRef, &Process<Etcd>)> {
         let mut running = self.world.running();
         running.find(|(_, process)| process.host == node)
     }

@@ -8,6 +8,7 @@ use super::{Losses, Pod, Pvc, Target, ViewObject};
 use crate::invariants;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// A view to write.
@@ -118,7 +119,7 @@ pub enum Response {
     Timeout,
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Sends a request from operator `which` that times out after `limit`.
     pub fn call(&mut self, which: usize, purpose: Purpose, request: ApiRequest, limit: Time) {
         self.api.next_call += 1;

@@ -14,6 +14,7 @@ use standby_operator_core::model::Container;
 use crate::operator::CacheUpdate;
 use crate::profile::Profile;
 use crate::time::Time;
+use crate::workload::Workload;
 use crate::world::World;
 
 use calls::Pending;
@@ -130,7 +131,7 @@ pub struct Api {
     notified: Option<Objects>,
 }
 
-fn resource(profile: &Profile) -> StandbyCluster {
+fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
     let durability = if profile.available {
         "Available"
     } else {
@@ -146,7 +147,7 @@ fn resource(profile: &Profile) -> StandbyCluster {
         "kind": "StandbyCluster",
         "metadata": {"name": "db", "namespace": "apps", "uid": profile.cluster_id, "generation": 1},
         "spec": {
-            "interface": "Etcd",
+            "interface": interface,
             "instances": profile.instances,
             "durability": durability,
             "failover": {"mode": mode},
@@ -159,7 +160,7 @@ fn resource(profile: &Profile) -> StandbyCluster {
 
 impl Api {
     /// An API server that stores the `StandbyCluster` and the hosts.
-    pub fn new(profile: &Profile) -> Self {
+    pub fn new(profile: &Profile, interface: &str) -> Self {
         let host = HostObject {
             exists: true,
             ready: true,
@@ -174,7 +175,7 @@ impl Api {
             restarted_at: 0,
             objects: Objects {
                 version: 1,
-                cluster: Rc::new(resource(profile)),
+                cluster: Rc::new(resource(profile, interface)),
                 view: None,
                 lease: None,
                 pods: Rc::default(),
@@ -348,7 +349,7 @@ impl Api {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Restarts the API server. Calls in flight may or may not take effect, and their responses are
     /// lost.
     pub fn restart_api_server(&mut self) {

@@ -7,12 +7,13 @@ use super::{Api, Objects};
 use crate::operator::CacheUpdate;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND};
+use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// Per mille of watch events that are delivered a second time.
 const DUPLICATE_EVENT_PERMILLE: u64 = 20;
 
-impl World {
+impl<W: Workload> World<W> {
     /// Stalls all watches. Lists return the state as of this moment.
     pub fn stall_watches(&mut self) {
         self.api.watches_stuck = true;

@@ -12,6 +12,7 @@ use crate::disk::Health;
 use crate::profile::Profile;
 use crate::report::FaultKind;
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, ProcRef, World};
 
 /// A scheduled end of a fault, or a delayed transition fault.
@@ -63,7 +64,7 @@ impl Faults {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Starts injecting random faults.
     pub fn start_storm(&mut self) {
         self.faults.active = true;

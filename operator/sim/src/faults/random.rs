@@ -5,9 +5,10 @@ use crate::api::ApiRequest;
 use crate::disk::Health;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, ProcRef, World};
 
-impl World {
+impl<W: Workload> World<W> {
     /// Picks the process to hit with a fault.
     pub(super) fn victim(&mut self) -> Option<ProcRef> {
         let primary_proc = self.primary();

@@ -8,6 +8,7 @@ use super::FaultEvent;
 use crate::disk::Health;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, ProcRef, World};
 
 /// The phases to choose from. Rare phases are repeated to give them more weight.
@@ -64,7 +65,7 @@ pub enum TransitionFault {
     Wake,
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Chooses the next phase to target, or none.
     pub(super) fn choose_target_phase(&mut self) {
         let enabled = self.rng.permille(700);

@@ -5,12 +5,13 @@ use standby_core::{NodeId, View};
 use crate::disk::Durable;
 use crate::report::FaultKind;
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
 /// Minimum time between volume faults, because an operator may act on an observation this old.
 const VOLUME_FAULT_INTERVAL: Time = 2 * SECOND;
 
-impl World {
+impl<W: Workload> World<W> {
     /// Whether the volume can be lost now. At least one volume of the complete set must stay
     /// intact.
     pub(super) fn may_lose(&self, at: usize) -> bool {
@@ -120,7 +121,7 @@ impl World {
     }
 
     /// Kills a process, rolls its volume back to `copy` and restarts it.
-    pub(crate) fn roll_back_and_restart(&mut self, primary_proc: ProcRef, copy: Durable) {
+    pub(crate) fn roll_back_and_restart(&mut self, primary_proc: ProcRef, copy: Durable<W::Image>) {
         let Some(at) = self.proc(primary_proc).map(|process| process.volume) else {
             return;
         };

@@ -4,10 +4,11 @@
 use standby_core::{NodeId, Position};
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
 /// Checked when `proc` acknowledges the entry at `position`.
-pub fn check(world: &mut World, proc: ProcRef, position: Position) {
+pub fn check(world: &mut World<impl Workload>, proc: ProcRef, position: Position) {
     let process = world.proc(proc).expect("it just acknowledged");
     let epoch = process.replica.epoch();
     let Some((view, _)) = world.api.views.get(&epoch) else {
@@ -51,7 +52,7 @@ pub fn check(world: &mut World, proc: ProcRef, position: Position) {
 
 /// Whether a node's volume durably holds the entry at `position`; `None` if the volume is not
 /// intact.
-pub fn holds(world: &World, node: &NodeId, position: Position) -> Option<bool> {
+pub fn holds(world: &World<impl Workload>, node: &NodeId, position: Position) -> Option<bool> {
     let volume = world.volumes.iter().find(|volume| volume.node == *node)?;
     if !volume.is_intact() {
         return None;

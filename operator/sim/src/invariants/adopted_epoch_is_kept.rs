@@ -4,10 +4,11 @@
 use standby_core::{Epoch, Message};
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
 /// Checked when `proc` sends `message`.
-pub fn check(world: &World, proc: ProcRef, message: &Message) {
+pub fn check(world: &World<impl Workload>, proc: ProcRef, message: &Message) {
     let (Message::Ack { epoch, .. } | Message::HeartbeatReply { epoch, .. }) = message else {
         return;
     };
@@ -24,7 +25,7 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
 }
 
 /// Checked when a volume has stored a view, which must be one that was recorded.
-pub fn stored(world: &World, volume: usize) {
+pub fn stored(world: &World<impl Workload>, volume: usize) {
     let Some(view) = world.volumes[volume].durable.view.clone() else {
         return;
     };

@@ -12,10 +12,11 @@
 use standby_core::Index;
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
 /// Checked before `proc` truncates its log after `index`.
-pub fn check(world: &World, proc: ProcRef, index: Index) {
+pub fn check(world: &World<impl Workload>, proc: ProcRef, index: Index) {
     let Some(process) = world.proc(proc) else {
         return;
     };

@@ -2,10 +2,11 @@
 
 use super::Invariant;
 use super::acknowledged_is_durable::holds;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Checked when a view is recorded.
-pub fn check(world: &World) {
+pub fn check(world: &World<impl Workload>) {
     let (Some(view), Some(position)) = (world.api.recorded(), world.history.acknowledged) else {
         return;
     };

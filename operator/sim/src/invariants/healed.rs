@@ -3,15 +3,15 @@
 
 use standby_api::names::CONDITION_READY;
 use standby_api::reasons::Phase;
-use standby_interface::StateMachine;
 
 use super::Invariant;
 use crate::time::SECOND;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// The reason and message of the `Ready` condition, or `None` if it is true. Both must always be
 /// set.
-pub fn not_ready(world: &World) -> Option<String> {
+pub fn not_ready(world: &World<impl Workload>) -> Option<String> {
     let primary_proc = world.operators.iter().find(|operator| operator.leading);
     let Some(status) = primary_proc.and_then(|operator| operator.actor.as_ref()?.status()) else {
         return Some("no leading operator has computed a status".into());
@@ -29,7 +29,7 @@ pub fn not_ready(world: &World) -> Option<String> {
 }
 
 /// What else keeps the cluster from counting as healed, if anything.
-pub fn missing(world: &World) -> Option<String> {
+pub fn missing(world: &World<impl Workload>) -> Option<String> {
     let Some(operator) = world.operators.iter().find(|operator| operator.leading) else {
         return Some("no operator is the leader".into());
     };
@@ -73,7 +73,7 @@ pub fn missing(world: &World) -> Option<String> {
         return Some(format!("{running} of {} nodes are running", world.wanted()));
     }
     for (_, process) in world.running() {
-        let applied = process.state.applied().index;
+        let applied = process.applied().index;
         if applied.0 + 200 < world.history.last().0 {
             return Some(format!(
                 "{} has applied {applied} of {}",
@@ -86,7 +86,7 @@ pub fn missing(world: &World) -> Option<String> {
 }
 
 /// The name of a force-deleted pod whose process is still running.
-fn orphan(world: &World) -> Option<&str> {
+fn orphan(world: &World<impl Workload>) -> Option<&str> {
     let known = |uid: &String| {
         let mut pods = world.api.objects.pods.iter();
         pods.any(|(_, pod)| pod.uid == *uid)
@@ -98,18 +98,17 @@ fn orphan(world: &World) -> Option<&str> {
         .map(|(_, pod)| pod.name.as_str())
 }
 
-/// Whether every node has applied every committed entry and no watch response is in transit.
-pub fn is_quiescent(world: &World) -> bool {
+/// Whether every node has applied every committed entry and nothing is in transit to the clients.
+pub fn is_quiescent<W: Workload>(world: &World<W>) -> bool {
     let last = world.history.last();
     let mut running = world.running();
-    running.all(|(_, process)| process.state.applied().index == last)
-        && world.watchers.iter().all(|one| one.arrives < world.now)
+    running.all(|(_, process)| process.applied().index == last) && W::is_quiescent(world)
 }
 
 /// Checked at the end of a run, after writes have stopped.
-pub fn converged(world: &World) {
+pub fn converged<W: Workload>(world: &mut World<W>) {
     for (_, process) in world.running() {
-        let applied = process.state.applied().index;
+        let applied = process.applied().index;
         if applied != world.history.last() {
             let text = format!(
                 "{} has applied {applied} of {}",
@@ -119,21 +118,7 @@ pub fn converged(world: &World) {
             world.violated(Invariant::Convergence, text);
         }
     }
-    for (at, watcher) in world.watchers.iter().enumerate() {
-        let unseen = world
-            .history
-            .model
-            .events_between(watcher.next, i64::MAX)
-            .count();
-        let served = watcher.at.is_some_and(|proc| world.proc(proc).is_some());
-        if served && watcher.end.len() == 1 && unseen > 0 {
-            let text = format!(
-                "watcher {at} is missing {unseen} events from revision {} on",
-                watcher.next
-            );
-            world.violated(Invariant::WatchDelivery, text);
-        }
-    }
+    W::finish(world);
     for volume in world.volumes.iter().filter(|volume| !volume.gone) {
         if volume.lost_entries {
             let text = format!(

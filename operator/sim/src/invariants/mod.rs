@@ -1,5 +1,5 @@
 //! The properties that the simulation checks. V1 to V11 are the rules in `docs/dev/protocol.md`.
-//! Client responses (V5) are checked by [`crate::history`].
+//! Client responses (V5) are checked by each [`crate::workload`].
 
 pub mod acknowledged_is_durable;
 pub mod adopted_epoch_is_kept;

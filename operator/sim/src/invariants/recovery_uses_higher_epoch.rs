@@ -4,10 +4,11 @@
 use standby_core::View;
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Checked when an operator is about to record `next` as a recovered view.
-pub fn check(world: &World, next: &View) {
+pub fn check(world: &World<impl Workload>, next: &View) {
     for volume in &world.volumes {
         if volume.gone {
             continue;

@@ -5,11 +5,12 @@ use standby_core::replica::RoleKind;
 use standby_core::{Index, Message};
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::{ProcRef, Process, World};
 
 /// Checked when `proc` sends `message`. An acknowledgment shows that the primary has accepted the
 /// node.
-pub fn check(world: &World, proc: ProcRef, message: &Message) {
+pub fn check<W: Workload>(world: &World<W>, proc: ProcRef, message: &Message) {
     let (Message::Ack { epoch, .. } | Message::HeartbeatReply { epoch, .. }) = message else {
         return;
     };
@@ -21,7 +22,7 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
     let Some(view) = process.replica.view() else {
         return;
     };
-    let leads = |primary_proc: &Process| {
+    let leads = |primary_proc: &Process<W>| {
         primary_proc.node == view.primary
             && primary_proc.replica.epoch() == *epoch
             && primary_proc.replica.role_kind() == RoleKind::Primary
@@ -42,7 +43,7 @@ pub fn check(world: &World, proc: ProcRef, message: &Message) {
     }
 }
 
-fn lacks_entry(world: &World, process: &Process, index: Index) -> bool {
+fn lacks_entry<W: Workload>(world: &World<W>, process: &Process<W>, index: Index) -> bool {
     let log = &process.log;
     log.base.index < index && log.epoch_at(index) != world.history.epoch_at(index)
 }

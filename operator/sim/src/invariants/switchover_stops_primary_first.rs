@@ -6,10 +6,11 @@ use standby_core::replica::RoleKind;
 
 use super::Invariant;
 use super::acknowledged_is_durable::holds;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Checked when an operator is about to complete a switchover by replacing `before` with `next`.
-pub fn check(world: &World, before: &View, next: &View) {
+pub fn check(world: &World<impl Workload>, before: &View, next: &View) {
     let old = world.running().find(|(_, process)| {
         process.node == before.primary && process.replica.epoch() == before.epoch
     });

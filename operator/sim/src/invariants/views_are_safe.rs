@@ -5,10 +5,16 @@ use standby_api::ConsentKind;
 use standby_core::{Epoch, View};
 
 use super::Invariant;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Checked when an operator is about to record `view`.
-pub fn check(world: &World, which: usize, view: &View, approval: Option<ConsentKind>) {
+pub fn check(
+    world: &World<impl Workload>,
+    which: usize,
+    view: &View,
+    approval: Option<ConsentKind>,
+) {
     let before = world.api.recorded();
     let verdict = match &before {
         _ if approval.is_some() => view.check(),
@@ -40,12 +46,12 @@ pub fn check(world: &World, which: usize, view: &View, approval: Option<ConsentK
     }
 }
 
-fn adopted_somewhere(world: &World, view: &View) -> bool {
+fn adopted_somewhere(world: &World<impl Workload>, view: &View) -> bool {
     let mut volumes = world.volumes.iter().filter(|volume| !volume.gone);
     volumes.any(|volume| volume.durable.view.as_ref() == Some(view))
 }
 
-fn first(world: &World, view: &View) {
+fn first(world: &World<impl Workload>, view: &View) {
     for volume in world.volumes.iter().filter(|volume| !volume.gone) {
         let adopted = volume
             .durable

@@ -5,6 +5,7 @@ use standby_core::View;
 
 use super::Invariant;
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
 use crate::world::World;
 
 /// At least one write must be acknowledged in every interval of this length.
@@ -12,7 +13,7 @@ pub const SPAN: Time = 10 * SECOND;
 
 /// Checked after each [`SPAN`] of the outage. `written` is the number of acknowledged writes at its
 /// start.
-pub fn check(world: &World, view: &View, written: u64) {
+pub fn check(world: &World<impl Workload>, view: &View, written: u64) {
     let leads = world
         .running()
         .any(|(_, process)| process.node == view.primary && process.replica.serves());

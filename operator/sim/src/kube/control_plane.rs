@@ -1,6 +1,7 @@
 //! The Kubernetes node controller and scheduler.
 
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// A host becomes not ready after this long without a heartbeat.
@@ -10,7 +11,7 @@ const EVICT_AFTER: Time = 300 * SECOND;
 /// Interval of the node controller.
 const HOST_CHECK_INTERVAL: Time = 5 * SECOND;
 
-impl World {
+impl<W: Workload> World<W> {
     /// The node controller: updates the readiness of hosts and evicts the pods of unreachable ones.
     pub(crate) fn host_check(&mut self) {
         self.schedule(HOST_CHECK_INTERVAL, Event::HostCheck);

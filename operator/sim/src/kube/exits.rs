@@ -4,19 +4,20 @@ use crate::disk::Health;
 use crate::net::End;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, ProcRef, World};
 
 /// The restart backoff is reset once a container has run this long.
 const BACKOFF_RESET_AFTER: Time = 60 * SECOND;
 
-impl World {
+impl<W: Workload> World<W> {
     /// Terminates a process on a running host. The kubelet restarts the container after a backoff.
     pub fn terminate_process(&mut self, proc: ProcRef, reason: &str) {
         let Some(host) = self.proc(proc).map(|process| process.host) else {
             return;
         };
         self.close_all_of(End::Node(proc));
-        self.reset_clients(proc);
+        W::on_exit(self, proc);
         // The engine's unsynced writes may survive in the host's page cache.
         if self.rng.permille(500) {
             self.persist_applied_state(proc);
@@ -49,17 +50,18 @@ impl World {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        let (at, position) = (process.volume, process.applied());
+        let Some((position, image)) = W::image_at_exit(process) else {
+            return;
+        };
+        let at = process.volume;
         let durable = &self.volumes[at].durable;
-        if process.replica.is_restoring()
-            || self.volumes[at].health == Health::Hung
+        if self.volumes[at].health == Health::Hung
             || durable.log.epoch_at(position.index) != Some(position.epoch)
         {
             return;
         }
-        let engine = process.engine.content();
         let durable = &mut self.volumes[at].durable;
-        durable.engine = engine;
+        durable.image = image;
         durable.applied = position;
     }
 

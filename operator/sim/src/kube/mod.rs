@@ -13,6 +13,7 @@ use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{Clock, MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, Placement, ProcRef, Process, World};
 
 /// The pod termination grace period.
@@ -134,7 +135,7 @@ pub fn draw_clock(profile: &Profile, rng: &mut Rng) -> Clock {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Schedules a kubelet sync unless one is pending.
     pub fn wake_kubelet(&mut self, host: usize, after: Time) {
         let state = &mut self.hosts.all[host];
@@ -403,7 +404,14 @@ impl World {
             volume,
             clock,
         };
-        let process = Process::start(placement, &self.volumes[volume], &cluster_id, now, mutant);
+        let process = Process::start(
+            placement,
+            &self.volumes[volume],
+            &self.workload,
+            &cluster_id,
+            now,
+            mutant,
+        );
         let slot = self
             .procs
             .iter()

@@ -26,6 +26,7 @@ use super::stream::NodeStream;
 use crate::invariants::Invariant;
 use crate::mutant::AnyMutant;
 use crate::time::Time;
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Time from the end of a pass until the actor checks whether another one is due.
@@ -107,7 +108,7 @@ impl Actor {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// The actor of operator `which`, if it is the leader. A fault can kill it in the middle of a pass.
     pub(super) fn actor(&mut self, which: usize) -> Option<&mut Actor> {
         self.operators[which].actor.as_deref_mut()

@@ -7,6 +7,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use super::OperatorEvent;
 use super::actor::Done;
 use crate::api::{ActorCall, ApiRequest, Response};
+use crate::workload::Workload;
 use crate::world::World;
 
 /// A running batch of background actions.
@@ -25,7 +26,7 @@ impl Batch {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     fn batch(&mut self, which: usize) -> Option<&mut Batch> {
         self.actor(which)?.batch.as_mut()
     }
@@ -106,13 +107,17 @@ impl World {
     }
 }
 
-fn cluster_of(world: &World, which: usize) -> Option<&ValidatedCluster> {
+fn cluster_of(world: &World<impl Workload>, which: usize) -> Option<&ValidatedCluster> {
     let actor = world.operators[which].actor.as_ref()?;
     actor.reconciler.spec().cluster().map(AsRef::as_ref)
 }
 
 /// The API request for an action, or `None` if the simulation does not implement it.
-fn request_for(action: &Action, which: usize, world: &mut World) -> Option<ApiRequest> {
+fn request_for(
+    action: &Action,
+    which: usize,
+    world: &mut World<impl Workload>,
+) -> Option<ApiRequest> {
     Some(match action {
         Action::CreatePvc { node } => {
             let cluster = cluster_of(world, which)?;

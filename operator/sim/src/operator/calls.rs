@@ -11,9 +11,10 @@ use standby_operator_core::resources::view;
 use super::actor::Done;
 use crate::api::{ActorCall, ApiRequest, Purpose, Response, ViewWrite};
 use crate::invariants::Invariant;
+use crate::workload::Workload;
 use crate::world::World;
 
-impl World {
+impl<W: Workload> World<W> {
     /// Sends a request with the operator's adaptive timeout.
     pub(super) fn actor_call(&mut self, which: usize, call: ActorCall, request: ApiRequest) {
         let base = Micros::from_millis(match call {

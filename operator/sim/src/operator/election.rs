@@ -6,9 +6,10 @@ use standby_operator_core::reconciler::limits::LEASE_RETRY_MS;
 use super::OperatorEvent;
 use crate::api::{ApiRequest, Purpose, Response};
 use crate::time::{MS, SECOND};
+use crate::workload::Workload;
 use crate::world::World;
 
-impl World {
+impl<W: Workload> World<W> {
     pub(super) fn election_step(&mut self, which: usize) {
         if self.operators[which].election.is_leader() {
             self.elect(which);

@@ -22,6 +22,7 @@ use crate::api::{HostObject, Pod, Purpose, Pvc, Response};
 use crate::net::End;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 use crate::world::{Event, World};
 
 /// A watch event with the full state of one kind. The first field is a sequence number.
@@ -155,7 +156,7 @@ impl Operator {
     }
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// The time on an operator's clock.
     pub fn operator_now(&self, which: usize) -> Micros {
         self.hosts.all[self.operators[which].host]

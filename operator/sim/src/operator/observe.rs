@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use standby_core::Micros;
 use standby_operator_core::model::{HostFacts, Moment, NodeFacts, Observation, PodFacts, PvcFacts};
 
+use crate::workload::Workload;
 use crate::world::World;
 
 /// When the operator first observed each pod, pod deletion and host state.
@@ -22,7 +23,7 @@ fn since(seen: &mut BTreeMap<String, Micros>, uid: &str, now: Micros) -> Micros 
     known.unwrap_or_else(|| *seen.entry(uid.to_owned()).or_insert(now))
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// The wall clock, for maintenance windows.
     fn wall(&self) -> Timestamp {
         let micros = i64::try_from(self.now).expect("a run lasts only hours");

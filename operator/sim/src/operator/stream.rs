@@ -10,6 +10,7 @@ use standby_operator_core::reconciler::{self, Commands, NodeCommands, NodeLink, 
 use super::OperatorEvent;
 use crate::net::{ConnId, End};
 use crate::time::MS;
+use crate::workload::Workload;
 use crate::world::{Command, Packet, Push, World};
 
 /// A stream to one pod.
@@ -26,7 +27,7 @@ pub(super) struct NodeStream {
     stamp: u64,
 }
 
-impl World {
+impl<W: Workload> World<W> {
     fn stream(&mut self, which: usize, pod: &str) -> Option<&mut NodeStream> {
         self.actor(which)?.streams.get_mut(pod)
     }

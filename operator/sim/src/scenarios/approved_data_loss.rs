@@ -8,9 +8,10 @@ use standby_api::reasons::Phase;
 use super::{Roles, until};
 use crate::report::FaultKind;
 use crate::time::SECOND;
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
-pub(super) fn run(world: &mut World, roles: &Roles) {
+pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     let replica = roles.others[0];
     world.clients.stopped = true;
     let in_sync = until(world, 10 * SECOND, |world| has_all_entries(world, replica));
@@ -43,13 +44,13 @@ pub(super) fn run(world: &mut World, roles: &Roles) {
     world.withdraw(names::ANNOTATION_ACCEPT_DATA_LOSS);
 }
 
-fn name_of(world: &World, proc: ProcRef) -> Option<String> {
+fn name_of(world: &World<impl Workload>, proc: ProcRef) -> Option<String> {
     Some(world.proc(proc)?.node.name.clone())
 }
 
 /// Whether `proc` has durably stored every entry of every log. Unacknowledged entries count too,
 /// because the paused nodes could still acknowledge them later.
-fn has_all_entries(world: &World, proc: ProcRef) -> bool {
+fn has_all_entries(world: &World<impl Workload>, proc: ProcRef) -> bool {
     let Some(process) = world.proc(proc) else {
         return false;
     };
@@ -58,7 +59,7 @@ fn has_all_entries(world: &World, proc: ProcRef) -> bool {
     durable.index >= world.history.last() && log_ends.max() == Some(durable)
 }
 
-fn approve_data_loss(world: &mut World, successor: &str) {
+fn approve_data_loss(world: &mut World<impl Workload>, successor: &str) {
     let Some(epoch) = world.api.newest().map(|view| view.epoch.0) else {
         return;
     };

@@ -3,9 +3,10 @@
 use crate::invariants::writes_survive_outage;
 use crate::report::FaultKind;
 use crate::time::SECOND;
+use crate::workload::Workload;
 use crate::world::World;
 
-pub(super) fn run(world: &mut World) {
+pub(super) fn run(world: &mut World<impl Workload>) {
     let Some(view) = world.api.newest().cloned() else {
         return;
     };

@@ -12,6 +12,7 @@ use standby_api::reasons::Phase;
 
 use crate::report::FaultKind;
 use crate::time::{MS, Time};
+use crate::workload::Workload;
 use crate::world::{Event, ProcRef, World};
 
 /// How often a scenario checks the condition it waits for.
@@ -39,7 +40,7 @@ pub enum Scenario {
 
 impl Scenario {
     /// Draws the scenario of a run, if any.
-    pub fn draw(world: &mut World) -> Option<Self> {
+    pub fn draw(world: &mut World<impl Workload>) -> Option<Self> {
         match world.rng.below(100) {
             0..8 => Some(Self::ControlPlaneOutage),
             8..18 => Some(Self::ApprovedDataLoss),
@@ -49,7 +50,7 @@ impl Scenario {
     }
 
     /// Runs the scenario. Does nothing unless the cluster is healthy and has at least three nodes.
-    pub fn run(self, world: &mut World) {
+    pub fn run(self, world: &mut World<impl Workload>) {
         let Some(roles) = Roles::find(world) else {
             return;
         };
@@ -81,7 +82,7 @@ struct Roles {
 
 impl Roles {
     /// Returns `None` unless the cluster is healthy, idle and has at least three nodes.
-    fn find(world: &World) -> Option<Self> {
+    fn find(world: &World<impl Workload>) -> Option<Self> {
         let quiet = world.phase() == Some(Phase::Healthy)
             && world.running().count() == world.wanted()
             && world.api.objects.pods.len() == world.wanted()
@@ -105,7 +106,7 @@ impl Roles {
 }
 
 /// Runs the world until `done` holds, for at most `limit`. Returns whether it holds.
-fn until(world: &mut World, limit: Time, done: impl Fn(&World) -> bool) -> bool {
+fn until<W: Workload>(world: &mut World<W>, limit: Time, done: impl Fn(&World<W>) -> bool) -> bool {
     let end = world.now + limit;
     while world.now < end {
         if done(world) {
@@ -116,7 +117,7 @@ fn until(world: &mut World, limit: Time, done: impl Fn(&World) -> bool) -> bool 
     done(world)
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// Sends SIGSTOP or SIGCONT to a process.
     fn set_paused(&mut self, proc: ProcRef, stopped: bool) {
         let now = self.now;

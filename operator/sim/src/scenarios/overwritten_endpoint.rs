@@ -6,14 +6,15 @@ use super::until;
 use crate::api::ApiRequest;
 use crate::invariants::Invariant;
 use crate::time::{SECOND, Time};
+use crate::workload::Workload;
 use crate::world::World;
 
 /// Longer than the watch lag of any profile, and far shorter than the reapply interval.
 const REPUBLISH_TIMEOUT: Time = 30 * SECOND;
 
-pub(super) fn run(world: &mut World) {
+pub(super) fn run(world: &mut World<impl Workload>) {
     world.apply_as_admin(ApiRequest::WriteSlice(None, None));
-    let published = |world: &World| matches!(world.api.objects.slice, Some((Some(_), _)));
+    let published = |world: &World<_>| matches!(world.api.objects.slice, Some((Some(_), _)));
     if !until(world, REPUBLISH_TIMEOUT, published) {
         let text = "the overwritten read-write EndpointSlice was not published again";
         world.violated(Invariant::Liveness, text.into());

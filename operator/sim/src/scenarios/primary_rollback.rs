@@ -4,9 +4,10 @@
 
 use super::{Roles, until};
 use crate::time::SECOND;
+use crate::workload::Workload;
 use crate::world::World;
 
-pub(super) fn run(world: &mut World, roles: &Roles) {
+pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     let Some(process) = world.proc(roles.primary) else {
         return;
     };

@@ -7,9 +7,10 @@ use standby_api::reasons::Phase;
 use super::{Roles, until};
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND};
+use crate::workload::Workload;
 use crate::world::{ProcRef, World};
 
-pub(super) fn run(world: &mut World, roles: &Roles) {
+pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     world.set_paused(roles.primary, true);
     let Some(old) = world
         .proc(roles.primary)
@@ -53,7 +54,7 @@ pub(super) fn run(world: &mut World, roles: &Roles) {
 }
 
 /// Crashes the new primary as the leader takes over, restarts it, and then resumes the replicas.
-fn restart_primary_then_resume_replicas(world: &mut World, roles: &Roles) {
+fn restart_primary_then_resume_replicas(world: &mut World<impl Workload>, roles: &Roles) {
     let Some(volume) = world.proc(roles.standby).map(|process| process.volume) else {
         return;
     };
@@ -78,7 +79,7 @@ fn restart_primary_then_resume_replicas(world: &mut World, roles: &Roles) {
 }
 
 /// Whether the failover is complete and every node but the old primary has adopted the last view.
-fn failover_is_complete(world: &World, roles: &Roles) -> bool {
+fn failover_is_complete(world: &World<impl Workload>, roles: &Roles) -> bool {
     let Some(view) = world.api.newest() else {
         return false;
     };

@@ -17,13 +17,14 @@ use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
 use crate::disk::DiskJob;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
+use crate::workload::Workload;
 
 /// Minimum interval between unsolicited reports.
 const REPORT_INTERVAL_MIN: Time = 5 * MS;
 /// A write stall of this length triggers a report.
 const STALL_REPORT_THRESHOLD: Micros = Micros::from_millis(150);
 
-impl World {
+impl<W: Workload> World<W> {
     /// Handles a packet addressed to a node.
     pub fn on_node_packet(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
         match packet {
@@ -68,12 +69,12 @@ impl World {
         process.log.entries.clear();
         process.log.base = position;
         process.commit = process.commit.max(position.index);
-        let engine = process.engine.content();
+        let image = W::checkpoint(process);
         let at = process.volume;
         self.volumes[at]
             .waiting
-            .push_back(DiskJob::Install { position, engine });
-        self.pump_watches(proc);
+            .push_back(DiskJob::Install { position, image });
+        W::on_restored(self, proc);
         self.start_sync(proc);
     }
 

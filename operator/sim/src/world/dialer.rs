@@ -7,6 +7,7 @@ use standby_core::replica::{Input, SessionId};
 use super::{Event, NodeEvent, ProcRef, World};
 use crate::net::{ConnId, End};
 use crate::time::{MS, SECOND, Time};
+use crate::workload::Workload;
 
 /// Initial reconnect backoff.
 const REDIAL_MIN: Time = 10 * MS;
@@ -16,7 +17,7 @@ const CONNECT_TIMEOUT: Time = 500 * MS;
 /// How long the primary must be unreachable before a node asks its peers for a view.
 const VIEW_QUERY_AFTER: Time = 2 * SECOND;
 
-impl World {
+impl<W: Workload> World<W> {
     /// Handles a closed connection, and reconnects if it led to the primary.
     pub fn node_lost_connection(&mut self, proc: ProcRef, conn: ConnId) {
         let Some(process) = self.proc_mut(proc) else {

@@ -5,20 +5,20 @@ use standby_core::replica::{Input, Output, ReadTicket, RoleKind};
 use standby_core::{Index, Message};
 
 use super::{Event, NodeEvent, Packet, ProcRef, Stream, World};
-use crate::clients::{Reply, RequestError};
 use crate::disk::DiskJob;
 use crate::invariants;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::{RequestError, Workload};
 
 /// Interval between requests to peers for a later view.
 const VIEW_QUERY_INTERVAL: Time = SECOND;
-/// Interval between checks for expired leases.
-const LEASE_TICK: Time = 500 * MS;
+/// Interval of the workload's periodic work.
+const WORKLOAD_TICK: Time = 500 * MS;
 const CHECKPOINT_INTERVAL: Time = 30 * SECOND;
 /// Maximum number of proposed batches that are not durable yet.
 const BATCHES_IN_FLIGHT_MAX: usize = 2;
 
-impl World {
+impl<W: Workload> World<W> {
     pub(super) fn node_event(&mut self, proc: ProcRef, event: NodeEvent) {
         if self.proc(proc).is_none() {
             return;
@@ -34,9 +34,9 @@ impl World {
                 self.checkpoint(proc);
                 self.schedule(CHECKPOINT_INTERVAL, Event::Node(proc, event));
             }
-            NodeEvent::Leases => {
-                self.expire_leases(proc);
-                self.schedule(LEASE_TICK, Event::Node(proc, event));
+            NodeEvent::WorkloadTick => {
+                W::on_tick(self, proc);
+                self.schedule(WORKLOAD_TICK, Event::Node(proc, event));
             }
             NodeEvent::QueryView => {
                 self.query_peer_view(proc);
@@ -56,7 +56,7 @@ impl World {
             CHECKPOINT_INTERVAL,
             Event::Node(proc, NodeEvent::Checkpoint),
         );
-        self.schedule(LEASE_TICK, Event::Node(proc, NodeEvent::Leases));
+        self.schedule(WORKLOAD_TICK, Event::Node(proc, NodeEvent::WorkloadTick));
         self.schedule(VIEW_QUERY_INTERVAL, Event::Node(proc, NodeEvent::QueryView));
     }
 
@@ -189,17 +189,8 @@ impl World {
                 }
                 self.apply(proc);
             }
-            Output::ReadReady(ticket, _) => self.read_ready(proc, ticket),
-            Output::ReadRefused(ticket) => {
-                let request = self.proc_mut(proc).and_then(|p| p.reads.remove(&ticket));
-                if let Some(request) = request {
-                    self.respond(
-                        proc,
-                        request.request_id,
-                        Reply::Failed(RequestError::NotPrimary),
-                    );
-                }
-            }
+            Output::ReadReady(ticket, _) => self.finish_read(proc, ticket, true),
+            Output::ReadRefused(ticket) => self.finish_read(proc, ticket, false),
             Output::Role(kind) => self.role_changed(proc, kind),
             Output::Discard => self.discard(proc),
         }
@@ -227,14 +218,14 @@ impl World {
             let payloads = group.iter().map(|(payload, _)| payload.clone()).collect();
             let local = process.clock.at(now);
             let Ok(first) = process.replica.propose(local, payloads) else {
-                for (_, request_id) in group {
-                    self.respond(proc, request_id, Reply::Failed(RequestError::NotPrimary));
+                for (_, write) in group {
+                    W::on_written(self, proc, write, Err(RequestError::NotPrimary));
                 }
                 return;
             };
             let mut index = first;
-            for (_, request_id) in group {
-                process.pending.insert(index, request_id);
+            for (_, write) in group {
+                process.pending.insert(index, write);
                 index = index.next();
             }
             let last = process.replica.log().last().index;
@@ -249,14 +240,12 @@ impl World {
             return;
         };
         process.in_flight.clear();
-        if matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
-            return;
+        if !matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
+            for (_, write) in std::mem::take(&mut process.pending) {
+                W::on_written(self, proc, write, Err(RequestError::Unknown));
+            }
         }
-        let lost = std::mem::take(&mut process.pending);
-        for (_, request_id) in lost {
-            self.respond(proc, request_id, Reply::Failed(RequestError::Unknown));
-        }
-        self.reset_clients(proc);
+        W::on_role_changed(self, proc, kind);
     }
 
     /// After SIGTERM, a node exits once it is no longer the primary or has timed out waiting for
@@ -277,10 +266,28 @@ impl World {
         }
     }
 
-    /// Issues a ticket for a read that needs proof of primacy.
-    pub fn ticket(&mut self, proc: ProcRef) -> Option<ReadTicket> {
-        let process = self.proc_mut(proc)?;
+    /// Passes a read to [`Workload::on_read`] once this node has proven that it is the primary (V5).
+    pub fn read_with_proof(&mut self, proc: ProcRef, read: W::Read) {
+        let now = self.now;
+        let Some(process) = self.proc_mut(proc) else {
+            return;
+        };
+        let local = process.clock.at(now);
+        let replica = &process.replica;
+        if local < replica.read_lease() && process.applied().index >= replica.commit() {
+            self.report.leased_reads += 1;
+            return W::on_read(self, proc, read, true);
+        }
         process.tickets += 1;
-        Some(ReadTicket(process.tickets))
+        let ticket = ReadTicket(process.tickets);
+        process.reads.insert(ticket, read);
+        self.step(proc, Input::Read(ticket));
+    }
+
+    /// Everything that a proven read must see is already applied.
+    fn finish_read(&mut self, proc: ProcRef, ticket: ReadTicket, proven: bool) {
+        if let Some(read) = self.proc_mut(proc).and_then(|p| p.reads.remove(&ticket)) {
+            W::on_read(self, proc, read, proven);
+        }
     }
 }

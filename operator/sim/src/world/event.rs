@@ -7,11 +7,11 @@ use standby_operator_core::model::NodeReport;
 
 use super::ProcRef;
 use crate::api::{Call, Response};
-use crate::clients::Request;
 use crate::faults::FaultEvent;
 use crate::net::{ConnId, End};
 use crate::operator::{CacheUpdate, OperatorEvent};
 use crate::time::Time;
+use crate::workload::WorkloadEvent;
 
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "boxed as a whole in every event")]
@@ -53,9 +53,9 @@ pub enum Command {
     StepDown(u64, Epoch),
 }
 
-/// A scheduled event.
+/// A scheduled event. `E` is the workload's own.
 #[derive(Debug)]
-pub enum Event {
+pub enum Event<E> {
     /// A packet arrives, sent from `side`.
     Deliver {
         conn: ConnId,
@@ -63,9 +63,15 @@ pub enum Event {
         packet: Box<Packet>,
     },
     /// `side` retransmits its queued packets.
-    Retransmit { conn: ConnId, side: usize },
+    Retransmit {
+        conn: ConnId,
+        side: usize,
+    },
     /// `end` learns that its connection is closed.
-    Closed { conn: ConnId, end: End },
+    Closed {
+        conn: ConnId,
+        end: End,
+    },
     /// An event addressed to a node process.
     Node(ProcRef, NodeEvent),
     /// A node receives a view from a peer.
@@ -95,7 +101,10 @@ pub enum Event {
         serial: u32,
     },
     /// A terminating pod's grace period ends.
-    PodKilled { host: usize, uid: String },
+    PodKilled {
+        host: usize,
+        uid: String,
+    },
     /// The scheduler runs.
     Schedule,
     /// The node controller runs.
@@ -104,18 +113,9 @@ pub enum Event {
     ServiceChanged,
     /// A client sends its next request.
     Client(usize),
-    /// A request arrives at a node.
-    ClientRequest(ProcRef, Box<Request>),
-    /// A reply arrives at a client.
-    ClientResponse(Box<crate::clients::ClientResponse>),
-    /// A client's request times out.
-    ClientTimeout(usize, u64),
+    Workload(E),
     /// A fault ends, or a delayed one starts.
     Fault(FaultEvent),
-    /// A watcher checks its stream.
-    Watcher(usize),
-    /// A response arrives on a watcher's stream.
-    WatchResponse(usize, u64, Box<standby_etcd::watch::Item>),
     /// The next random fault is injected.
     DrawFault,
     /// The administrator checks the cluster.
@@ -140,15 +140,15 @@ pub enum NodeEvent {
     /// A delayed report is due.
     Publish,
     Checkpoint,
-    /// Checks for expired etcd leases.
-    Leases,
+    /// Runs the workload's periodic work.
+    WorkloadTick,
     /// Asks a peer for a later view.
     QueryView,
     /// The process finishes its graceful shutdown.
     Exit,
 }
 
-impl Event {
+impl<E: WorkloadEvent> Event<E> {
     /// Encodes the event's kind and subject for the trace hash.
     pub(super) fn kind(&self) -> u64 {
         match self {
@@ -170,14 +170,10 @@ impl Event {
             Event::HostCheck => 15,
             Event::ServiceChanged => 16,
             Event::Client(which) => 17 + (*which as u64) * 64,
-            Event::ClientRequest(proc, _) => 18 + proc.run * 64,
-            Event::ClientResponse(_) => 19,
-            Event::ClientTimeout(_, op) => 20 + op * 64,
+            Event::Workload(event) => event.kind(),
             Event::Fault(_) => 21,
             Event::DrawFault => 22,
             Event::Admin => 23,
-            Event::Watcher(_) => 25,
-            Event::WatchResponse(..) => 26,
             Event::Resume => 27,
         }
     }

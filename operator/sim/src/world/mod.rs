@@ -5,7 +5,6 @@ mod dialer;
 mod driver;
 mod event;
 mod process;
-mod serve;
 mod storage;
 mod streams;
 
@@ -13,7 +12,6 @@ pub use event::{Command, Event, NodeEvent, Packet, Push};
 pub use process::{Placement, Process, Stream};
 
 use crate::api::{Api, Response};
-use crate::clients::Clients;
 use crate::disk::Volume;
 use crate::failure::Failure;
 use crate::faults::Faults;
@@ -29,7 +27,7 @@ use crate::report::FaultKind;
 use crate::report::Report;
 use crate::rng::Rng;
 use crate::time::{SECOND, Time};
-use crate::watchers::{Watcher, watchers};
+use crate::workload::{Clients, Workload, WorkloadEvent};
 
 /// Identifies one node process. A restarted container gets a new `ProcRef`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,23 +39,23 @@ pub struct ProcRef {
 }
 
 /// The entire simulated system.
-pub struct World {
+pub struct World<W: Workload> {
     pub now: Time,
     pub rng: Rng,
-    queue: Queue<Event>,
+    queue: Queue<Event<W::Event>>,
     pub profile: Profile,
     pub net: Network,
     pub hosts: Hosts,
     /// All volumes, including destroyed ones.
-    pub volumes: Vec<Volume>,
+    pub volumes: Vec<Volume<W::Image>>,
     /// The running node processes. Slots are reused.
-    pub procs: Vec<Option<Box<Process>>>,
+    pub procs: Vec<Option<Box<Process<W>>>>,
     /// Number of node processes started so far.
     pub runs: u64,
     pub api: Api,
     pub operators: Vec<Operator>,
     pub clients: Clients,
-    pub watchers: Vec<Watcher>,
+    pub workload: W,
     pub history: History,
     pub faults: Faults,
     pub mutant: Option<AnyMutant>,
@@ -68,12 +66,12 @@ pub struct World {
     pub verbose: bool,
     recent: std::collections::VecDeque<String>,
     /// Events for paused processes, in order.
-    deferred: Vec<Event>,
+    deferred: Vec<Event<W::Event>>,
     /// The times at which paused processes resume.
     resume_times: std::collections::BTreeSet<Time>,
 }
 
-impl World {
+impl<W: Workload> World<W> {
     /// A world at time zero. Nothing happens in it until events are scheduled.
     pub fn new(seed: u64, mut rng: Rng, profile: Profile, mutant: Option<AnyMutant>) -> Self {
         let hosts = Hosts::new(&profile, &mut rng);
@@ -88,10 +86,10 @@ impl World {
             volumes: Vec::new(),
             procs: Vec::new(),
             runs: 0,
-            api: Api::new(&profile),
+            api: Api::new(&profile, W::INTERFACE),
             operators,
-            clients: Clients::new(profile.clients),
-            watchers: watchers(),
+            clients: Clients::default(),
+            workload: W::new(&profile),
             history: History::default(),
             faults: Faults::new(&profile),
             mutant,
@@ -104,7 +102,6 @@ impl World {
             rng,
             profile,
         };
-        world.history.model.drift_ppm = world.profile.max_drift_ppm();
         let drift = if world.profile.excessive_drift {
             FaultKind::ExcessiveClockDrift
         } else {
@@ -114,16 +111,14 @@ impl World {
         world
     }
 
-    /// Starts the operators, clients, watchers and node controller.
+    /// Starts the operators, clients and node controller.
     pub fn start(&mut self) {
         self.schedule(0, Event::OperatorStarts(0));
         self.schedule(SECOND / 2, Event::OperatorStarts(1));
         for client in 0..self.profile.clients {
             self.schedule(SECOND, Event::Client(client));
         }
-        for watcher in 0..self.watchers.len() {
-            self.schedule(2 * SECOND, Event::Watcher(watcher));
-        }
+        W::start(self);
         self.schedule(5 * SECOND, Event::HostCheck);
     }
 
@@ -138,12 +133,12 @@ impl World {
     }
 
     /// Schedules `event` after a delay.
-    pub fn schedule(&mut self, after: Time, event: Event) {
+    pub fn schedule(&mut self, after: Time, event: Event<W::Event>) {
         self.queue.push(self.now + after, event);
     }
 
     /// Schedules `event` at time `at`, or now if that has passed.
-    pub fn schedule_at(&mut self, at: Time, event: Event) {
+    pub fn schedule_at(&mut self, at: Time, event: Event<W::Event>) {
         self.queue.push(at.max(self.now), event);
     }
 
@@ -198,19 +193,19 @@ impl World {
     }
 
     /// The process, if it is still running.
-    pub fn proc(&self, proc: ProcRef) -> Option<&Process> {
+    pub fn proc(&self, proc: ProcRef) -> Option<&Process<W>> {
         let process = self.procs.get(proc.slot)?.as_deref()?;
         (process.run == proc.run).then_some(process)
     }
 
     /// The process, if it is still running.
-    pub fn proc_mut(&mut self, proc: ProcRef) -> Option<&mut Process> {
+    pub fn proc_mut(&mut self, proc: ProcRef) -> Option<&mut Process<W>> {
         let process = self.procs.get_mut(proc.slot)?.as_deref_mut()?;
         (process.run == proc.run).then_some(process)
     }
 
     /// All running node processes.
-    pub fn running(&self) -> impl Iterator<Item = (ProcRef, &Process)> {
+    pub fn running(&self) -> impl Iterator<Item = (ProcRef, &Process<W>)> {
         self.procs.iter().enumerate().filter_map(|(slot, process)| {
             let process = process.as_deref()?;
             let run = process.run;
@@ -267,11 +262,10 @@ impl World {
     }
 
     /// When the event's recipient resumes, if it is paused.
-    fn recipient_paused_until(&self, event: &Event) -> Option<Time> {
+    fn recipient_paused_until(&self, event: &Event<W::Event>) -> Option<Time> {
         let proc = match event {
-            Event::Node(proc, _) | Event::ClientRequest(proc, _) | Event::PeerView(proc, _) => {
-                *proc
-            }
+            Event::Node(proc, _) | Event::PeerView(proc, _) => *proc,
+            Event::Workload(event) => event.recipient()?,
             Event::Deliver { conn, side, .. } => {
                 let conn = self.net.conns.get(conn)?;
                 return self.end_paused_until(conn.ends[1 - side]);
@@ -297,7 +291,7 @@ impl World {
         }
     }
 
-    fn dispatch(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event<W::Event>) {
         match event {
             Event::Deliver { conn, side, packet } => self.deliver(conn, side, *packet),
             Event::Retransmit { conn, side } => self.retransmit(conn, side),
@@ -322,14 +316,8 @@ impl World {
                 let target = slice.and_then(|(target, _)| target.as_ref());
                 self.clients.service = target.map(|(_, ip)| *ip);
             }
-            Event::Client(which) => self.client_step(which),
-            Event::ClientRequest(proc, request) => self.on_request(proc, *request),
-            Event::ClientResponse(answer) => self.on_client_response(&answer),
-            Event::ClientTimeout(client, op) => self.on_client_timeout(client, op),
-            Event::Watcher(which) => self.watcher_step(which),
-            Event::WatchResponse(which, stream, item) => {
-                self.on_watch_response(which, stream, *item);
-            }
+            Event::Client(which) => W::step_client(self, which),
+            Event::Workload(event) => W::on_event(self, event),
             Event::Fault(fault) => self.on_fault_event(fault),
             Event::DrawFault => self.draw_fault(),
             Event::Admin => self.admin_step(),

@@ -2,22 +2,16 @@
 //! driver.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, Start, Timing};
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
-use standby_etcd::lessor::Lessor;
-use standby_etcd::state::{EtcdState, ReadView};
-use standby_etcd::watch::WatchHub;
 use standby_interface::StateMachine;
-use standby_store::engine::MemoryEngine;
 
-use crate::clients::{Request, RequestId};
 use crate::disk::{Log, Volume};
 use crate::net::ConnId;
 use crate::time::{Clock, Time};
-use crate::watchers::ServedWatch;
+use crate::workload::Workload;
 
 /// Maximum number of entries in one message to a follower.
 const BATCH_ENTRIES: usize = 64;
@@ -44,7 +38,7 @@ pub struct Stream {
 }
 
 /// A running node process.
-pub struct Process {
+pub struct Process<W: Workload> {
     /// Unique across all processes.
     pub run: u64,
     pub node: NodeId,
@@ -57,14 +51,8 @@ pub struct Process {
     pub replica: Replica,
     /// The log, including entries that are not durable yet.
     pub log: Log,
-    pub state: EtcdState,
-    /// Read access to `state`.
-    pub view: ReadView,
-    /// The storage engine under `state`.
-    pub engine: Arc<MemoryEngine>,
-    pub lessor: Lessor,
-    pub hub: WatchHub,
-    pub watches: Vec<ServedWatch>,
+    pub state: W::Machine,
+    pub server: W::Server,
     /// Entries up to this index may be applied.
     pub commit: Index,
     /// Streams to followers.
@@ -82,13 +70,13 @@ pub struct Process {
     /// The peer addresses last pushed by an operator.
     pub peers: Vec<(String, u32)>,
     /// Writes that have not been proposed yet.
-    pub waiting: VecDeque<(Bytes, RequestId)>,
+    pub waiting: VecDeque<(Bytes, W::Write)>,
     /// The last index of each proposed batch that is not durable yet.
     pub in_flight: VecDeque<Index>,
-    /// The client request behind each proposed entry.
-    pub pending: BTreeMap<Index, RequestId>,
+    /// The write behind each proposed entry.
+    pub pending: BTreeMap<Index, W::Write>,
     /// Reads that wait for proof of primacy.
-    pub reads: BTreeMap<ReadTicket, Request>,
+    pub reads: BTreeMap<ReadTicket, W::Read>,
     /// Number of read tickets issued.
     pub tickets: u64,
     /// The operators' control sessions.
@@ -125,11 +113,12 @@ pub struct Placement {
     pub clock: Clock,
 }
 
-impl Process {
+impl<W: Workload> Process<W> {
     /// Starts a process from the durable state of `volume`.
     pub fn start(
         placement: Placement,
-        volume: &Volume,
+        volume: &Volume<W::Image>,
+        workload: &W,
         cluster_id: &str,
         now: Time,
         mutant: Option<Mutant>,
@@ -152,11 +141,7 @@ impl Process {
         if let Some(mutant) = mutant {
             replica.mutate(mutant);
         }
-        let engine = Arc::new(MemoryEngine::with_content(durable.engine.clone()));
-        let mut state =
-            EtcdState::open(engine.clone()).expect("the in-memory engine does not fail");
-        let hub = WatchHub::new(state.view().current_revision());
-        state.set_event_sink(Arc::new(hub.clone()));
+        let (state, server) = workload.open(&durable.image);
         Self {
             run: placement.run,
             node: volume.node.clone(),
@@ -167,12 +152,8 @@ impl Process {
             clock: placement.clock,
             replica,
             log: durable.log.clone(),
-            view: state.view(),
             state,
-            engine,
-            lessor: Lessor::default(),
-            hub,
-            watches: Vec::new(),
+            server,
             commit: durable.applied.index,
             streams: BTreeMap::new(),
             pending_snapshots: BTreeMap::new(),

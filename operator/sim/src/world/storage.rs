@@ -5,12 +5,12 @@ use standby_core::replica::Input;
 use standby_interface::StateMachine;
 
 use super::{Event, NodeEvent, ProcRef, World};
-use crate::clients::Reply;
 use crate::disk::{DiskJob, Health};
 use crate::invariants::{self, Invariant};
 use crate::report::FaultKind;
+use crate::workload::Workload;
 
-impl World {
+impl<W: Workload> World<W> {
     pub(super) fn truncate(&mut self, proc: ProcRef, index: Index) {
         invariants::committed_is_never_truncated::check(self, proc, index);
         if let Some(process) = self.proc_mut(proc) {
@@ -19,7 +19,7 @@ impl World {
         self.submit_disk_job(proc, DiskJob::Truncate(index));
     }
 
-    pub(super) fn submit_disk_job(&mut self, proc: ProcRef, job: DiskJob) {
+    pub(super) fn submit_disk_job(&mut self, proc: ProcRef, job: DiskJob<W::Image>) {
         let Some(process) = self.proc(proc) else {
             return;
         };
@@ -140,14 +140,13 @@ impl World {
         for (entry, outcome) in entries.iter().zip(outcomes) {
             invariants::single_history::check(self, proc, entry, &outcome);
             let index = entry.position.index;
-            let request_id = self.proc_mut(proc).and_then(|p| p.pending.remove(&index));
-            if let Some(request_id) = request_id {
+            let write = self.proc_mut(proc).and_then(|p| p.pending.remove(&index));
+            if let Some(write) = write {
                 invariants::acknowledged_is_durable::check(self, proc, entry.position);
-                self.respond(proc, request_id, Reply::Written(outcome));
+                W::on_written(self, proc, write, Ok(outcome));
             }
         }
-        invariants::single_history::revision(self, proc);
-        self.pump_watches(proc);
+        W::on_applied(self, proc);
         self.send_snapshots(proc);
     }
 
@@ -178,12 +177,12 @@ impl World {
         let release = Index(through.0.saturating_sub(keep)).max(floor);
         let release = (release > process.log.base.index).then_some(release);
         process.checkpointing = release.is_some();
-        let engine = process.engine.content();
+        let image = W::checkpoint(process);
         self.submit_disk_job(
             proc,
             DiskJob::Checkpoint {
                 position,
-                engine,
+                image,
                 release,
             },
         );

@@ -6,11 +6,12 @@ use standby_interface::StateMachine;
 use super::{Event, NodeEvent, Packet, ProcRef, World};
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
+use crate::workload::Workload;
 
 /// How long a new commit index waits for entries to carry it.
 const COMMIT_SEND_DELAY: Time = 3 * MS;
 
-impl World {
+impl<W: Workload> World<W> {
     pub(super) fn set_stream_limit(
         &mut self,
         proc: ProcRef,

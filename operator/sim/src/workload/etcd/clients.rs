@@ -1,14 +1,16 @@
 //! Key-value clients. Each sends one request at a time to the node behind the read-write Service,
 //! which may be a deposed primary. Every response is checked against the
-//! [`History`](crate::history::History).
+//! [`Checker`](super::checker::Checker).
 
 use bytes::Bytes;
 use standby_etcd::pb::etcdserverpb::RangeResponse;
 use standby_etcd::state::Outcome;
 
-use crate::history::Check;
+use super::checker::Check;
+use super::{Etcd, EtcdEvent};
 use crate::invariants::Invariant;
 use crate::time::{MS, SECOND, Time};
+use crate::workload::{RequestError, keeps_connection};
 use crate::world::{Event, ProcRef, World};
 
 /// Number of distinct keys that clients use.
@@ -84,17 +86,6 @@ pub struct Request {
     pub operation: Operation,
 }
 
-/// Why a request failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestError {
-    /// The node is not the primary. The request had no effect.
-    NotPrimary,
-    /// The request was refused for another reason and had no effect.
-    Refused,
-    /// The request may or may not have taken effect.
-    Unknown,
-}
-
 /// The result of a request.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "boxed in its event")]
@@ -123,7 +114,7 @@ struct Pending {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Client {
+pub struct Client {
     connected: Option<ProcRef>,
     pending: Option<Pending>,
     lease: Option<(i64, i64)>,
@@ -131,53 +122,22 @@ struct Client {
     known: [i64; KEYS],
 }
 
-/// All clients.
-#[derive(Debug)]
-pub struct Clients {
-    all: Vec<Client>,
-    next_op: u64,
-    /// The IP address behind the read-write Service, as the clients' hosts see it.
-    pub service: Option<u32>,
-    /// Clients send no new requests.
-    pub stopped: bool,
-    /// The address of a deposed primary. While set, half of the clients keep their connection and
-    /// only read. The others reconnect for every request and avoid this address.
-    pub deposed_primary: Option<u32>,
-}
-
-impl Clients {
-    pub fn new(count: usize) -> Self {
-        Self {
-            all: vec![Client::default(); count],
-            next_op: 0,
-            service: None,
-            stopped: false,
-            deposed_primary: None,
-        }
-    }
-}
-
 /// The key with index `at`.
 pub fn key(at: usize) -> Bytes {
     Bytes::from(format!("k{at}"))
-}
-
-/// Whether a client is in the half that stays connected to a [`Clients::deposed_primary`].
-fn keeps_connection(which: usize) -> bool {
-    which.is_multiple_of(2)
 }
 
 fn key_number(key: &Bytes) -> usize {
     usize::from(key.last().copied().unwrap_or(b'0') - b'0')
 }
 
-impl World {
+impl World<Etcd> {
     /// Sends the client's next request, or connects it first.
-    pub(crate) fn client_step(&mut self, which: usize) {
-        if self.clients.stopped || self.clients.all[which].pending.is_some() {
+    pub(super) fn client_step(&mut self, which: usize) {
+        if self.clients.stopped || self.workload.clients[which].pending.is_some() {
             return;
         }
-        let connected = self.clients.all[which].connected;
+        let connected = self.workload.clients[which].connected;
         let Some(to) = connected.filter(|proc| self.proc(*proc).is_some()) else {
             return self.connect_client(which);
         };
@@ -186,19 +146,9 @@ impl World {
     }
 
     fn connect_client(&mut self, which: usize) {
-        let site = self.client_site();
-        let avoided = self
-            .clients
-            .deposed_primary
-            .filter(|_| !keeps_connection(which));
-        let service = self.clients.service.filter(|ip| Some(*ip) != avoided);
-        let found = service.and_then(|ip| {
-            let proc = self.running().find(|(_, process)| process.ip == ip);
-            proc.map(|(proc, process)| (proc, process.host))
-        });
-        let reached = found.filter(|(_, host)| self.net.reaches(site, *host));
-        self.clients.all[which].connected = reached.map(|(proc, _)| proc);
-        let after = match (reached, avoided) {
+        let reached = self.node_behind_service(which);
+        self.workload.clients[which].connected = reached;
+        let after = match (reached, self.avoided_address(which)) {
             (Some(_), _) => MS,
             (None, Some(_)) => 5 * MS,
             (None, None) => RECONNECT_DELAY + self.rng.below(RECONNECT_DELAY),
@@ -215,8 +165,8 @@ impl World {
                 serializable: false,
             };
         }
-        let value = self.clients.next_op + 1;
-        let client = &self.clients.all[which];
+        let value = self.workload.next_op + 1;
+        let client = &self.workload.clients[which];
         let (lease, known) = (client.lease, client.known[at]);
         match self.rng.below(100) {
             0..34 => Operation::Put {
@@ -254,7 +204,7 @@ impl World {
                 Some((id, _)) => Operation::KeepAlive { id },
             },
             97 => Operation::Compact {
-                revision: (self.history.floor - 200).max(1),
+                revision: (self.workload.checker.floor - 200).max(1),
             },
             _ => Operation::Put {
                 key: key(at),
@@ -270,7 +220,7 @@ impl World {
     pub fn write_and_read(&mut self, to: ProcRef) {
         let put = Operation::Put {
             key: key(0),
-            value: self.clients.next_op + 1,
+            value: self.workload.next_op + 1,
             lease: 0,
         };
         let range = Operation::Range {
@@ -282,16 +232,16 @@ impl World {
             .proc(to)
             .is_some_and(|process| process.clock.at(self.now) < process.replica.read_lease());
         for operation in std::iter::once(put).chain(has_lease.then_some(range)) {
-            self.clients.all.push(Client::default());
-            self.send_request(self.clients.all.len() - 1, to, operation);
+            self.workload.clients.push(Client::default());
+            self.send_request(self.workload.clients.len() - 1, to, operation);
         }
     }
 
     fn send_request(&mut self, which: usize, to: ProcRef, operation: Operation) {
-        self.clients.next_op += 1;
-        let op = self.clients.next_op;
-        let floor = self.history.floor;
-        self.history.invoked(op, floor);
+        self.workload.next_op += 1;
+        let op = self.workload.next_op;
+        let floor = self.workload.checker.floor;
+        self.workload.checker.invoked(op, floor);
         self.report.requests += 1;
         let request_id = RequestId { client: which, op };
         // Serializable reads go to a random node.
@@ -307,13 +257,13 @@ impl World {
         } else {
             to
         };
-        self.clients.all[which].pending = Some(Pending {
+        self.workload.clients[which].pending = Some(Pending {
             op,
             operation: operation.clone(),
             invoked: self.now,
             floor,
         });
-        self.schedule(REQUEST_TIMEOUT, Event::ClientTimeout(which, op));
+        self.schedule_etcd(REQUEST_TIMEOUT, EtcdEvent::Timeout(which, op));
         let site = self.client_site();
         let Some(host) = self.proc(to).map(|process| process.host) else {
             return;
@@ -326,17 +276,11 @@ impl World {
             request_id,
             operation,
         };
-        self.schedule(after, Event::ClientRequest(to, Box::new(request)));
-    }
-
-    /// A random running node.
-    pub fn any_node(&mut self) -> Option<ProcRef> {
-        let running: Vec<ProcRef> = self.running().map(|(proc, _)| proc).collect();
-        (!running.is_empty()).then(|| running[self.rng.index(running.len())])
+        self.schedule_etcd(after, EtcdEvent::Request(to, Box::new(request)));
     }
 
     /// Sends a node's reply to the client.
-    pub fn respond(&mut self, from: ProcRef, request_id: RequestId, reply: Reply) {
+    pub(super) fn respond(&mut self, from: ProcRef, request_id: RequestId, reply: Reply) {
         if request_id == RequestId::INTERNAL {
             return;
         }
@@ -353,24 +297,24 @@ impl World {
             from,
             reply,
         };
-        self.schedule(after, Event::ClientResponse(Box::new(response)));
+        self.schedule_etcd(after, EtcdEvent::Response(Box::new(response)));
     }
 
     /// Fails a request with a connection reset, because the process that received it is gone.
-    pub fn reset(&mut self, from: ProcRef, request_id: RequestId) {
+    pub(super) fn reset(&mut self, from: ProcRef, request_id: RequestId) {
         let response = ClientResponse {
             request_id,
             from,
             reply: Reply::Failed(RequestError::Unknown),
         };
         let after = self.rng.between(MS, 5 * MS);
-        self.schedule(after, Event::ClientResponse(Box::new(response)));
+        self.schedule_etcd(after, EtcdEvent::Response(Box::new(response)));
     }
 
     /// Resets all client connections to `proc`.
-    pub fn reset_clients(&mut self, proc: ProcRef) {
-        for which in 0..self.clients.all.len() {
-            let client = &mut self.clients.all[which];
+    pub(super) fn reset_clients(&mut self, proc: ProcRef) {
+        for which in 0..self.workload.clients.len() {
+            let client = &mut self.workload.clients[which];
             if client.connected != Some(proc) {
                 continue;
             }
@@ -382,8 +326,8 @@ impl World {
     }
 
     /// Abandons request `op` if it is still pending.
-    pub(crate) fn on_client_timeout(&mut self, which: usize, op: u64) {
-        let client = &mut self.clients.all[which];
+    pub(super) fn on_client_timeout(&mut self, which: usize, op: u64) {
+        let client = &mut self.workload.clients[which];
         if client
             .pending
             .as_ref()
@@ -399,9 +343,9 @@ impl World {
     }
 
     /// Delivers a reply to its client.
-    pub(crate) fn on_client_response(&mut self, response: &ClientResponse) {
+    pub(super) fn on_client_response(&mut self, response: &ClientResponse) {
         let which = response.request_id.client;
-        let client = &mut self.clients.all[which];
+        let client = &mut self.workload.clients[which];
         let op = client.pending.as_ref().map(|pending| pending.op);
         if op != Some(response.request_id.op) {
             return;
@@ -413,13 +357,13 @@ impl World {
         if self.clients.deposed_primary.is_some() {
             after = self.rng.between(MS, 8 * MS);
             if !keeps_connection(which) {
-                self.clients.all[which].connected = None;
+                self.workload.clients[which].connected = None;
             }
         }
         if let Reply::Failed(failure) = response.reply {
-            self.clients.all[which].connected = None;
+            self.workload.clients[which].connected = None;
             if failure == RequestError::Unknown {
-                self.clients.all[which].lease = None;
+                self.workload.clients[which].lease = None;
             }
             self.report.refused += 1;
             self.schedule(RECONNECT_DELAY, Event::Client(which));
@@ -436,7 +380,9 @@ impl World {
             Reply::Written(outcome) => {
                 self.report.acknowledged += 1;
                 self.track_write(which, pending, outcome);
-                self.history.written(pending.op, pending.floor, outcome)
+                self.workload
+                    .checker
+                    .written(pending.op, pending.floor, outcome)
             }
             Reply::Range(response) => {
                 self.report.reads += 1;
@@ -449,9 +395,11 @@ impl World {
                     let floor = if *serializable { 0 } else { pending.floor };
                     if end.is_empty() {
                         let seen = response.kvs.first().map_or(0, |kv| kv.mod_revision);
-                        self.clients.all[which].known[key_number(key)] = seen;
+                        self.workload.clients[which].known[key_number(key)] = seen;
                     }
-                    self.history.read(key, end, floor, *serializable, response)
+                    self.workload
+                        .checker
+                        .read(key, end, floor, *serializable, response)
                 } else {
                     Check::Valid
                 }
@@ -459,9 +407,9 @@ impl World {
             Reply::Renewed(ttl) => {
                 if let Operation::KeepAlive { id } = pending.operation {
                     if *ttl == 0 {
-                        self.clients.all[which].lease = None;
+                        self.workload.clients[which].lease = None;
                     } else {
-                        self.history.renewed(id, pending.invoked, *ttl);
+                        self.workload.checker.renewed(id, pending.invoked, *ttl);
                     }
                 }
                 Check::Valid
@@ -484,11 +432,11 @@ impl World {
     }
 
     fn track_write(&mut self, which: usize, pending: &Pending, outcome: &Outcome) {
-        let client = &mut self.clients.all[which];
+        let client = &mut self.workload.clients[which];
         match (&pending.operation, outcome) {
             (Operation::Grant { id, ttl }, Outcome::GrantLease(Ok(_))) => {
                 client.lease = Some((*id, *ttl));
-                self.history.renewed(*id, pending.invoked, *ttl);
+                self.workload.checker.renewed(*id, pending.invoked, *ttl);
             }
             (Operation::Revoke { .. }, _) => client.lease = None,
             (Operation::Put { lease, .. }, Outcome::Put(Err(_))) if *lease != 0 => {

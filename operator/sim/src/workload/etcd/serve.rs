@@ -2,7 +2,6 @@
 //! reads wait for proof of primacy, and the primary tracks lease expiry.
 
 use bytes::Bytes;
-use standby_core::replica::{Input, ReadTicket};
 use standby_etcd::command;
 use standby_etcd::lessor::{Expired, Renewal};
 use standby_etcd::limits::{LEASE_EXPIRIES_PER_S, LEASE_TICK_MS, MIN_LEASE_TTL_S, SWEEPS_PER_TICK};
@@ -11,8 +10,10 @@ use standby_etcd::pb::etcdserverpb::{
     request_op,
 };
 
-use super::{ProcRef, World};
-use crate::clients::{Operation, Reply, Request, RequestError, RequestId};
+use super::Etcd;
+use super::clients::{Operation, Reply, Request, RequestId};
+use crate::workload::RequestError;
+use crate::world::{ProcRef, World};
 
 /// The log payload of a write; `None` for other operations.
 fn payload(operation: &Operation) -> Option<Bytes> {
@@ -66,7 +67,7 @@ fn payload(operation: &Operation) -> Option<Bytes> {
     })
 }
 
-impl World {
+impl World<Etcd> {
     /// Handles a client request.
     pub(super) fn on_request(&mut self, proc: ProcRef, request: Request) {
         let Some(process) = self.proc_mut(proc) else {
@@ -106,35 +107,7 @@ impl World {
         }
     }
 
-    fn read_with_proof(&mut self, proc: ProcRef, request: Request) {
-        let now = self.now;
-        let Some(process) = self.proc_mut(proc) else {
-            return;
-        };
-        let local = process.clock.at(now);
-        let replica = &process.replica;
-        if local < replica.read_lease() && process.applied().index >= replica.commit() {
-            self.report.leased_reads += 1;
-            return self.read(proc, &request);
-        }
-        let Some(ticket) = self.ticket(proc) else {
-            return;
-        };
-        if let Some(process) = self.proc_mut(proc) {
-            process.reads.insert(ticket, request);
-        }
-        self.step(proc, Input::Read(ticket));
-    }
-
-    /// Serves a read that has its proof of primacy. Everything it must see is already applied.
-    pub(super) fn read_ready(&mut self, proc: ProcRef, ticket: ReadTicket) {
-        let request = self.proc_mut(proc).and_then(|p| p.reads.remove(&ticket));
-        if let Some(request) = request {
-            self.read(proc, &request);
-        }
-    }
-
-    fn read(&mut self, proc: ProcRef, request: &Request) {
+    pub(super) fn read(&mut self, proc: ProcRef, request: &Request) {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -145,7 +118,7 @@ impl World {
                     range_end: end.clone(),
                     ..RangeRequest::default()
                 };
-                match process.view.range(&range) {
+                match process.server.view.range(&range) {
                     Ok(response) => Reply::Range(response),
                     // Reads fail while a snapshot is being installed.
                     Err(_) => Reply::Failed(RequestError::Refused),
@@ -157,8 +130,7 @@ impl World {
         self.respond(proc, request.request_id, reply);
     }
 
-    // Promotes or demotes the lessor to match the node's role.
-
+    /// Promotes or demotes the lessor to match the node's role.
     fn sync_lessor_role(&mut self, proc: ProcRef) {
         let now = self.now;
         let Some(process) = self.proc_mut(proc) else {
@@ -167,9 +139,12 @@ impl World {
         let local = process.clock.at(now);
         if process.replica.serves() {
             let epoch = process.replica.epoch();
-            process.lessor.promote(epoch, &process.view, local);
+            process
+                .server
+                .lessor
+                .promote(epoch, &process.server.view, local);
         } else {
-            process.lessor.demote();
+            process.server.lessor.demote();
         }
     }
 
@@ -180,7 +155,7 @@ impl World {
             return Reply::Failed(RequestError::Unknown);
         };
         let local = process.clock.at(now);
-        match process.lessor.renew(id, &process.view, local) {
+        match process.server.lessor.renew(id, &process.server.view, local) {
             Renewal::Renewed(ttl) => Reply::Renewed(ttl),
             Renewal::Unknown => Reply::Renewed(0),
             Renewal::Expired => Reply::Failed(RequestError::Refused),
@@ -201,7 +176,10 @@ impl World {
         let local = process.clock.at(now);
         let ticks = usize::try_from(1_000 / LEASE_TICK_MS).expect("a few ticks a second");
         let most = LEASE_EXPIRIES_PER_S / ticks;
-        let expired = process.lessor.take_expired(&process.view, local, most);
+        let expired = process
+            .server
+            .lessor
+            .take_expired(&process.server.view, local, most);
         for Expired {
             id,
             granted_index,
@@ -211,7 +189,7 @@ impl World {
             let entry = command::encode(command::expire_lease(id, granted_index, epoch));
             process.waiting.push_back((entry, RequestId::INTERNAL));
         }
-        if process.view.is_sweeping() {
+        if process.server.view.is_sweeping() {
             for _ in 0..SWEEPS_PER_TICK.min(2) {
                 let entry = command::encode(command::sweep());
                 process.waiting.push_back((entry, RequestId::INTERNAL));
@@ -221,6 +199,6 @@ impl World {
     }
 }
 
-fn process_volume(world: &World, proc: ProcRef) -> usize {
+fn process_volume(world: &World<Etcd>, proc: ProcRef) -> usize {
     world.proc(proc).expect("checked by the caller").volume
 }

@@ -8,7 +8,8 @@ use standby_etcd::pb::etcdserverpb::WatchCreateRequest;
 use standby_etcd::pb::mvccpb::event::EventType;
 use standby_etcd::watch::{History as _, Item, ItemKind, WatchStream};
 
-use crate::clients::{KEYS, key};
+use super::clients::{KEYS, key};
+use super::{Etcd, EtcdEvent};
 use crate::invariants::Invariant;
 use crate::time::{MS, SECOND, Time};
 use crate::world::{Event, ProcRef, World};
@@ -63,13 +64,13 @@ pub fn watchers() -> Vec<Watcher> {
     ]
 }
 
-impl World {
+impl World<Etcd> {
     /// Requests a progress notification, or opens a stream on a random node if there is none.
     /// Occasionally switches nodes anyway.
-    pub(crate) fn watcher_step(&mut self, which: usize) {
+    pub(super) fn watcher_step(&mut self, which: usize) {
         let again = self.rng.between(SECOND, 20 * SECOND);
-        self.schedule(again, Event::Watcher(which));
-        let at = self.watchers[which]
+        self.schedule_etcd(again, EtcdEvent::Watcher(which));
+        let at = self.workload.watchers[which]
             .at
             .filter(|proc| self.proc(*proc).is_some());
         let stays = at.is_some() && !self.rng.permille(100);
@@ -90,7 +91,7 @@ impl World {
 
     /// Opens a watch stream on `to`.
     fn watch(&mut self, which: usize, to: ProcRef) {
-        let watcher = &mut self.watchers[which];
+        let watcher = &mut self.workload.watchers[which];
         watcher.stream_number += 1;
         watcher.at = Some(to);
         let (stream_number, next) = (watcher.stream_number, watcher.next);
@@ -103,10 +104,13 @@ impl World {
         let Some(process) = self.proc_mut(to) else {
             return;
         };
-        process.watches.retain(|served| served.watcher != which);
-        let stream = process.hub.open();
+        process
+            .server
+            .watches
+            .retain(|served| served.watcher != which);
+        let stream = process.server.hub.open();
         stream.create(&request);
-        process.watches.push(ServedWatch {
+        process.server.watches.push(ServedWatch {
             watcher: which,
             stream_number,
             stream,
@@ -116,7 +120,7 @@ impl World {
     }
 
     fn request_progress(&mut self, which: usize) {
-        let Some(to) = self.watchers[which].at else {
+        let Some(to) = self.workload.watchers[which].at else {
             return;
         };
         let now = self.now;
@@ -127,6 +131,7 @@ impl World {
             return;
         };
         if let Some(served) = process
+            .server
             .watches
             .iter()
             .find(|served| served.watcher == which)
@@ -137,19 +142,21 @@ impl World {
     }
 
     /// Sends the pending responses of all watch streams on `proc`.
-    pub fn pump_watches(&mut self, proc: ProcRef) {
+    pub(super) fn pump_watches(&mut self, proc: ProcRef) {
         let mut items = Vec::new();
         let Some(process) = self.proc(proc) else {
             return;
         };
-        for served in &process.watches {
+        for served in &process.server.watches {
             loop {
                 if let Some(item) = served.stream.take() {
                     items.push((served.watcher, served.stream_number, item));
                 } else if let Some(plan) = served.stream.plan() {
-                    let read = process
-                        .view
-                        .read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
+                    let read =
+                        process
+                            .server
+                            .view
+                            .read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
                     served.stream.complete_read(&plan, read);
                 } else {
                     break;
@@ -159,7 +166,7 @@ impl World {
         let (host, site) = (process.host, self.client_site());
         for (which, stream_number, item) in items {
             let latency = self.net.latency(host, site, &mut self.rng);
-            let watcher = &mut self.watchers[which];
+            let watcher = &mut self.workload.watchers[which];
             if watcher.stream_number != stream_number {
                 continue;
             }
@@ -173,14 +180,18 @@ impl World {
             let at = watcher.arrives;
             self.schedule_at(
                 at,
-                Event::WatchResponse(which, stream_number, Box::new(item)),
+                Event::Workload(EtcdEvent::WatchResponse(
+                    which,
+                    stream_number,
+                    Box::new(item),
+                )),
             );
         }
     }
 
     /// Delivers a watch response.
-    pub(crate) fn on_watch_response(&mut self, which: usize, stream_number: u64, item: Item) {
-        let watcher = self.watchers[which].clone();
+    pub(super) fn on_watch_response(&mut self, which: usize, stream_number: u64, item: Item) {
+        let watcher = self.workload.watchers[which].clone();
         if watcher.stream_number != stream_number {
             return;
         }
@@ -191,7 +202,7 @@ impl World {
                 format!("watcher {which}: rejected: {reason}"),
             ),
             ItemKind::Compacted(at) => {
-                if watcher.next >= self.history.model.compacted.max(2) {
+                if watcher.next >= self.workload.checker.model.compacted.max(2) {
                     let text = format!(
                         "watcher {which} at revision {} was canceled by a compaction at {at}",
                         watcher.next
@@ -199,11 +210,11 @@ impl World {
                     self.violated(Invariant::WatchDelivery, text);
                 }
                 self.report.watches_compacted += 1;
-                let watcher = &mut self.watchers[which];
+                let watcher = &mut self.workload.watchers[which];
                 watcher.next = watcher.next.max(at);
                 watcher.at = None;
                 watcher.stream_number += 1;
-                self.schedule(MS, Event::Watcher(which));
+                self.schedule_etcd(MS, EtcdEvent::Watcher(which));
             }
             ItemKind::Progress => self.check_watch_events(which, &watcher, &[], item.revision),
             ItemKind::Events(_, events) => {
@@ -222,6 +233,22 @@ impl World {
         }
     }
 
+    /// Checks that a watcher of all keys has seen every event, at the end of a run.
+    pub(super) fn check_watchers_are_done(&self) {
+        for (at, watcher) in self.workload.watchers.iter().enumerate() {
+            let model = &self.workload.checker.model;
+            let unseen = model.events_between(watcher.next, i64::MAX).count();
+            let served = watcher.at.is_some_and(|proc| self.proc(proc).is_some());
+            if served && watcher.end.len() == 1 && unseen > 0 {
+                let text = format!(
+                    "watcher {at} is missing {unseen} events from revision {} on",
+                    watcher.next
+                );
+                self.violated(Invariant::WatchDelivery, text);
+            }
+        }
+    }
+
     /// Checks that `seen` is exactly what the watcher had left to see up to revision `through`.
     fn check_watch_events(
         &mut self,
@@ -231,7 +258,8 @@ impl World {
         through: i64,
     ) {
         let expected: Vec<(i64, Bytes, bool)> = self
-            .history
+            .workload
+            .checker
             .model
             .events_between(watcher.next, through)
             .filter(|(_, key, _)| watcher.covers(key))
@@ -244,7 +272,7 @@ impl World {
             );
             self.violated(Invariant::WatchDelivery, text);
         }
-        let watcher = &mut self.watchers[which];
+        let watcher = &mut self.workload.watchers[which];
         watcher.next = watcher.next.max(through + 1);
     }
 }

@@ -1,5 +1,4 @@
-//! The history checker: the single sequence of committed entries, and a model of etcd that applies
-//! it.
+//! The history checker: compares responses with a model of etcd that applies the committed entries.
 //!
 //! # Why revisions and real time suffice for linearizability
 //!
@@ -17,17 +16,15 @@
 //! Rejecting every other order is correct, because etcd clients may rely on the revisions in
 //! responses. A write with an unknown outcome is held to the same rule when it appears in the log.
 
-mod model;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use standby_core::{Entry, Epoch, Index, NodeId, Position};
+use standby_core::{Entry, Index};
 use standby_etcd::pb::etcdserverpb::{RangeResponse, ResponseHeader};
 use standby_etcd::state::Outcome;
 
+use super::model::Model;
 use crate::time::{SECOND, Time};
-pub use model::Model;
 
 /// The result of checking a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,11 +36,9 @@ pub enum Check {
     Incorrect(String),
 }
 
-/// The committed entries and what clients have observed of them.
+/// The model, and what clients have observed of it.
 #[derive(Debug, Default)]
-pub struct History {
-    /// Committed entries; the first has index 1.
-    entries: Vec<(Epoch, Bytes)>,
+pub struct Checker {
     /// The revision after each entry.
     revisions: Vec<i64>,
     pub model: Model,
@@ -53,10 +48,6 @@ pub struct History {
     floors: BTreeMap<u64, i64>,
     /// The client writes that are in the log.
     applied_ops: BTreeSet<u64>,
-    /// The highest acknowledged entry.
-    pub acknowledged: Option<Position>,
-    /// Nodes whose volume is permanently lost.
-    pub retired: BTreeSet<NodeId>,
 }
 
 fn revision_of(header: Option<&ResponseHeader>) -> i64 {
@@ -75,7 +66,7 @@ fn revision_in(outcome: &Outcome) -> Option<(i64, bool)> {
     }
 }
 
-impl History {
+impl Checker {
     /// Records the invocation of an operation.
     pub fn invoked(&mut self, op: u64, floor: i64) {
         self.floors.insert(op, floor);
@@ -84,47 +75,16 @@ impl History {
         }
     }
 
-    /// The index of the last committed entry.
-    pub fn last(&self) -> Index {
-        Index(self.entries.len() as u64)
-    }
-
-    /// The epoch of a committed entry.
-    pub fn epoch_at(&self, index: Index) -> Option<Epoch> {
-        let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
-        self.entries.get(at).map(|(epoch, _)| *epoch)
-    }
-
     /// The revision after an entry.
     pub fn revision_at(&self, index: Index) -> Option<i64> {
         let at = usize::try_from(index.0.checked_sub(1)?).ok()?;
         self.revisions.get(at).copied()
     }
 
-    /// Records that a node applied `entry` with `outcome`. The first node to apply an index defines
-    /// the history. Returns a description of any mismatch.
-    pub fn applied(&mut self, entry: &Entry, outcome: &Outcome, now: Time) -> Result<(), String> {
-        let index = entry.position.index;
-        let at = usize::try_from(index.0 - 1).expect("the value fits");
-        if let Some((epoch, payload)) = self.entries.get(at) {
-            if *epoch != entry.position.epoch || *payload != entry.payload {
-                return Err(format!(
-                    "applied {}, but the entry committed at that index is from epoch {epoch} or \
-                     has another payload",
-                    entry.position
-                ));
-            }
-            return Ok(());
-        }
-        if at != self.entries.len() {
-            return Err(format!(
-                "applied {} before the preceding entry",
-                entry.position
-            ));
-        }
+    /// Applies the next committed entry, for which a node returned `outcome`. Returns a description
+    /// of any mismatch.
+    pub fn committed(&mut self, entry: &Entry, outcome: &Outcome, now: Time) -> Result<(), String> {
         let change = self.model.apply(entry, now)?;
-        self.entries
-            .push((entry.position.epoch, entry.payload.clone()));
         self.revisions.push(self.model.revision);
         if let Some((revision, created_revision)) = revision_in(outcome) {
             let matches =
