@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use etcd_client::GetOptions;
-use standby_testkit::LoopbackCluster;
+use standby_testkit::{ClusterSpec, LoopbackCluster};
 
 /// Enough data to trigger a checkpoint, which releases the log.
 const PUTS: usize = 72;
@@ -26,7 +26,12 @@ async fn far_behind() -> LoopbackCluster {
         "--log-segment-bytes",
         "4194304",
     ];
-    let mut cluster = LoopbackCluster::start_with(binary(), 3, None, &flags)
+    let spec = ClusterSpec {
+        nodes: 3,
+        flags: &flags,
+        ..ClusterSpec::default()
+    };
+    let mut cluster = LoopbackCluster::start_with(binary(), spec)
         .await
         .expect("start the cluster");
     let mut first = cluster.client(0).await;

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod certificates;
+mod etcd;
 mod process;
 mod session;
 mod tmpfs;
@@ -15,31 +16,33 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use etcd_client::{Client, ConnectOptions};
 use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
 pub use certificates::Certificates;
-pub use process::NodeProcess;
+pub use etcd::connect;
+pub use process::{Interface, NodeProcess};
 pub use session::Session;
 pub use tmpfs::Tmpfs;
 
 /// Timeout for any condition that a test waits for.
 const WAIT_MS: u64 = 20_000;
-/// Timeout for a client to connect.
-const CONNECT_MS: u64 = 1_000;
 /// Interval between polls of a condition.
 const POLL_MS: u64 = 2;
 
-/// A client of the node at `url`; `None` when it cannot be reached in time.
-pub async fn connect(url: &str) -> Option<Client> {
-    connect_with(url, None).await
-}
-
-async fn connect_with(url: &str, options: Option<ConnectOptions>) -> Option<Client> {
-    let connected = Client::connect([url], options);
-    let limit = Duration::from_millis(CONNECT_MS);
-    tokio::time::timeout(limit, connected).await.ok()?.ok()
+/// The nodes that a cluster starts with.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClusterSpec<'a> {
+    /// The client protocol.
+    pub interface: Interface,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The directory under which volumes are created; the system's temporary directory by default.
+    pub parent: Option<&'a Path>,
+    /// Extra flags for every node.
+    pub flags: &'a [&'a str],
+    /// Each node's `--client-tls` value. If empty, no port uses TLS.
+    pub client_tls: &'a [&'static str],
 }
 
 /// A set of nodes on loopback, and their recorded view.
@@ -59,42 +62,48 @@ pub struct LoopbackCluster {
 }
 
 impl LoopbackCluster {
-    /// Starts `count` nodes of `binary`, with the first as primary and the second as synchronous
-    /// standby. The volumes are created under `parent`, or in the system's temporary directory.
-    pub async fn start(binary: &Path, count: usize, parent: Option<&Path>) -> anyhow::Result<Self> {
-        Self::start_with(binary, count, parent, &[]).await
+    /// Starts `nodes` etcd nodes, with their volumes under `parent`.
+    pub async fn start(binary: &Path, nodes: usize, parent: Option<&Path>) -> anyhow::Result<Self> {
+        let spec = ClusterSpec {
+            nodes,
+            parent,
+            ..ClusterSpec::default()
+        };
+        Self::start_with(binary, spec).await
     }
 
-    /// Like [`LoopbackCluster::start`], with extra flags for every node.
-    pub async fn start_with(
+    /// Starts one etcd node per `--client-tls` value, with TLS on the peer and control ports.
+    pub async fn start_with_tls(
         binary: &Path,
-        count: usize,
-        parent: Option<&Path>,
-        flags: &[&str],
+        client_tls: &[&'static str],
     ) -> anyhow::Result<Self> {
-        let mut cluster = Self::empty(binary, parent)?;
-        for at in 0..count {
-            let node = cluster.new_node(at)?;
-            cluster.add(node.with_flags(flags)).await?;
-        }
-        cluster.begin().await?;
-        Ok(cluster)
+        let spec = ClusterSpec {
+            nodes: client_tls.len(),
+            client_tls,
+            ..ClusterSpec::default()
+        };
+        Self::start_with(binary, spec).await
     }
 
-    /// Like [`LoopbackCluster::start`], with TLS on the peer and control ports. Starts one node per
-    /// element of `modes`, which is that node's `--client-tls` value.
-    pub async fn start_with_tls(binary: &Path, modes: &[&'static str]) -> anyhow::Result<Self> {
-        let mut cluster = Self::empty(binary, None)?;
-        let certificates = Certificates::make()?;
-        let mut nodes = Vec::new();
-        for (at, mode) in modes.iter().enumerate() {
-            let node = cluster.new_node(at)?;
-            let dir = certificates.for_node(node.name())?;
-            nodes.push(node.with_tls(dir, mode));
+    /// Starts nodes of `binary`, with the first as primary and the second as synchronous standby.
+    pub async fn start_with(binary: &Path, spec: ClusterSpec<'_>) -> anyhow::Result<Self> {
+        let mut cluster = Self::empty(binary, spec.parent)?;
+        if !spec.client_tls.is_empty() {
+            cluster.certificates = Some(Certificates::make()?);
         }
-        cluster.certificates = Some(certificates);
-        for node in nodes {
-            cluster.add(node).await?;
+        for at in 0..spec.nodes {
+            let mut node = cluster.new_node(at)?.with_flags(spec.flags);
+            node.set_interface(spec.interface);
+            if let Some(certificates) = &cluster.certificates {
+                let dir = certificates.for_node(node.name())?;
+                node = node.with_tls(dir, spec.client_tls[at]);
+            }
+            cluster.nodes.push(node);
+            cluster.sessions.push(None);
+            cluster.launch(at)?;
+        }
+        for at in 0..spec.nodes {
+            cluster.sessions[at] = Some(cluster.connect(at).await?);
         }
         cluster.begin().await?;
         Ok(cluster)
@@ -121,12 +130,6 @@ impl LoopbackCluster {
     fn new_node(&self, at: usize) -> anyhow::Result<NodeProcess> {
         let name = format!("node-{at}");
         NodeProcess::new(&name, self.dir.path(), self.logs.path(), &self.cluster_id)
-    }
-
-    async fn add(&mut self, node: NodeProcess) -> anyhow::Result<()> {
-        self.nodes.push(node);
-        self.sessions.push(None);
-        self.start_node(self.nodes.len() - 1).await
     }
 
     async fn begin(&mut self) -> anyhow::Result<()> {
@@ -194,6 +197,11 @@ impl LoopbackCluster {
         &self.nodes[at]
     }
 
+    /// A node's process, to change how it starts next.
+    pub fn node_mut(&mut self, at: usize) -> &mut NodeProcess {
+        &mut self.nodes[at]
+    }
+
     /// The CA of a cluster that was started with TLS.
     #[must_use]
     pub fn certificates(&self) -> Option<&Certificates> {
@@ -241,11 +249,7 @@ impl LoopbackCluster {
     /// A node's client URL.
     #[must_use]
     pub fn client_url(&self, at: usize) -> String {
-        let scheme = match self.nodes[at].client_tls() {
-            Some("mutual" | "server-only") => "https",
-            _ => "http",
-        };
-        format!("{scheme}://{}", self.nodes[at].client_address())
+        self.nodes[at].client_url()
     }
 
     /// Pushes `url` to all nodes as a node's client URL, whether or not it is reachable. The push is
@@ -253,26 +257,6 @@ impl LoopbackCluster {
     pub async fn advertise_client_url(&mut self, at: usize, url: &str) -> anyhow::Result<()> {
         self.advertised_urls.insert(at, url.to_owned());
         self.push(&[]).await
-    }
-
-    /// A client connected to one node.
-    ///
-    /// # Panics
-    /// If the node's client port is not open.
-    pub async fn client(&self, at: usize) -> Client {
-        let node = &self.nodes[at];
-        let tls = match (&self.certificates, node.client_tls()) {
-            (Some(certificates), Some("mutual")) => {
-                Some(certificates.mutual_client_config(node.name()))
-            }
-            (Some(certificates), Some("server-only")) => {
-                Some(certificates.client_config(node.name()))
-            }
-            _ => None,
-        };
-        let options = tls.map(|tls| ConnectOptions::new().with_tls(tls));
-        let connected = connect_with(&self.client_url(at), options).await;
-        connected.expect("a started node's client port is open")
     }
 
     /// The recorded view.

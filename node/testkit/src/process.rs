@@ -10,13 +10,24 @@ use std::time::Duration;
 use anyhow::Context as _;
 use standby_core::ClusterId;
 
+/// The client protocol that a node serves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Interface {
+    /// etcd v3.
+    #[default]
+    Etcd,
+    /// ZEO, with a second port for read-only clients.
+    Zeo,
+}
+
 /// A node's process, which is killed on drop.
 pub struct NodeProcess {
     name: String,
     data_dir: PathBuf,
     log_file: PathBuf,
     cluster_id: ClusterId,
-    ports: [u16; 3],
+    interface: Interface,
+    ports: [u16; 4],
     /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
@@ -67,12 +78,13 @@ impl NodeProcess {
         logs: &Path,
         cluster_id: &ClusterId,
     ) -> anyhow::Result<Self> {
-        let ports = [free_port()?, free_port()?, free_port()?];
+        let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
         Ok(Self {
             name: name.to_owned(),
             data_dir: dir.join(name),
             log_file: logs.join(format!("{name}.log")),
             cluster_id: cluster_id.clone(),
+            interface: Interface::default(),
             ports,
             tls: None,
             flags: Vec::new(),
@@ -100,6 +112,11 @@ impl NodeProcess {
         self
     }
 
+    /// Sets the client protocol of the next start.
+    pub fn set_interface(&mut self, interface: Interface) {
+        self.interface = interface;
+    }
+
     /// The node's name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -116,6 +133,23 @@ impl NodeProcess {
     #[must_use]
     pub fn client_address(&self) -> String {
         format!("127.0.0.1:{}", self.ports[0])
+    }
+
+    /// The URL of the client port.
+    #[must_use]
+    pub fn client_url(&self) -> String {
+        let scheme = match (self.interface, self.client_tls()) {
+            (Interface::Zeo, _) => "zeo",
+            (Interface::Etcd, Some("mutual" | "server-only")) => "https",
+            (Interface::Etcd, _) => "http",
+        };
+        format!("{scheme}://{}", self.client_address())
+    }
+
+    /// The address of a ZEO node's read-only port.
+    #[must_use]
+    pub fn read_only_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[3])
     }
 
     /// The peer port's address.
@@ -150,6 +184,14 @@ impl NodeProcess {
                 .args(["--client-tls", clients]),
             None => command.arg("--insecure-loopback"),
         };
+        if self.interface == Interface::Zeo {
+            command.args([
+                "--interface",
+                "zeo",
+                "--read-only-listen",
+                &self.read_only_address(),
+            ]);
+        }
         let child = command
             .args(["--name", &self.name, "--cluster-id", &self.cluster_id.0])
             .arg("--data-dir")
