@@ -1,0 +1,115 @@
+//! Transaction extensions: dictionaries of application data, stored as pickles as in `Data.fs`.
+
+use bytes::{Bytes, BytesMut};
+
+use crate::limits::{ELEMENTS_MAX, EXTENSION_BYTES_MAX, EXTENSION_DEPTH_MAX};
+use crate::pickle::Loader;
+use crate::value::lookup;
+use crate::{DecodeError, Encoding, ExtensionError, Object, Value};
+
+/// The stored form of the extension that `tpc_begin` received. An empty extension has no bytes.
+///
+/// As in ZODB, bytes are taken to be a pickle already and are kept as they are.
+pub fn from_value(value: &Value) -> Result<Bytes, ExtensionError> {
+    let stored = match value {
+        Value::None => return Ok(Bytes::new()),
+        Value::Dict(items) if items.is_empty() => return Ok(Bytes::new()),
+        Value::Bytes(pickle) => pickle.clone(),
+        Value::Dict(_) => {
+            let mut pickle = BytesMut::new();
+            Encoding::Pickle.dump(&mut pickle, value);
+            pickle.freeze()
+        }
+        other => return Err(ExtensionError::Type(other.type_name())),
+    };
+    if stored.len() > EXTENSION_BYTES_MAX {
+        return Err(ExtensionError::TooLarge(stored.len()));
+    }
+    if value.as_dict().is_some() {
+        parse(&stored)?;
+    }
+    // The copy releases the message's buffer.
+    Ok(Bytes::copy_from_slice(&stored))
+}
+
+/// The items of a stored extension, or why it is unreadable.
+pub fn parse(stored: &Bytes) -> Result<Vec<(Value, Value)>, DecodeError> {
+    if stored.is_empty() {
+        return Ok(Vec::new());
+    }
+    match Loader::new(ELEMENTS_MAX, EXTENSION_DEPTH_MAX).load(stored)? {
+        Value::Dict(items) => Ok(items),
+        _ => Err(DecodeError::Malformed("the extension is not a dict")),
+    }
+}
+
+/// The items of a stored extension. As in FileStorage's undo log, an unreadable one has none.
+pub fn items(stored: &Bytes) -> Vec<(Value, Value)> {
+    parse(stored).unwrap_or_default()
+}
+
+/// A stored extension as `iterator_next` returns it.
+///
+/// The value is the same in both encodings; msgpack writes what it cannot represent as text.
+pub fn to_value(stored: &Bytes, _encoding: Encoding) -> Value {
+    Value::Dict(items(stored))
+}
+
+/// An entry of `history`, in which `fields` replace extension items of the same name.
+pub fn history_entry(fields: Vec<(Value, Value)>, stored: &Bytes) -> Value {
+    merge(items(stored), fields)
+}
+
+/// An entry of `undoLog` or `undoInfo`, in which extension items replace `fields` of the same name.
+pub fn undo_entry(fields: Vec<(Value, Value)>, stored: &Bytes) -> Value {
+    merge(fields, items(stored))
+}
+
+fn merge(mut base: Vec<(Value, Value)>, update: Vec<(Value, Value)>) -> Value {
+    base.retain(|(key, _)| lookup(&update, key).is_none());
+    base.extend(update);
+    Value::Dict(base)
+}
+
+/// Whether `entry` passes the filter of `undoInfo`: it has every item of `spec`, if that is a
+/// dictionary. A missing item counts as `None`.
+pub fn matches(spec: &Value, entry: &Value) -> bool {
+    let entry = entry.as_dict().unwrap_or_default();
+    spec.as_dict()
+        .unwrap_or_default()
+        .iter()
+        .all(|(key, wanted)| {
+            let found = lookup(entry, key).unwrap_or(&Value::None);
+            match wanted {
+                Value::Object(object)
+                    if object.class() == Some((b"ZopeUndo.Prefix", b"Prefix")) =>
+                {
+                    found
+                        .as_bytes()
+                        .is_some_and(|path| has_prefix(path, object))
+                }
+                _ => wanted.equals(found),
+            }
+        })
+}
+
+/// Compares path elements. Zope's user names are a path, a space and the login, which is ignored.
+fn has_prefix(path: &[u8], prefix: &Object) -> bool {
+    let last_element = path.iter().rposition(|&b| b == b'/').unwrap_or(0);
+    let login = path
+        .iter()
+        .rposition(|&b| b == b' ')
+        .filter(|&at| at >= last_element);
+    let mut elements = path[..login.unwrap_or(path.len())].split(|&b| b == b'/');
+    prefix
+        .attribute("path")
+        .and_then(Value::as_slice)
+        .is_some_and(|wanted| {
+            wanted.iter().all(|wanted| {
+                wanted
+                    .as_bytes()
+                    .zip(elements.next())
+                    .is_some_and(|(wanted, found)| wanted == found)
+            })
+        })
+}

@@ -1,0 +1,43 @@
+//! Limits on what the decoders accept.
+
+/// The largest message. An object record travels in one message; blobs are sent in chunks.
+pub const MESSAGE_BYTES_MAX: usize = 1 << 30;
+
+/// The largest first message of a connection. Valid ones have at most five bytes.
+pub const HANDSHAKE_BYTES_MAX: usize = 64;
+
+/// The deepest nesting of containers. Values are cloned, encoded and dropped recursively.
+pub const DEPTH_MAX: usize = 100;
+
+/// The deepest nesting in a transaction extension, which must fit into the replies that carry it.
+pub const EXTENSION_DEPTH_MAX: usize = DEPTH_MAX - 4;
+
+/// The most values in a request or a transaction extension.
+pub const ELEMENTS_MAX: usize = 1 << 18;
+
+/// The most values in a message from a server. An invalidation lists every changed object.
+pub const SERVER_ELEMENTS_MAX: usize = 1 << 25;
+
+/// How many bytes the memo references of one pickle may copy, in addition to its own size.
+pub const MEMO_COPY_BYTES_MAX: usize = 1 << 20;
+
+/// The largest pickled transaction extension. `Data.fs` stores its length in 16 bits.
+pub const EXTENSION_BYTES_MAX: usize = u16::MAX as usize;
+
+/// The largest size to which a compressed record is inflated.
+pub const INFLATED_BYTES_MAX: usize = 256 << 20;
+
+/// How much of a compressed record is inflated to find its class.
+pub(crate) const CLASS_BYTES_MAX: usize = 4096;
+
+/// The most entries in each of the reference scanner's stack, marks and memo.
+pub const SCAN_ENTRIES_MAX: usize = 1 << 24;
+
+/// The least room that is reserved for the rest of an incomplete message.
+pub(crate) const READ_BYTES_MIN: usize = 64 << 10;
+
+/// The most stack entries that a decoder keeps allocated between messages.
+pub(crate) const IDLE_STACK_MAX: usize = 256;
+
+/// The most characters of a string, or items of a container, that `Display` shows.
+pub(crate) const DISPLAY_ITEMS_MAX: usize = 80;
