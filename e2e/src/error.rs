@@ -62,6 +62,9 @@ pub enum Error {
     /// An etcd request failed unexpectedly.
     #[error("etcd: {0}")]
     Etcd(#[from] etcd_client::Error),
+    /// A ZEO call failed unexpectedly.
+    #[error("ZEO: {0}")]
+    Zeo(#[from] standby_zeo_transfer::ClientError),
     /// JSON encoding or decoding failed.
     #[error("JSON: {0}")]
     Json(#[from] serde_json::Error),

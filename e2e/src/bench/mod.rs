@@ -10,6 +10,7 @@ pub mod footprint;
 pub mod log;
 pub mod operator;
 pub mod processes;
+pub mod zeo;
 
 use std::path::{Path, PathBuf};
 

@@ -94,6 +94,9 @@ enum Bench {
         #[arg(long, default_value_t = bench::etcd::ROUNDS)]
         rounds: usize,
     },
+    /// Compare Standby with stock runzeo, and measure starts, large transactions, pack, resync and
+    /// failover of a ZEO cluster.
+    Zeo(bench::zeo::Options),
     /// Compare the commit log with plain synced appends.
     Log,
     /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
@@ -198,6 +201,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             bench::failover::run(number, kills, &only, json).await?;
         }
         Bench::Etcd { only, rounds } => bench::etcd::run(&only, rounds, json).await?,
+        Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Log => bench::log::run(json).await?,
         Bench::Detection {
             runs,
