@@ -13,7 +13,7 @@ from pathlib import Path
 
 from . import runner, selection, suites
 from .runner import FAILED, PASSED, SKIPPED, Result
-from .starter import Starter
+from .starter import Starter, reserve_ports
 
 ENCODINGS = ("pickle", "msgpack")
 
@@ -74,6 +74,7 @@ def run_encoding(encoding: str, arguments: argparse.Namespace) -> list[Result]:
     if encoding == "msgpack":
         os.environ["ZEO_MSGPACK"] = "1"
     starter = Starter((arguments.node or Path()).absolute())
+    reserve_ports()
     if not arguments.stock:
         starter.install()
     selected = select(suites.collect(), arguments)

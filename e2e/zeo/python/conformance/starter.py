@@ -34,8 +34,6 @@ class Starter:
         import ZEO.tests.forker
 
         ZEO._forker.start_zeo_server = ZEO.tests.forker.start_zeo_server = self.start
-        # The original probes random ports, which may belong to a concurrent test.
-        ZEO.tests.forker.get_port = lambda _test=None: servers.reserve_port()
 
     def start(
         self,
@@ -98,6 +96,13 @@ class Starter:
             subprocess.run(command, check=True, timeout=servers.START_TIMEOUT_S)
             self._imported[file] = _version(file)
         return data_dir
+
+
+def reserve_ports() -> None:
+    """Replaces `get_port`, which probes random ports that may belong to a concurrent test."""
+    import ZEO.tests.forker
+
+    ZEO.tests.forker.get_port = lambda _test=None: servers.reserve_port()
 
 
 def _version(file: Path) -> int:

@@ -10,6 +10,15 @@ from typing import Any
 from servers import Address
 from ZConfig import datatypes, schemaless
 
+DEFAULTS: dict[str, str | None] = {
+    # As in runzeo.
+    "blobs": "false",
+    "invalidation-queue-size": "100",
+    # runzeo imports the application's classes to learn which cannot merge an undo with later
+    # changes. A node is told; otherwise the client tries, and raises ConflictError, not UndoError.
+    "undo-unresolvable": "persistent.*,ZODB.tests.MinPO.*,ZODB.tests.ConflictResolution.PCounter2",
+}
+
 
 class UntranslatableError(Exception):
     """The configuration has a setting without an equivalent, which is never ignored."""
@@ -21,10 +30,7 @@ class NodeConfig:
     # The file of a FileStorage; None for a MappingStorage, which starts empty every time.
     data_file: Path | None = None
     create: bool = False
-    # The defaults are runzeo's.
-    settings: dict[str, str | None] = field(
-        default_factory=lambda: {"blobs": "false", "invalidation-queue-size": "100"}
-    )
+    settings: dict[str, str | None] = field(default_factory=DEFAULTS.copy)
 
     def flags(self) -> list[str]:
         return [
