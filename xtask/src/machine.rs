@@ -40,6 +40,12 @@ const CLUSTER_PACKAGES: &[(&str, &str)] = &[
     ("/usr/include/seccomp.h", "libseccomp-dev"),
 ];
 
+/// Files needed by the e2e test that edits a Zope site, each with its Debian package.
+const BROWSER_PACKAGES: &[(&str, &str)] = &[
+    ("chromium", "chromium"),
+    ("chromedriver", "chromium-driver"),
+];
+
 /// The oldest Go that builds Kubernetes.
 const GO_MIN: (u32, u32) = (1, 26);
 
@@ -63,17 +69,7 @@ pub fn prepare(needs: Needs) -> Result<()> {
     if needs == Needs::Cluster {
         required.extend(CLUSTER_PACKAGES);
     }
-    let packages = missing(&required);
-    if !packages.is_empty() {
-        install(&packages)?;
-        let still_missing = missing(&required);
-        if !still_missing.is_empty() {
-            bail!(
-                "still missing after installation: {}",
-                still_missing.join(", ")
-            );
-        }
-    }
+    install_missing(&required)?;
     if needs >= Needs::Python && !has_python_venv() {
         install(&["python3-venv"])?;
     }
@@ -81,6 +77,26 @@ pub fn prepare(needs: Needs) -> Result<()> {
         for module in ["br_netfilter", "loop", "overlay"] {
             // Fails harmlessly where the module is built into the kernel.
             let _ = Command::new("modprobe").args(["--quiet", module]).output();
+        }
+    }
+    Ok(())
+}
+
+/// Installs a headless browser if there is none.
+pub fn prepare_browser() -> Result<()> {
+    install_missing(BROWSER_PACKAGES)
+}
+
+fn install_missing(required: &[(&str, &'static str)]) -> Result<()> {
+    let packages = missing(required);
+    if !packages.is_empty() {
+        install(&packages)?;
+        let still_missing = missing(required);
+        if !still_missing.is_empty() {
+            bail!(
+                "still missing after installation: {}",
+                still_missing.join(", ")
+            );
         }
     }
     Ok(())

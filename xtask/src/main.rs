@@ -1,6 +1,7 @@
 //! The project's commands. Each checks the machine, then runs cargo or the harness in `e2e`.
 
 mod cargo;
+mod conformance;
 mod lint;
 mod machine;
 mod plugin;
@@ -29,7 +30,8 @@ enum Task {
     Up(Forwarded),
     /// Remove everything that `up` and `demo` created.
     Down(Forwarded),
-    /// Install Standby, kill the primary under load, and verify that no write is lost.
+    /// Install Standby, kill the primary under load, and verify that no write is lost:
+    /// [--interface etcd|zeo].
     Demo(Forwarded),
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
@@ -49,6 +51,9 @@ enum Task {
     Model(Forwarded),
     /// Simulate the whole system: --hours N [--seed S] [--json FILE].
     Sim(Forwarded),
+    /// Run the published test suites of a protocol against a node.
+    #[command(subcommand)]
+    Conformance(conformance::Suite),
     /// Run the lints and tests.
     Test(test::Options),
 }
@@ -91,6 +96,7 @@ fn run(task: Task) -> Result<()> {
             };
             run_package("standby-sim", profile, &rest.arguments)
         }
+        Task::Conformance(suite) => conformance::run(&suite),
         Task::Test(options) => test::run(&options),
     }
 }

@@ -21,8 +21,8 @@ pub struct Options {
     /// Run the e2e test of every failure mode, not only the core ones.
     #[arg(long)]
     all_failures: bool,
-    /// Run everything: --all-failures, the upgrade from the last release, and the long simulation
-    /// and model tests.
+    /// Run everything: --all-failures, the upgrade from the last release, the long simulation and
+    /// model tests, and the whole ZEO conformance suite.
     #[arg(long)]
     full: bool,
     /// Continue after a failure, and list all failures at the end.
@@ -51,7 +51,7 @@ pub fn run(options: &Options) -> Result<()> {
         ),
     ];
     if options.full {
-        steps.push(("long simulation and model tests", long_tests));
+        steps.push(("long simulation, model and ZEO tests", long_tests));
     }
     if !options.no_cluster {
         steps.push(("e2e tests", e2e_tests));
@@ -125,6 +125,11 @@ fn long_tests(options: &Options) -> Result<()> {
 }
 
 fn e2e_tests(options: &Options) -> Result<()> {
+    let may_select_zope = |only: &String| only.split(',').any(|text| "zeo_zope".contains(text));
+    let beyond_core = options.full || options.all_failures;
+    if options.only.as_ref().map_or(beyond_core, may_select_zope) {
+        machine::prepare_browser()?;
+    }
     let tier = match (options.full, options.all_failures) {
         (true, _) => "full",
         (false, true) => "all-failures",

@@ -27,7 +27,7 @@ pub struct NodeProcess {
     log_file: PathBuf,
     cluster_id: ClusterId,
     interface: Interface,
-    ports: [u16; 4],
+    ports: [u16; 5],
     /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
@@ -78,7 +78,10 @@ impl NodeProcess {
         logs: &Path,
         cluster_id: &ClusterId,
     ) -> anyhow::Result<Self> {
-        let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
+        let mut ports = [0; 5];
+        for port in &mut ports {
+            *port = free_port()?;
+        }
         Ok(Self {
             name: name.to_owned(),
             data_dir: dir.join(name),
@@ -164,6 +167,12 @@ impl NodeProcess {
         format!("127.0.0.1:{}", self.ports[2])
     }
 
+    /// The address of the probes and metrics.
+    #[must_use]
+    pub fn probe_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[4])
+    }
+
     /// The process ID, if the process was started.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
@@ -199,7 +208,7 @@ impl NodeProcess {
             .args(["--client-listen", &self.client_address()])
             .args(["--peer-listen", &self.peer_address()])
             .args(["--control-listen", &self.control_address()])
-            .args(["--probe-listen", "127.0.0.1:0"])
+            .args(["--probe-listen", &self.probe_address()])
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

@@ -36,7 +36,7 @@ def kind_of(step: Step, reply: Any) -> str:
 
 def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> bool:
     generator = Generator(seed, stock)
-    writes = []
+    writes: list[str] = []
     for number in range(steps):
         step = generator.next()
         expected = stock.run(*step)

@@ -1,0 +1,1 @@
+"""Tests of real clients against replicated nodes. Each is started by `tests/zeo/driver.rs`."""

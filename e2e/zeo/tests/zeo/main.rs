@@ -1,0 +1,9 @@
+//! Tests of the ZEO server with unmodified Python clients, on loopback. The clients' side is in
+//! `python/`.
+
+mod conformance;
+mod differential;
+mod driver;
+mod failover;
+mod field;
+mod support;

@@ -1,0 +1,65 @@
+//! Finds the node's binary and runs the Python packages.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+use standby_venv::Venv;
+
+/// The node's binary. `cargo test --workspace` builds it; cargo cannot make one package's tests
+/// depend on another package's binary, so otherwise it is built here if it is missing.
+pub fn node_binary() -> &'static Path {
+    static BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
+        let test = std::env::current_exe().expect("the path of this test");
+        let profile = test.ancestors().nth(2).expect("a test is in PROFILE/deps");
+        let binary = profile.join("standby-node");
+        if !binary.exists() {
+            let mut cargo = Command::new(env!("CARGO"));
+            cargo.args(["build", "--package", "standby-node"]);
+            run(cargo.args((!cfg!(debug_assertions)).then_some("--release")));
+        }
+        binary
+    });
+    &BINARY
+}
+
+/// Makes the tests run one at a time: each keeps the CPUs busy, and clients have short timeouts.
+pub fn exclusive() -> MutexGuard<'static, ()> {
+    static MACHINE: Mutex<()> = Mutex::new(());
+    MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The environment with the current releases of ZEO and ZODB.
+pub fn zeo_6_2() -> Venv {
+    Venv::zeo().expect("install ZEO 6.2")
+}
+
+pub fn zeo_5_4() -> Venv {
+    Venv::get("zeo-5.4", include_str!("../../requirements/zeo-5.4.txt")).expect("install ZEO 5.4")
+}
+
+pub fn zeo_5_2() -> Venv {
+    Venv::get("zeo-5.2", include_str!("../../requirements/zeo-5.2.txt")).expect("install ZEO 5.2")
+}
+
+/// A command that runs a package of `python/`.
+pub fn python(venv: &Venv, package: &str) -> Command {
+    let packages = Path::new(env!("CARGO_MANIFEST_DIR")).join("python");
+    let mut command = venv.python();
+    command.env("PYTHONPATH", packages).args(["-m", package]);
+    command
+}
+
+/// Runs a package that starts standalone nodes by itself.
+pub fn run_with_node(package: &str, arguments: &[&str]) {
+    let _machine = exclusive();
+    let mut command = python(&zeo_6_2(), package);
+    run(command.arg("--node").arg(node_binary()).args(arguments));
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().expect("start the command");
+    eprintln!("{}", String::from_utf8_lossy(&output.stdout));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?} failed: {stderr}");
+}
