@@ -162,7 +162,7 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         let (step, directory) = (progress.step(name), &setup.directory);
         std::fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
         let outcome = tokio::select! {
-            outcome = measure(part, &setup) => Some(outcome),
+            outcome = Box::pin(measure(part, &setup)) => Some(outcome),
             _ = tokio::signal::ctrl_c() => None,
         };
         std::fs::remove_dir_all(directory).map_err(Error::file("remove", directory))?;
