@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::placement::Placement;
 use crate::status::StandbyClusterStatus;
+use crate::zeo::ZeoOptions;
 
 /// A replicated storage cluster: one primary, a synchronous standby that has every acknowledged
 /// write, and asynchronous read replicas.
@@ -97,10 +98,16 @@ use crate::status::StandbyClusterStatus;
     ),
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes").field_path(".etcd.quotaBackendBytes").message(Message::Expression(
         "'etcd.quotaBackendBytes must be less than storage.size (' + self.storage.size + ')'".into()
-    ))
+    )),
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetentionMs))").field_path(".etcd").message(
+        "the fields of etcd need interface: Etcd"
+    ),
+    validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
+        "zeo needs interface: Zeo"
+    )
 )]
 pub struct StandbyClusterSpec {
-    /// The client protocol. Immutable.
+    /// The client protocol. Etcd: etcd v3. Zeo: ZEO 5, for ZODB applications. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message("interface is immutable: create a new cluster"))]
     pub interface: Interface,
@@ -162,6 +169,9 @@ pub struct StandbyClusterSpec {
     /// Settings of the etcd interface.
     #[serde(default)]
     pub etcd: EtcdOptions,
+    /// Settings of the ZEO interface.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zeo: Option<ZeoOptions>,
 }
 
 impl StandbyClusterSpec {
@@ -192,6 +202,7 @@ impl StandbyClusterSpec {
             image_pull_secrets: Vec::new(),
             pod_metadata: PodMetadata::default(),
             etcd: EtcdOptions::default(),
+            zeo: None,
         }
     }
 }
@@ -202,6 +213,8 @@ pub enum Interface {
     /// etcd v3.
     #[default]
     Etcd,
+    /// ZEO protocol 5.
+    Zeo,
 }
 
 /// What happens to writes when there is no synchronous standby (V7).

@@ -12,11 +12,13 @@ pub mod crds;
 pub mod names;
 pub mod orders;
 pub mod placement;
+pub mod profile;
 pub mod reasons;
 mod reference;
 mod schemas;
 pub mod status;
 pub mod view;
+pub mod zeo;
 
 pub use cluster::{
     Client, Deletion, Detection, Durability, EtcdOptions, Failover, FailoverLimit, FailoverMode,
@@ -33,3 +35,4 @@ pub use status::{
 pub use view::{
     ChangeError, Consent, ConsentKind, SpecError, StandbyView, StandbyViewSpec, check_change,
 };
+pub use zeo::{ZeoEncoding, ZeoOptions, ZeoPack, ZeoRecovery};

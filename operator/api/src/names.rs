@@ -63,6 +63,9 @@ pub const ANNOTATION_PAUSED: &str = "standby.dev/paused";
 /// `StandbyView` annotation, written atomically with the view: every approved data loss and
 /// recovery, in the JSON form of `status.dataLoss`.
 pub const ANNOTATION_LOSSES: &str = "standby.dev/data-loss";
+/// `StandbyView` annotation, written atomically with the view: the format level that nodes may use
+/// in their logs and snapshots. Absent at level 1.
+pub const ANNOTATION_LEVEL: &str = "standby.dev/level";
 
 /// Finalizer that protects the `StandbyView` while its cluster exists, and the `StandbyCluster`
 /// until its volumes are released.

@@ -139,6 +139,10 @@ pub struct NodeStatus {
     /// Why the node could or could not be promoted.
     #[schemars(length(max = 1024))]
     pub promotable_reason: String,
+    /// Whether the node lacks old revisions that a fast recovery skipped. It has all current data,
+    /// but nodes with a full history are preferred as standby and primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_holes: bool,
 }
 
 /// A node's role in a view.

@@ -223,3 +223,103 @@ fn estimated_rule_costs_are_within_limits() {
         visit(&schema_of(kind), kind);
     }
 }
+
+fn zeo(options: &Value) -> Value {
+    cluster(&json!({ "interface": "Zeo", "storage": { "size": "1Gi" }, "zeo": options }))
+}
+
+#[test]
+fn interface_is_immutable() {
+    let etcd = cluster(&json!({ "interface": "Etcd", "storage": { "size": "1Gi" } }));
+    let zeo = cluster(&json!({ "interface": "Zeo", "storage": { "size": "1Gi" } }));
+    assert_eq!(validate(Some(&zeo), &zeo), "");
+    assert_rejected(Some(&etcd), &zeo, "interface is immutable");
+    assert_rejected(Some(&zeo), &etcd, "interface is immutable");
+}
+
+#[test]
+fn every_etcd_field_is_refused_on_a_zeo_cluster() {
+    let with_etcd = |etcd: Value| {
+        cluster(&json!({ "interface": "Zeo", "storage": { "size": "1Gi" }, "etcd": etcd }))
+    };
+    assert_eq!(validate(None, &with_etcd(json!({}))), "");
+    let schema = schema_of("StandbyCluster");
+    let fields = &schema["properties"]["spec"]["properties"]["etcd"]["properties"];
+    for field in fields.as_object().expect("etcd has fields").keys() {
+        let object = with_etcd(json!({ field: 20_000_000 }));
+        assert_rejected(None, &object, "the fields of etcd need interface: Etcd");
+    }
+}
+
+#[test]
+fn zeo_settings_are_refused_on_an_etcd_cluster() {
+    let spec = json!({ "storage": { "size": "1Gi" }, "zeo": { "encoding": "Msgpack" } });
+    assert_rejected(None, &cluster(&spec), "zeo needs interface: Zeo");
+}
+
+#[test]
+fn zeo_defaults_match_the_operator_and_leave_etcd_clusters_unchanged() {
+    let schema = schema_of("StandbyCluster");
+    let defaulted = apply_defaults(&schema, &zeo(&json!({})));
+    let ours = json!(standby_api::ZeoOptions::default());
+    assert_eq!(defaulted["spec"]["zeo"], ours);
+    let etcd = apply_defaults(&schema, &cluster(&json!({ "storage": { "size": "1Gi" } })));
+    assert_eq!(etcd["spec"].get("zeo"), None);
+}
+
+#[test]
+fn zeo_text_fields_are_checked() {
+    for valid in [
+        json!({ "storageName": "main_2.fs" }),
+        json!({ "transactionTimeout": "1h30m" }),
+        json!({ "transactionTimeout": "1.5s" }),
+        json!({ "pack": { "schedule": "0  3 * * SAT", "keepDays": 0 } }),
+        json!({ "pack": { "schedule": "@weekly" } }),
+    ] {
+        assert_eq!(validate(None, &zeo(&valid)), "", "{valid}");
+    }
+    for (invalid, message) in [
+        (
+            json!({ "storageName": "$(HOME)" }),
+            "storageName may contain only",
+        ),
+        (
+            json!({ "storageName": "a\nb" }),
+            "storageName may contain only",
+        ),
+        (
+            json!({ "transactionTimeout": "30" }),
+            "such as 30s or 5m, was \"30\"",
+        ),
+        (
+            json!({ "pack": { "schedule": "0 0 3 * * 6" } }),
+            "schedule must have five fields",
+        ),
+    ] {
+        assert_rejected(None, &zeo(&invalid), message);
+    }
+}
+
+#[test]
+fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
+    fn assert_known(given: &Value, parsed: &Value) {
+        for (name, value) in given.as_object().into_iter().flatten() {
+            assert_known(
+                value,
+                parsed
+                    .get(name)
+                    .unwrap_or_else(|| panic!("unknown field {name}")),
+            );
+        }
+    }
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/samples");
+    for entry in std::fs::read_dir(directory).expect("list the samples") {
+        let path = entry.expect("read the entry").path();
+        let text = std::fs::read_to_string(&path).expect("read the sample");
+        let sample: Value = serde_yaml::from_str(&text).expect("the sample is YAML");
+        assert_eq!(validate(None, &sample), "", "{}", path.display());
+        let spec: standby_api::StandbyClusterSpec =
+            serde_json::from_value(sample["spec"].clone()).expect("the spec parses");
+        assert_known(&sample["spec"], &json!(spec));
+    }
+}

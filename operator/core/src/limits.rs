@@ -8,8 +8,8 @@ pub const SUSPICION_REPORTED_AFTER_MS: u64 = 1_000;
 /// delays the next EndpointSlice change by up to a second.
 pub const WITHDRAW_AFTER_MS: u64 = 1_000;
 /// After a switchover is recorded, how long the endpoint stays with the old primary unless the new
-/// one serves sooner. The old primary forwards requests, and hosts reacting to the change would
-/// slow down the switchover.
+/// one serves sooner. The old primary forwards requests or makes clients redial, and hosts reacting
+/// to the change would slow down the switchover.
 pub const PUBLISH_DELAY_MAX_MS: u64 = 500;
 /// How long background work yields to a failover or switchover.
 pub const FAILOVER_PRIORITY_MS: u64 = 1_000;
@@ -32,6 +32,11 @@ pub const PENDING_STANDBYS_MAX: usize = 3;
 /// Maximum lag of a node that counts as caught up. While writes are flowing, the primary waits only
 /// for such nodes.
 pub const CAUGHT_UP_LAG_ENTRIES_MAX: u64 = 10_000;
+/// The same limit in bytes, since entries can be large. A 1 Gbit/s link carries this much well
+/// within [`PENDING_STANDBY_STALL_MS`].
+pub const CAUGHT_UP_LAG_BYTES_MAX: u64 = 64 << 20;
+/// The format level that every build supports, and at which every cluster starts.
+pub const LEVEL_FIRST: u32 = 1;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a
 /// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;
@@ -51,8 +56,8 @@ pub const UNREPORTED_ENTRIES_MAX: u64 = 1 << 36;
 pub const RECOVERY_EPOCH_MARGIN: u64 = 1_000;
 /// How long the cluster must be healthy before a switchover to a preferred node.
 pub const PREFERRED_AFTER_MS: u64 = 60_000;
-/// How long a node that is better isolated from the primary must stay caught up before it replaces
-/// the standby.
+/// How long a node that is better isolated from the primary, or has a fuller history, must stay
+/// caught up before it replaces the standby.
 pub const BETTER_ISOLATION_AFTER_MS: u64 = 600_000;
 /// The timeout for applying the same entries, as a multiple of the stuck-write timeout.
 pub const APPLY_TIMEOUT_FACTOR: u64 = 10;
@@ -68,7 +73,7 @@ pub const REPLAN_MIN_MS: u64 = 50;
 /// stalled, and another complete node is promoted.
 pub const ADOPT_MAX_MS: u64 = 10_000;
 /// How long a pod may stay unhealthy before it stops a rolling update, may be recreated, and is no
-/// longer expected to recover. Resyncing a large volume takes longer and is reported too.
+/// longer expected to recover. A node that is catching up gets this long between signs of progress.
 pub const POD_STUCK_MS: u64 = 300_000;
 /// How long a resync that keeps being interrupted can block discarding another node's volume.
 pub const RESYNC_GRACE_MS: u64 = 3_600_000;

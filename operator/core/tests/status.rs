@@ -9,7 +9,9 @@ use standby_operator_core::plan::plan;
 use standby_operator_core::status::{differs, status};
 use standby_operator_core::tracker::Tracker;
 
-use crate::support::{ObservationExt, healthy_view, id, manual_sections, observed};
+use crate::support::{
+    ObservationExt, USAGE_ERROR, healthy_view, id, manual_sections, observed, observed_zeo,
+};
 
 fn moment(seconds: i64) -> Moment {
     Moment {
@@ -55,6 +57,71 @@ fn exhausted_quota_makes_the_cluster_unavailable() {
     let phase = status.phase.as_deref();
     assert_eq!(phase, Some("Writes are refused: out of space"));
     assert!(status.nodes[0].reason.contains("quota"));
+}
+
+#[test]
+fn full_disk_of_a_zeo_cluster_gets_advice_for_zeo() {
+    let mut observation = observed_zeo(Some(healthy_view()));
+    observation.report_of(1).disk_full = true;
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert!(
+        status.conditions[1]
+            .message
+            .ends_with("or pack the database")
+    );
+}
+
+#[test]
+fn node_that_does_not_suit_the_cluster_stalls_it() {
+    for (message, reason, advice) in [
+        (
+            USAGE_ERROR,
+            "UnsupportedImage",
+            "db-2 does not support the zeo interface; set spec.image",
+        ),
+        (
+            standby_core::OTHER_INTERFACE_MESSAGE,
+            "InterfaceMismatch",
+            "its PVC is kept",
+        ),
+    ] {
+        let mut observation = observed_zeo(None);
+        observation.fail_to_start(2, message);
+        let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+        assert_eq!(conditions(&status)[3], "Reconciling=False Steady");
+        assert_eq!(conditions(&status)[4], format!("Stalled=True {reason}"));
+        assert!(status.conditions[4].message.contains(advice), "{status:?}");
+        assert!(status.nodes[1].reason.contains(advice), "{status:?}");
+        assert!(
+            status
+                .phase
+                .is_some_and(|phase| phase.starts_with("Waiting for user action"))
+        );
+    }
+}
+
+#[test]
+fn refused_command_makes_its_node_unhealthy() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.report_of(3).refused_command = Some("unknown command".into());
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(conditions(&status)[0], "Ready=False NodesNotHealthy");
+    assert_eq!(
+        status.nodes[2].reason,
+        "it refused a command: unknown command"
+    );
+}
+
+#[test]
+fn holes_are_reported_but_leave_the_cluster_ready_and_safe() {
+    let mut observation = observed_zeo(Some(healthy_view()));
+    observation.report_of(2).has_holes = true;
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(conditions(&status)[0], "Ready=True ClusterIsReady");
+    let (primary, standby) = (&status.nodes[0], &status.nodes[1]);
+    assert!(!primary.has_holes && standby.has_holes && standby.promotable);
+    assert!(standby.reason.ends_with("its history has holes"));
+    assert!(standby.promotable_reason.ends_with("its history has holes"));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use kube::ResourceExt;
 use serde::Serialize;
 use serde_json::Value;
 use standby_api::orders::{self, short};
+use standby_api::profile::Snippet;
 use standby_api::{
     Durability, FailoverMode, Interface, NextStep, NodeRole, OptionStatus, OrderOutcome,
     StandbyCluster, StandbyClusterStatus,
@@ -146,6 +147,9 @@ pub struct StatusDocument {
     pub current: bool,
     /// The operators' Leases, or `None` if they cannot be listed.
     pub operators: Option<Vec<OperatorDocument>>,
+    /// Client configuration, for interfaces whose clients need more than an address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<Snippet>,
     /// The resource's status, unchanged.
     pub status: StandbyClusterStatus,
 }
@@ -162,6 +166,7 @@ impl StatusDocument {
             requests: pending_requests(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             operators,
+            clients: cluster.spec.interface.profile().snippets(cluster),
             status,
         }
     }

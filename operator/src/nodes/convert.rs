@@ -3,7 +3,7 @@
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
+    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
 /// A malformed report.
@@ -63,6 +63,13 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
         version: report.version,
+        capabilities: Capabilities {
+            features: report.features,
+            level_max: report.level_max,
+        },
+        level: report.level,
+        has_holes: report.has_holes,
+        refused_command: Some(report.refused).filter(|why| !why.is_empty()),
     })
 }
 
@@ -77,6 +84,7 @@ fn peer(peer: v1::PeerReport) -> Result<Peer, ReportError> {
         awaited: peer.awaited,
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
+        lag_bytes: peer.lag_bytes,
     })
 }
 

@@ -229,7 +229,12 @@ impl Task {
                     self.send_commands(&mut node)?;
                 }
                 _ = ticks.tick() => {
-                    let ping = self.session.on_heartbeat(self.config.clock.now());
+                    let now = self.config.clock.now();
+                    let must_retry = self.link.lock().take_retry(now);
+                    if must_retry {
+                        self.send_commands(&mut node)?;
+                    }
+                    let ping = self.session.on_heartbeat(now);
                     node.send(&encode(ping.ok_or(SessionError::Timeout)?))?;
                 }
             }

@@ -242,9 +242,10 @@ spec:
                 type: integer
               interface:
                 default: Etcd
-                description: The client protocol. Immutable.
+                description: 'The client protocol. Etcd: etcd v3. Zeo: ZEO 5, for ZODB applications. Immutable.'
                 enum:
                 - Etcd
+                - Zeo
                 type: string
                 x-kubernetes-validations:
                 - message: 'interface is immutable: create a new cluster'
@@ -487,6 +488,68 @@ spec:
                     - Disabled
                     type: string
                 type: object
+              zeo:
+                description: Settings of the ZEO interface.
+                properties:
+                  encoding:
+                    default: Pickle
+                    description: 'Wire encoding. Pickle: every ZEO 5 and 6 client supports it. Msgpack: every client needs the msgpack package, and hangs without it.'
+                    enum:
+                    - Pickle
+                    - Msgpack
+                    type: string
+                  pack:
+                    default:
+                      garbageCollection: true
+                      keepDays: 7
+                    description: Packing, which removes old revisions and unreachable objects.
+                    properties:
+                      garbageCollection:
+                        default: true
+                        description: Whether a pack, scheduled or not, removes unreachable objects. Turn it off if other databases hold references into this one.
+                        type: boolean
+                      keepDays:
+                        default: 7
+                        description: Days of history that a scheduled pack keeps for undo.
+                        format: int32
+                        maximum: 36500.0
+                        minimum: 0.0
+                        type: integer
+                      schedule:
+                        description: When the primary packs, as a five-field cron expression in UTC or a macro such as @weekly. If unset, only clients start a pack.
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
+                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
+                    type: object
+                  recovery:
+                    default: Full
+                    description: 'What a node copies when it resyncs. Full: every revision it lacks. Fast: only current revisions, which leaves holes in that node''s history; undo does not reach past them.'
+                    enum:
+                    - Full
+                    - Fast
+                    type: string
+                  storageName:
+                    default: '1'
+                    description: The storage name that clients ask for. May contain letters, digits, '.', '_' and '-'.
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''storageName may contain only letters, digits and . _ -, was "'' + self + ''"'''
+                      rule: self.matches('^[A-Za-z0-9._-]+$')
+                  transactionTimeout:
+                    default: 300s
+                    description: How long a client may hold the commit lock before it is disconnected, such as 30s or 5m. Between 1s and 24h.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''transactionTimeout must be a duration with a unit, such as 30s or 5m, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')
+                type: object
             required:
             - storage
             type: object
@@ -497,6 +560,12 @@ spec:
             - fieldPath: .etcd.quotaBackendBytes
               messageExpression: '''etcd.quotaBackendBytes must be less than storage.size ('' + self.storage.size + '')'''
               rule: '!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes'
+            - fieldPath: .etcd
+              message: 'the fields of etcd need interface: Etcd'
+              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetentionMs))
+            - fieldPath: .zeo
+              message: 'zeo needs interface: Zeo'
+              rule: self.interface == 'Zeo' || !has(self.zeo)
           status:
             description: The observed state of the cluster.
             properties:
@@ -683,6 +752,9 @@ spec:
                       description: Index of the last log entry that the node knows to be committed.
                       format: int64
                       type: integer
+                    hasHoles:
+                      description: Whether the node lacks old revisions that a fast recovery skipped. It has all current data, but nodes with a full history are preferred as standby and primary.
+                      type: boolean
                     healthy:
                       description: Whether the node is reachable and working.
                       type: boolean

@@ -110,11 +110,15 @@ pub enum ConditionReason {
     Invalid,
     /// `Stalled`: no manual intervention is needed.
     Progressing,
+    /// `Stalled`: a node's image does not support the cluster's interface or format level.
+    UnsupportedImage,
+    /// `Stalled`: a node's volume holds data of another interface.
+    InterfaceMismatch,
 }
 
 impl ConditionReason {
     /// The reasons that are not phases.
-    const SPECIFIC: [Self; 21] = [
+    const SPECIFIC: [Self; 23] = [
         Self::ClusterIsReady,
         Self::NodesNotHealthy,
         Self::Paused,
@@ -136,6 +140,8 @@ impl ConditionReason {
         Self::NotAdopted,
         Self::Invalid,
         Self::Progressing,
+        Self::UnsupportedImage,
+        Self::InterfaceMismatch,
     ];
 
     /// Every reason, including one for each [`Phase`].
@@ -178,6 +184,8 @@ impl ConditionReason {
             Self::NotAdopted => "NotAdopted",
             Self::Invalid => "Invalid",
             Self::Progressing => "Progressing",
+            Self::UnsupportedImage => "UnsupportedImage",
+            Self::InterfaceMismatch => "InterfaceMismatch",
         }
     }
 }

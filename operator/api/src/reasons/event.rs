@@ -79,6 +79,12 @@ string_enum! {
         Hibernating = "Hibernating",
         /// The spec is invalid.
         Invalid = "Invalid",
+        /// A node's image does not support the cluster's interface or format level.
+        UnsupportedImage = "UnsupportedImage",
+        /// A node found data of another interface on its volume and does not start.
+        InterfaceMismatch = "InterfaceMismatch",
+        /// A node refused a command from the operator.
+        CommandRefused = "CommandRefused",
     }
 }
 
@@ -123,6 +129,9 @@ impl EventReason {
             | Self::PodStuckStarting
             | Self::PodStuckTerminating
             | Self::ForeignVolume
+            | Self::UnsupportedImage
+            | Self::InterfaceMismatch
+            | Self::CommandRefused
             | Self::Invalid => &[Warning],
         }
     }

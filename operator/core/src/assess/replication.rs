@@ -63,24 +63,22 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
 /// Replaces a working standby if a better one is available.
 ///
 /// A standby with a full disk is replaced at once. One that shares a host or zone with the primary,
-/// as happens after an outage, is replaced only after the alternative has stayed caught up for a
-/// long time. A flapping node would interrupt writes each time.
+/// as happens after an outage, or that has holes in its history, is replaced only after the
+/// alternative has stayed caught up for a long time. A flapping node would interrupt writes each
+/// time.
 fn improve_standby(ctx: Context<'_>, view: &View, current: Situation) -> Situation {
     let observation = ctx.observation;
     if current.phase != Phase::Healthy || observation.cluster.requests.paused {
         return current;
     }
-    let timer = ctx.tracker.timers.better_isolated_standby;
+    let timer = ctx.tracker.timers.better_standby;
     let (Swap { old, new }, advantage) =
         if let Some(swap) = sync_standby::swap_for_disk_space(observation, view) {
             (swap, "has more free disk space".to_owned())
         } else if ctx.has_lasted(timer, limits::BETTER_ISOLATION_AFTER_MS)
-            && let Some(swap) = sync_standby::swap_for_isolation(observation, view)
+            && let Some(swap) = sync_standby::swap_for_better_standby(observation, view)
         {
-            (
-                swap,
-                format!("is better isolated from {}", view.primary.name),
-            )
+            swap
         } else {
             return current;
         };

@@ -8,6 +8,7 @@ use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, NodeId, View};
 
 use super::situation::{Situation, ViewRecovery};
+use crate::health::compatibility::has_other_interface;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recovery};
 use crate::rules::candidates::{self, Vacancy};
@@ -75,6 +76,9 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
             Some(report) if report.cluster_id != observation.cluster.id => {
                 blockers.push(format!("{name} belongs to cluster {}", report.cluster_id));
             }
+            Some(report) if !could_lead(observation, report, &[Obstacle::UnsupportedImage]) => {
+                blockers.push(Obstacle::UnsupportedImage.describe(name, report));
+            }
             Some(_) => {}
             None => blockers.push(format!("{name} has not reported")),
         }
@@ -128,6 +132,7 @@ fn unused_volumes(ctx: Context<'_>) -> BTreeSet<String> {
             .is_some_and(|pod| pod.container.found_foreign_volume());
         facts.pvc_created_for_cluster
             && !is_foreign
+            && !has_other_interface(observation, facts)
             && facts.report.as_ref().is_none_or(is_unremarkable)
     };
     observation

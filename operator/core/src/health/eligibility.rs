@@ -3,6 +3,7 @@
 
 use standby_core::ClusterId;
 
+use super::compatibility::Mismatch;
 use super::disk;
 use crate::model::{NodeReport, Observation};
 
@@ -23,6 +24,8 @@ pub(crate) enum Obstacle<'a> {
     ShuttingDown,
     /// The node's volume does not belong to this cluster.
     NotMemberOf(&'a ClusterId),
+    /// The node's build lacks the cluster's interface or format level. It counts in every case.
+    UnsupportedImage,
 }
 
 impl Obstacle<'_> {
@@ -34,6 +37,7 @@ impl Obstacle<'_> {
             Self::DiskHung => disk::is_hung(observation, report),
             Self::ShuttingDown => report.wants_switchover,
             Self::NotMemberOf(cluster) => report.cluster_id != *cluster,
+            Self::UnsupportedImage => Mismatch::in_report(observation, report).is_some(),
         }
     }
 
@@ -47,6 +51,9 @@ impl Obstacle<'_> {
             Self::DiskHung => format!("{subject} has a hung disk"),
             Self::ShuttingDown => format!("{subject} is shutting down"),
             Self::NotMemberOf(_) => format!("{subject} belongs to another cluster"),
+            Self::UnsupportedImage => {
+                format!("{subject} runs an image that is too old for this cluster")
+            }
         }
     }
 }
@@ -60,6 +67,7 @@ pub(crate) fn first_obstacle<'a>(
     obstacles
         .iter()
         .copied()
+        .chain([Obstacle::UnsupportedImage])
         .find(|obstacle| obstacle.applies(observation, report))
 }
 

@@ -1,9 +1,11 @@
 //! The parts of a `StandbyCluster` that the planner needs.
 
-use standby_api::{Deletion, Durability, FailoverMode, StandbyCluster};
+use standby_api::profile::Profile;
+use standby_api::{Deletion, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
+use crate::limits;
 use crate::resources::{meta, pod};
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
@@ -57,6 +59,17 @@ pub struct DesiredResources {
     pub built_from: String,
     /// The requested volume size.
     pub storage_bytes: u64,
+    /// The interface that nodes serve and volumes hold.
+    pub interface: Interface,
+    /// The format level that the spec needs.
+    pub level: u32,
+}
+
+impl ClusterFacts {
+    /// The properties of the cluster's interface.
+    pub(crate) fn profile(&self) -> &'static Profile {
+        self.desired.interface.profile()
+    }
 }
 
 /// Combines `cluster`, the last valid spec, with the current metadata and status of `object`.
@@ -95,6 +108,9 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         desired: DesiredResources {
             built_from: pod::built_from(cluster),
             storage_bytes: cluster.storage.size_bytes,
+            interface: cluster.interface,
+            // No field of the spec needs a later format yet.
+            level: limits::LEVEL_FIRST,
         },
     }
 }

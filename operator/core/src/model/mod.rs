@@ -19,4 +19,4 @@ pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, check_record};
-pub use report::{LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};
+pub use report::{Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};

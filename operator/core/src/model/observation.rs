@@ -10,6 +10,7 @@ use standby_core::{Micros, NodeId, View};
 use super::cluster::ClusterFacts;
 use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
 use super::report::NodeReport;
+use crate::limits;
 
 /// The state of the view object in the API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +127,8 @@ pub struct Observation {
     pub recorded: Recorded,
     /// Every approved loss of acknowledged writes, oldest first.
     pub losses: Vec<DataLoss>,
+    /// The highest format level seen beside the recorded view. Zero means the first.
+    pub recorded_level: u32,
     /// Every node that exists or should exist, by pod name.
     pub nodes: BTreeMap<String, NodeFacts>,
 }
@@ -150,6 +153,16 @@ impl Observation {
             Recorded::View(view) => Some(view),
             Recorded::Unknown | Recorded::Absent => None,
         }
+    }
+
+    /// The cluster's format level. The nodes' copies preserve it if the view object is lost or
+    /// restored from a backup (V10).
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.last_reports()
+            .filter(|report| report.cluster_id == self.cluster.id)
+            .map(|report| report.level)
+            .fold(self.recorded_level.max(limits::LEVEL_FIRST), u32::max)
     }
 
     /// The node with this pod name.
@@ -195,6 +208,12 @@ impl Observation {
     /// Whether the node `name` exists and [is active](NodeFacts::is_active).
     pub(crate) fn is_active(&self, name: &str) -> bool {
         self.node(name).is_some_and(NodeFacts::is_active)
+    }
+
+    /// Whether the node `name` reported holes in its history.
+    pub(crate) fn has_holes(&self, name: &str) -> bool {
+        let report = self.node(name).and_then(|facts| facts.report.as_ref());
+        report.is_some_and(|report| report.has_holes)
     }
 
     /// Whether the administrator has fenced the node `name`.

@@ -44,6 +44,8 @@ pub struct Peer {
     pub complete: bool,
     /// The follower is resyncing from a snapshot.
     pub in_snapshot: bool,
+    /// The size of the entries that the follower lacks. Zero if the primary does not report it.
+    pub lag_bytes: u64,
 }
 
 /// The state of a follower's connection to the primary.
@@ -84,6 +86,15 @@ pub struct WriteStall {
     pub local_disk: bool,
     /// The followers that have not acknowledged.
     pub nodes: Vec<NodeId>,
+}
+
+/// What a node's build supports. The default describes a build that reports neither.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Capabilities {
+    /// The names of optional features.
+    pub features: Vec<String>,
+    /// The highest format level. Zero means the first.
+    pub level_max: u32,
 }
 
 /// One status report from a node.
@@ -152,6 +163,15 @@ pub struct NodeReport {
     pub quota_reached: bool,
     /// The version of the node binary.
     pub version: String,
+    /// What the node's build supports.
+    pub capabilities: Capabilities,
+    /// The format level stored on the volume. Zero means the first.
+    pub level: u32,
+    /// The node lacks old revisions that a fast recovery skipped.
+    pub has_holes: bool,
+    /// Why the node refused a command. On the wire only the answer to that command says so;
+    /// [`NodeLink`](crate::reconciler::NodeLink) keeps it until the node accepts its commands.
+    pub refused_command: Option<String>,
 }
 
 impl NodeReport {
@@ -167,6 +187,19 @@ impl NodeReport {
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.view.as_ref().map_or(Epoch(0), |view| view.epoch)
+    }
+
+    /// Whether the node's build has the optional feature `name`.
+    pub(crate) fn has_feature(&self, name: &str) -> bool {
+        self.capabilities
+            .features
+            .iter()
+            .any(|feature| feature == name)
+    }
+
+    /// Whether the node's build can read and write the formats of `level`.
+    pub(crate) fn supports_level(&self, level: u32) -> bool {
+        level <= self.capabilities.level_max.max(limits::LEVEL_FIRST)
     }
 
     /// Whether the node refuses to take part in replication, for any reason.
@@ -222,6 +255,7 @@ impl NodeReport {
             peer.durable = Index(0);
             peer.silent = Micros(0);
             peer.phi = 0.0;
+            peer.lag_bytes = 0;
         }
         report
     }
@@ -235,5 +269,19 @@ impl NodeReport {
     /// How many committed entries `peer` has not yet made durable.
     pub(crate) fn lag_of(&self, peer: &Peer) -> u64 {
         self.commit.0.saturating_sub(peer.durable.0)
+    }
+
+    /// Describes how far `peer` is behind this primary, or `None` if it counts as caught up.
+    pub(crate) fn excessive_lag(&self, peer: &Peer) -> Option<String> {
+        let entries = self.lag_of(peer);
+        if peer.in_snapshot {
+            Some("resyncing".to_owned())
+        } else if entries > limits::CAUGHT_UP_LAG_ENTRIES_MAX {
+            Some(format!("{entries} entries behind"))
+        } else if peer.lag_bytes > limits::CAUGHT_UP_LAG_BYTES_MAX {
+            Some(format!("{} MiB behind", peer.lag_bytes >> 20))
+        } else {
+            None
+        }
     }
 }

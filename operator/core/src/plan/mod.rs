@@ -1,6 +1,7 @@
 //! Turns an observation into a [`Plan`]: a printable list of everything the operator will do to a
 //! cluster, with the reason for each action.
 
+mod compatibility;
 mod endpoint;
 mod lost_host;
 mod options;
@@ -40,6 +41,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     // The failover path comes first, because actions are applied in order.
     planner.plan_view();
     planner.warn_about_primary();
+    planner.warn_about_compatibility();
     planner.defer_view_changes_after_takeover();
     planner.plan_pods_and_volumes();
     // These two steps filter the actions planned above.

@@ -24,6 +24,8 @@ pub struct Plan {
     pub actions: Vec<PlannedAction>,
     /// If the cluster is paused, the actions that would otherwise be applied.
     pub withheld: Option<Vec<PlannedAction>>,
+    /// The new format level to record with the planned view.
+    pub raised_level: Option<u32>,
     /// The Events to emit.
     pub events: Vec<Event>,
     /// Steps that are waiting for some condition.
@@ -49,6 +51,7 @@ impl Plan {
             why,
             actions: Vec::new(),
             withheld: None,
+            raised_level: None,
             events: Vec::new(),
             deferred: Vec::new(),
             candidates: Vec::new(),

@@ -4,10 +4,12 @@
 use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
-use crate::model::{Action, NodeFacts, PodFacts, PvcFacts, role_in};
+use crate::health::compatibility::has_other_interface;
+use crate::model::{Action, NodeFacts, Observation, PodFacts, PvcFacts, role_in};
 use crate::rules::{rollout, sync_standby};
 
 const POD_FINISHED: &str = "it has terminated and will not be restarted";
+const OTHER_INTERFACE: &str = "the volume holds data of another interface";
 
 impl Planner<'_> {
     pub(super) fn plan_pods_and_volumes(&mut self) {
@@ -37,14 +39,16 @@ impl Planner<'_> {
         let nodes: Vec<String> = observation
             .nodes
             .iter()
-            .filter(|(_, facts)| facts.pvc.is_some())
+            .filter(|(_, facts)| facts.pvc.is_some() && must_retain(observation, facts))
             .map(|(name, _)| name.clone())
             .collect();
-        if observation.cluster.retain_volumes && !nodes.is_empty() {
-            self.plan.act(
-                Action::RetainPvcs { nodes },
-                "storage.deletionPolicy is Retain",
-            );
+        if !nodes.is_empty() {
+            let why = if observation.cluster.retain_volumes {
+                "storage.deletionPolicy is Retain"
+            } else {
+                OTHER_INTERFACE
+            };
+            self.plan.act(Action::RetainPvcs { nodes }, why);
         }
         self.plan
             .act(Action::Release, "the cluster is being deleted");
@@ -229,14 +233,31 @@ impl Planner<'_> {
         let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting) else {
             return;
         };
-        let node = name.to_owned();
-        let action = match (pvc.owned, self.ctx.observation.cluster.retain_volumes) {
+        let (observation, node) = (self.ctx.observation, name.to_owned());
+        let action = match (pvc.owned, must_retain(observation, facts)) {
             (true, true) => Action::RetainPvcs { nodes: vec![node] },
-            (false, false) => Action::OwnPvc { node },
+            (false, false) if is_known_to_be_ours(observation, facts) => Action::OwnPvc { node },
             _ => return,
         };
-        self.plan.act(action, "storage.deletionPolicy has changed");
+        let why = if has_other_interface(observation, facts) {
+            OTHER_INTERFACE
+        } else {
+            "storage.deletionPolicy has changed"
+        };
+        self.plan.act(action, why);
     }
+}
+
+/// Whether the node's PVC must outlive the cluster.
+fn must_retain(observation: &Observation, facts: &NodeFacts) -> bool {
+    observation.cluster.retain_volumes || has_other_interface(observation, facts)
+}
+
+/// Whether the node's volume is known to suit this cluster. An adopted one may hold data of another
+/// interface. The only fix for that mistake is to delete the cluster, which must spare the data.
+fn is_known_to_be_ours(observation: &Observation, facts: &NodeFacts) -> bool {
+    let has_run = observation.cluster.hibernated && observation.view().is_some();
+    facts.pvc_created_for_cluster || facts.report.is_some() || has_run
 }
 
 /// Whether a pod is unschedulable and lacks its volume's node affinity. Either it was created

@@ -69,12 +69,12 @@ impl Planner<'_> {
         let blocked = tracker
             .rollout_blocked_on
             .as_ref()
-            .filter(|(node, _)| node == name);
-        let (Some(pod), Some((_, since))) = (pod, blocked) else {
+            .filter(|blocked| blocked.node == name);
+        let (Some(pod), Some(blocked)) = (pod, blocked) else {
             return;
         };
         let is_healthy = tracker.timers.healthy.started_at().is_some();
-        if !is_healthy || !self.wait_since(*since, limits::POD_STUCK_MS) {
+        if !is_healthy || !self.wait_since(blocked.since, limits::POD_STUCK_MS) {
             return;
         }
         let is_replaceable = !observation.view_needs(name)

@@ -5,10 +5,11 @@ use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::planner::Planner;
-use crate::health::connectivity::primary_reaches;
+use crate::health::compatibility::Mismatch;
+use crate::health::connectivity::{is_catching_up, primary_reaches};
 use crate::limits;
 use crate::model::{
-    Action, HostFacts, LinkState, NodeFacts, NodeRole, Observation, Peer, PodFacts, Recorded,
+    Action, HostFacts, LinkState, NodeFacts, NodeRole, Observation, PodFacts, Recorded,
 };
 use crate::rules::{Context, rollout};
 
@@ -48,7 +49,10 @@ fn broken_since(
     facts: &NodeFacts,
     pod: &PodFacts,
 ) -> Option<(Micros, &'static str)> {
-    if let Some(since) = crash_looping_since(facts, pod) {
+    if is_catching_up(ctx.observation, name) {
+        return None;
+    }
+    if let Some(since) = crash_looping_since(ctx.observation, facts, pod) {
         return Some((
             since,
             "its container has been crash-looping for a long time",
@@ -77,9 +81,13 @@ fn broken_since(
 
 /// Since when the container has kept exiting without ever reporting.
 ///
-/// This excludes a node whose volume belongs to another cluster, which would fail again, and one
-/// whose PVC is being deleted, because only the pod preserves that volume.
-fn crash_looping_since(facts: &NodeFacts, pod: &PodFacts) -> Option<Micros> {
+/// This excludes a node whose volume or image does not suit the cluster, which would fail again,
+/// and one whose PVC is being deleted, because only the pod preserves that volume.
+fn crash_looping_since(
+    observation: &Observation,
+    facts: &NodeFacts,
+    pod: &PodFacts,
+) -> Option<Micros> {
     let pvc = facts.pvc.as_ref();
     let is_host_bound = pvc.is_none_or(|pvc| pvc.bound_to_host.is_some() || !pvc.topology_known);
     // Such a pod keeps the cordoned host, and the volume on it, from being removed.
@@ -89,6 +97,7 @@ fn crash_looping_since(facts: &NodeFacts, pod: &PodFacts) -> Option<Micros> {
         && facts.live().is_none()
         && facts.host == HostFacts::Ready
         && !pod.container.found_foreign_volume()
+        && Mismatch::of(observation, facts).is_none()
         && !protects_host;
     is_crash_looping.then(|| silent_since(facts, pod))
 }
@@ -109,11 +118,7 @@ fn silent_since(facts: &NodeFacts, pod: &PodFacts) -> Micros {
 fn disconnected_since(observation: &Observation, name: &str, pod: &PodFacts) -> Option<Micros> {
     let report = observation.live_by_name(name)?;
     let primary = observation.live_primary()?;
-    let is_resyncing = |peer: &Peer| peer.node.name == name && peer.connected && peer.in_snapshot;
-    if primary.role != NodeRole::Primary
-        || primary_reaches(observation, name)
-        || primary.peers.iter().any(is_resyncing)
-    {
+    if primary.role != NodeRole::Primary || primary_reaches(observation, name) {
         return None;
     }
     let link = report.link.filter(|link| link.state != LinkState::Up)?;

@@ -7,7 +7,7 @@ use crate::assess::{Situation, failover};
 use crate::model::Observation;
 use crate::rules::rollout::{self, RolloutStep};
 use crate::rules::{Context, sync_standby};
-use crate::tracker::{Failover, Tracker};
+use crate::tracker::{BlockedRollout, Failover, Tracker};
 
 pub(super) fn update(
     tracker: &mut Tracker,
@@ -28,14 +28,14 @@ pub(super) fn update(
         || situation.primary_stepped_down
         || matches!(phase, Phase::Suspected | Phase::SwitchingOver);
     let adopting = situation.primary_adopting || phase == Phase::Adopting;
-    let better_isolated = sync_standby::swap_for_isolation(observation, view).is_some();
+    let better_standby = sync_standby::swap_for_better_standby(observation, view).is_some();
     let awaiting_longer_log =
         failure.is_some_and(|failure| failover::is_awaiting_longer_log(ctx, view, failure));
 
     let timers = &mut tracker.timers;
     for (timer, holds) in [
         (&mut timers.healthy, healthy),
-        (&mut timers.better_isolated_standby, better_isolated),
+        (&mut timers.better_standby, better_standby),
         (&mut timers.suspicion, situation.suspicion.is_some()),
         (&mut timers.primary_disrupted, disrupted),
         (&mut timers.primary_failed, failure.is_some()),
@@ -53,8 +53,10 @@ pub(super) fn update(
 fn track_blocked_rollout(tracker: &mut Tracker, observation: &Observation, now: Micros) {
     let previous = tracker.rollout_blocked_on.take();
     if let RolloutStep::Waiting { on: Some(node), .. } = rollout::next_step(observation) {
-        let unchanged = previous.filter(|(name, _)| *name == node);
-        tracker.rollout_blocked_on = unchanged.or(Some((node, now)));
+        let unchanged = previous.filter(|blocked| blocked.node == node);
+        let mut blocked = unchanged.unwrap_or_else(|| BlockedRollout::new(node, now));
+        blocked.observe(observation, now);
+        tracker.rollout_blocked_on = Some(blocked);
     }
 }
 

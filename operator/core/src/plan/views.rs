@@ -52,6 +52,9 @@ impl<'a> Planner<'a> {
             }
             _ => {}
         }
+        if matches!(situation.phase, Phase::Healthy | Phase::Alone) {
+            self.raise_level(view);
+        }
         if self.plan.view_to_record().is_none() {
             self.push_recorded_view(view);
             self.plan_endpoint(view);
@@ -138,7 +141,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn record(&mut self, next: View, precondition: Precondition, why: &str) {
+    pub(super) fn record(&mut self, next: View, precondition: Precondition, why: &str) {
         // Last line of defense: an invalid view could lose acknowledged writes.
         let checked = check_record(&precondition, &next);
         assert!(checked.is_ok(), "a planned view breaks a rule: {checked:?}");
@@ -402,19 +405,22 @@ impl<'a> Planner<'a> {
     /// Records the same nodes in a new epoch, which is the only way to stop the primary from
     /// waiting for its pending standbys.
     fn drop_pending_standbys(&mut self, view: &View) {
-        let Some(primary) = self.ctx.observation.live(&view.primary) else {
-            return;
-        };
-        let is_in_sync = |node| primary.peer(node).is_some_and(|peer| peer.complete);
-        let next = if view.alone {
-            view.go_alone()
-        } else if view.synchronous.iter().all(is_in_sync) {
-            view.with_synchronous(view.synchronous.clone())
-        } else {
+        let Some(next) = self.unchanged_successor(view) else {
             return;
         };
         let why = &self.situation.why;
         self.plan.emit(EventReason::PendingStandbyDropped, why);
         self.record(next, Precondition::View(view.clone()), why);
+    }
+
+    /// The next epoch with the same nodes, if the primary confirms that its standbys are in sync.
+    pub(super) fn unchanged_successor(&self, view: &View) -> Option<View> {
+        let primary = self.ctx.observation.live(&view.primary)?;
+        if view.alone {
+            return Some(view.go_alone());
+        }
+        let is_in_sync = |node| primary.peer(node).is_some_and(|peer| peer.complete);
+        let all_in_sync = view.synchronous.iter().all(is_in_sync);
+        all_in_sync.then(|| view.with_synchronous(view.synchronous.clone()))
     }
 }

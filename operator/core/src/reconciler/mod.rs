@@ -160,6 +160,7 @@ impl Reconciler {
             wall,
             recorded: self.recorded.clone(),
             losses: merge_losses(self.record.losses(), in_status),
+            recorded_level: self.record.level(),
             nodes,
         }
     }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use standby_core::{Epoch, NodeId, View};
 
 use super::round::Round;
+use crate::limits::LEVEL_FIRST;
 use crate::model::Action;
 use crate::resources::view::loss_summary;
 
 /// The commands that a plan has for the cluster's nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeCommands {
     /// The recorded view, including a summary of all approved data losses.
     pub view: Option<View>,
@@ -17,6 +18,8 @@ pub struct NodeCommands {
     pub await_nodes: BTreeSet<NodeId>,
     /// The previous primary is proven to have stopped serving (V5).
     pub previous_stopped: bool,
+    /// The recorded format level, unless it is still the first.
+    pub level: Option<u32>,
     /// The name and IP address of every pod that has one.
     pub peers: Vec<(String, String)>,
     /// The node that must step down, and in which epoch.
@@ -50,6 +53,7 @@ impl NodeCommands {
             view,
             await_nodes,
             previous_stopped,
+            level: Some(observation.level()).filter(|level| *level > LEVEL_FIRST),
             peers,
             step_down,
         })

@@ -234,7 +234,8 @@ impl Reconciler {
         let cluster = self.spec.cluster().expect("a pass starts only with a spec");
         let planned = round.plan.view_to_record().expect("the plan has a view");
         match record::prepare_write(cluster, current, planned, &round.observation.losses) {
-            Ok((write, change)) => {
+            Ok((mut write, change)) => {
+                write.raise_level(round.plan.raised_level.unwrap_or(round.observation.level()));
                 self.stage = Stage::Writing(round, change);
                 self.effects.push(Effect::WriteView(write));
             }

@@ -48,6 +48,14 @@ pub enum ViewWrite {
     Replace(Box<StandbyView>),
 }
 
+impl ViewWrite {
+    /// Records at least this format level together with the view.
+    pub(super) fn raise_level(&mut self, level: u32) {
+        let (Self::Create(object) | Self::Replace(object)) = self;
+        view::raise_level(object, level);
+    }
+}
+
 /// What is known about the view object from live reads and from our own writes.
 #[derive(Debug, Default)]
 pub struct ViewRecord {
@@ -55,6 +63,7 @@ pub struct ViewRecord {
     /// path, and is safe because the API server rejects the write if the object has changed.
     object: Option<StandbyView>,
     losses: Vec<DataLoss>,
+    level: u32,
 }
 
 impl ViewRecord {
@@ -62,6 +71,12 @@ impl ViewRecord {
     #[must_use]
     pub fn losses(&self) -> &[DataLoss] {
         &self.losses
+    }
+
+    /// The highest format level that the view object has had.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.level
     }
 
     /// Removes the stored object. It is valid for at most one write.
@@ -79,7 +94,7 @@ impl ViewRecord {
         let Some(object) = object else {
             return Ok(Recorded::Absent);
         };
-        self.collect_losses(&object, wall)?;
+        self.collect_annotations(&object, wall)?;
         parse(self.object.insert(object)).map(Recorded::View)
     }
 
@@ -91,12 +106,17 @@ impl ViewRecord {
         wall: Timestamp,
     ) -> Result<View, RecordError> {
         let view = parse(&object)?;
-        self.collect_losses(&object, wall)?;
+        self.collect_annotations(&object, wall)?;
         self.object = Some(object);
         Ok(view)
     }
 
-    fn collect_losses(&mut self, object: &StandbyView, wall: Timestamp) -> Result<(), RecordError> {
+    fn collect_annotations(
+        &mut self,
+        object: &StandbyView,
+        wall: Timestamp,
+    ) -> Result<(), RecordError> {
+        self.level = self.level.max(view::level(object));
         let annotated = view::losses(object).map_err(|source| RecordError::InvalidLosses {
             name: name(object),
             source,

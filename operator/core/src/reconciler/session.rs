@@ -1,11 +1,14 @@
 //! The operator's side of the heartbeat protocol with one node: commands go down, reports come up.
 
 use std::mem;
+use std::ops::Range;
 
 use standby_core::detect::{Detector, Loss, Thresholds};
 use standby_core::{Backoff, Epoch, Micros};
 
-use super::limits::{NODE_RETRY_MAX_MS, NODE_RETRY_MIN_MS, NODE_SESSION_TIMEOUT_MS};
+use super::limits::{
+    NODE_COMMAND_RETRY_MS, NODE_RETRY_MAX_MS, NODE_RETRY_MIN_MS, NODE_SESSION_TIMEOUT_MS,
+};
 use super::node_commands::Commands;
 use crate::model::{NodeReport, Stream};
 
@@ -27,6 +30,8 @@ pub struct Session {
     backoff: Backoff,
     sequence: u64,
     last_ping: u64,
+    /// The sequence numbers of the messages that conveyed the current commands.
+    commands: Range<u64>,
     /// When the last report arrived, or else when the connection was opened.
     last_activity: Micros,
     /// A report has arrived on this connection.
@@ -38,6 +43,15 @@ pub struct Session {
 pub struct Arrival {
     first_on_connection: bool,
     answers_last_ping: bool,
+    /// The report answers one of the current commands.
+    answers_command: Option<Answer>,
+}
+
+/// The place of an answer among those to the current commands.
+#[derive(Clone, Copy, Debug)]
+struct Answer {
+    is_first: bool,
+    is_last: bool,
 }
 
 impl Session {
@@ -49,6 +63,7 @@ impl Session {
             backoff: Backoff::from_millis(NODE_RETRY_MIN_MS, NODE_RETRY_MAX_MS),
             sequence: 0,
             last_ping: 0,
+            commands: 0..0,
             last_activity: Micros(0),
             established: false,
         }
@@ -58,6 +73,7 @@ impl Session {
     /// a round trip.
     pub fn on_connected(&mut self, now: Micros) {
         (self.sequence, self.last_ping) = (0, 0);
+        self.commands = 0..0;
         self.last_activity = now;
     }
 
@@ -82,7 +98,10 @@ impl Session {
         let step_down = commands.step_down.map(Command::StepDown);
         let ping = commands.push.is_none().then_some(Command::Ping);
         let all = [push, step_down, ping].into_iter().flatten();
-        all.map(|command| self.number(command)).collect()
+        let first = self.sequence + 1;
+        let messages = all.map(|command| self.number(command)).collect();
+        self.commands = first..self.sequence + 1;
+        messages
     }
 
     /// Returns the ping for this heartbeat interval, or `None` if the connection has timed out and must be closed.
@@ -96,6 +115,10 @@ impl Session {
         Arrival {
             first_on_connection: !mem::replace(&mut self.established, true),
             answers_last_ping: answers != 0 && answers == self.last_ping,
+            answers_command: self.commands.contains(&answers).then(|| Answer {
+                is_first: answers == self.commands.start,
+                is_last: answers + 1 == self.commands.end,
+            }),
         }
     }
 
@@ -115,6 +138,29 @@ pub struct NodeLink {
     /// The node refused a connection, and no report has arrived since.
     refused: bool,
     report: Option<NodeReport>,
+    refusal: CommandRefusal,
+}
+
+/// Remembers that a node refused one of its commands, until it accepts them all.
+#[derive(Clone, Debug, Default)]
+struct CommandRefusal {
+    why: Option<String>,
+    /// A command of the latest attempt was refused.
+    in_this_attempt: bool,
+    /// When to send the commands again.
+    retry_at: Option<Micros>,
+}
+
+impl CommandRefusal {
+    fn on_answer(&mut self, answer: Answer, refused: Option<String>, now: Micros) {
+        self.in_this_attempt = refused.is_some() || (self.in_this_attempt && !answer.is_first);
+        if refused.is_some() {
+            self.why = refused;
+            self.retry_at = Some(now.plus(Micros::from_millis(NODE_COMMAND_RETRY_MS)));
+        } else if answer.is_last && !self.in_this_attempt {
+            *self = Self::default();
+        }
+    }
 }
 
 impl NodeLink {
@@ -125,6 +171,7 @@ impl NodeLink {
             detector: Detector::new(now, heartbeat),
             refused: false,
             report: None,
+            refusal: CommandRefusal::default(),
         }
     }
 
@@ -136,11 +183,17 @@ impl NodeLink {
             detector: Detector::new(now, heartbeat),
             refused: self.refused,
             report: self.report.clone(),
+            refusal: self.refusal.clone(),
         }
     }
 
     /// Stores a report and returns whether it should start a reconcile pass.
-    pub fn on_report(&mut self, report: NodeReport, arrival: Arrival) -> bool {
+    pub fn on_report(&mut self, mut report: NodeReport, arrival: Arrival) -> bool {
+        if let Some(answer) = arrival.answers_command {
+            self.refusal
+                .on_answer(answer, report.refused_command.take(), report.at);
+        }
+        report.refused_command.clone_from(&self.refusal.why);
         if arrival.first_on_connection {
             self.detector.reconnected();
         }
@@ -151,6 +204,12 @@ impl NodeLink {
         let changed = previous.is_none_or(|previous| report.differs_significantly(previous));
         self.report = Some(report);
         was_refused || changed
+    }
+
+    /// Whether the commands must be sent again now, because the node refused one. Returns `true`
+    /// once for each refusal.
+    pub fn take_retry(&mut self, now: Micros) -> bool {
+        self.refusal.retry_at.take_if(|at| *at <= now).is_some()
     }
 
     /// Records a refused connection and returns whether it should start a reconcile pass.

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use standby_api::{NodeRole, names};
 
+use super::meta;
 use super::service::{self, Access, PORT_NAME_CLIENT};
-use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
 /// The address family of a slice. It is immutable, so each family has its own slice.
@@ -147,7 +147,7 @@ fn slice<'a>(
         endpoints,
         ports: Some(vec![EndpointPort {
             name: Some(PORT_NAME_CLIENT.to_owned()),
-            port: Some(limits::PORT_CLIENT.into()),
+            port: Some(service::port(cluster, access).into()),
             protocol: Some("TCP".to_owned()),
             ..EndpointPort::default()
         }]),

@@ -1,4 +1,5 @@
-//! Ports, paths, probe settings and certificate lifetimes used in the generated objects.
+//! Ports, paths, probe settings and certificate lifetimes used in the generated objects. Client
+//! ports are in the profile of each interface.
 
 /// The user and group ID of every process. No host has an account with this ID.
 pub const NODE_UID: i64 = 65_532;
@@ -9,8 +10,6 @@ pub const TLS_DIR: &str = "/etc/standby/tls";
 /// Only the owner and the group may read the private key.
 pub const TLS_FILE_MODE: i32 = 0o440;
 
-/// Port for client requests.
-pub const PORT_CLIENT: u16 = 2379;
 /// Port for replication between nodes.
 pub const PORT_PEER: u16 = 2380;
 /// Port for the operator's control stream.

@@ -22,8 +22,12 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         pod_selector: Some(meta::selector(&cluster.name)),
         ..NetworkPolicyPeer::default()
     };
-    // After a switchover, nodes forward requests to each other's client port.
-    let clients = sources.iter().map(source).chain([nodes.clone()]);
+    let profile = cluster.profile();
+    let client_ports = [profile.read_write_port]
+        .into_iter()
+        .chain(profile.read_only_port);
+    let forwarders = profile.forwards_requests.then(|| nodes.clone());
+    let clients = sources.iter().map(source).chain(forwarders);
     let clients = (!sources.is_empty()).then(|| clients.collect());
     let all_namespaces = NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),
@@ -35,24 +39,28 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
             pod_selector: Some(meta::selector(&cluster.name)),
             policy_types: Some(vec!["Ingress".to_owned()]),
             ingress: Some(vec![
-                allow(limits::PORT_CLIENT, clients),
-                allow(limits::PORT_PEER, Some(vec![nodes])),
-                allow(limits::PORT_CONTROL, Some(vec![operator(cluster)])),
-                allow(limits::PORT_PROBE, Some(vec![all_namespaces])),
+                allow(client_ports, clients),
+                allow([limits::PORT_PEER], Some(vec![nodes])),
+                allow([limits::PORT_CONTROL], Some(vec![operator(cluster)])),
+                allow([limits::PORT_PROBE], Some(vec![all_namespaces])),
             ]),
             egress: None,
         }),
     })
 }
 
-fn allow(port: u16, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
+fn allow(
+    ports: impl IntoIterator<Item = u16>,
+    from: Option<Vec<NetworkPolicyPeer>>,
+) -> NetworkPolicyIngressRule {
+    let tcp = |port: u16| NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.into())),
+        protocol: Some("TCP".to_owned()),
+        end_port: None,
+    };
     NetworkPolicyIngressRule {
         from,
-        ports: Some(vec![NetworkPolicyPort {
-            port: Some(IntOrString::Int(port.into())),
-            protocol: Some("TCP".to_owned()),
-            end_port: None,
-        }]),
+        ports: Some(ports.into_iter().map(tcp).collect()),
     }
 }
 

@@ -82,9 +82,8 @@ pub fn pin_to_volume(pod: &mut Pod, volume: &str, affinity: Option<NodeSelector>
 /// raised.
 #[must_use]
 pub fn built_from(cluster: &ValidatedCluster) -> String {
-    let mut parts: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut parts = cluster.interface_options.hashed.clone();
     parts.insert("image", json!(cluster.image));
-    parts.insert("quota", json!(cluster.quota_backend_bytes));
     let mut set = |name, value: Value| {
         let empty = match &value {
             Value::Null => true,
@@ -101,10 +100,6 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
         unless_default(&cluster.interface, &Interface::default()),
     );
     set("reads", unless_default(&cluster.reads, &Reads::default()));
-    set(
-        "autoCompaction",
-        json!(cluster.auto_compaction_retention_ms),
-    );
     set(
         "clientTls",
         unless_default(&cluster.client_tls, &Client::default()),
@@ -203,7 +198,7 @@ fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
 }
 
 fn container(cluster: &ValidatedCluster, name: &str) -> Container {
-    let port = |name: &str, port: u16| ContainerPort {
+    let port = |(name, port): (&str, u16)| ContainerPort {
         name: Some(name.to_owned()),
         container_port: port.into(),
         protocol: Some("TCP".to_owned()),
@@ -220,12 +215,7 @@ fn container(cluster: &ValidatedCluster, name: &str) -> Container {
         image: Some(cluster.image.clone()),
         image_pull_policy: cluster.image_pull_policy.map(pull_policy),
         args: Some(arguments(cluster, name)),
-        ports: Some(vec![
-            port("client", limits::PORT_CLIENT),
-            port("peer", limits::PORT_PEER),
-            port("control", limits::PORT_CONTROL),
-            port(PORT_NAME_PROBE, limits::PORT_PROBE),
-        ]),
+        ports: Some(ports(cluster).map(port).collect()),
         startup_probe: Some(probe(
             "/livez",
             limits::STARTUP_PERIOD_SECONDS,
@@ -261,42 +251,45 @@ fn container(cluster: &ValidatedCluster, name: &str) -> Container {
     }
 }
 
+/// The name and number of each port of a node. The flag `--NAME-listen` opens it.
+fn ports(cluster: &ValidatedCluster) -> impl Iterator<Item = (&'static str, u16)> {
+    let profile = cluster.profile();
+    let ports = [
+        ("client", Some(profile.read_write_port)),
+        ("read-only", profile.read_only_port),
+        ("peer", Some(limits::PORT_PEER)),
+        ("control", Some(limits::PORT_CONTROL)),
+        (PORT_NAME_PROBE, Some(limits::PORT_PROBE)),
+    ];
+    ports
+        .into_iter()
+        .filter_map(|(name, port)| Some((name, port?)))
+}
+
+/// The node's flags. The memory limit is not among them: the node reads it from its cgroup.
 fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
-    let interface = match cluster.interface {
-        Interface::Etcd => "etcd",
-    };
     let client_tls = match cluster.client_tls {
         Client::Mutual => "mutual",
         Client::ServerOnly => "server-only",
         Client::Disabled => "disabled",
     };
-    // The default quota follows the actual disk size. Changing `storage.size` then restarts no pod,
-    // and a volume that cannot be expanded keeps a quota that fits it.
-    let half = || "half-disk".to_owned();
-    let quota = cluster.quota_backend_bytes;
-    let quota = quota.map_or_else(half, |bytes| bytes.to_string());
-    let listen = |name: &str, port: u16| format!("--{name}-listen=0.0.0.0:{port}");
     let mut arguments = vec![
         format!("--name={name}"),
         format!("--cluster-id={}", cluster.id),
-        format!("--interface={interface}"),
+        // Comes before the interface's own flags, so that an older image names it in its error.
+        format!("--interface={}", cluster.profile().name),
         format!("--data-dir={}", limits::DATA_DIR),
-        listen("client", limits::PORT_CLIENT),
-        listen("peer", limits::PORT_PEER),
-        listen("control", limits::PORT_CONTROL),
-        listen("probe", limits::PORT_PROBE),
-        format!("--tls-dir={}", limits::TLS_DIR),
-        format!("--client-tls={client_tls}"),
-        format!("--quota-backend-bytes={quota}"),
-        "--log-format=json".to_owned(),
     ];
+    arguments.extend(ports(cluster).map(|(name, port)| format!("--{name}-listen=0.0.0.0:{port}")));
+    arguments.push(format!("--tls-dir={}", limits::TLS_DIR));
+    arguments.push(format!("--client-tls={client_tls}"));
+    arguments.extend_from_slice(&cluster.interface_options.flags);
+    arguments.push("--log-format=json".to_owned());
     // Omit the default value: older images do not know this flag.
     if cluster.reads == Reads::Confirmed {
         arguments.push("--reads=confirmed".to_owned());
     }
-    if let Some(retention_ms) = cluster.auto_compaction_retention_ms {
-        arguments.push(format!("--auto-compaction-retention-ms={retention_ms}"));
-    }
+    arguments.extend_from_slice(&cluster.interface_options.optional_flags);
     arguments
 }
 

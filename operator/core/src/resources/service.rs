@@ -3,8 +3,9 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use standby_api::Interface;
 
-use super::{limits, meta};
+use super::meta;
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the client port in `Service`s and `EndpointSlice`s; the two must agree.
@@ -42,17 +43,28 @@ pub fn name(cluster: &str, access: Access) -> String {
     format!("{cluster}-{}", access.suffix())
 }
 
+/// The port of a cluster's Service, which is also the port of the nodes behind it.
+#[must_use]
+pub fn port(cluster: &ValidatedCluster, access: Access) -> u16 {
+    let profile = cluster.profile();
+    let read_only = profile
+        .read_only_port
+        .filter(|_| access != Access::ReadWrite);
+    read_only.unwrap_or(profile.read_write_port)
+}
+
 /// A cluster's Service.
 #[must_use]
 pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
+    let port = port(cluster, access).into();
     Service {
         metadata: meta::owned(cluster, name(&cluster.name, access), meta::labels(cluster)),
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             ports: Some(vec![ServicePort {
                 name: Some(PORT_NAME_CLIENT.to_owned()),
-                port: limits::PORT_CLIENT.into(),
-                target_port: Some(IntOrString::Int(limits::PORT_CLIENT.into())),
+                port,
+                target_port: Some(IntOrString::Int(port)),
                 protocol: Some("TCP".to_owned()),
                 ..ServicePort::default()
             }]),
@@ -60,4 +72,16 @@ pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
         }),
         status: None,
     }
+}
+
+/// The interface that an existing read-write Service was built for.
+#[must_use]
+pub fn interface_of(service: &Service) -> Option<Interface> {
+    let ports = service.spec.as_ref()?.ports.as_ref()?;
+    let client = ports
+        .iter()
+        .find(|port| port.name.as_deref() == Some(PORT_NAME_CLIENT))?;
+    let is_served =
+        |interface: &Interface| client.port == i32::from(interface.profile().read_write_port);
+    Interface::ALL.iter().copied().find(is_served)
 }

@@ -1,4 +1,5 @@
-//! The `StandbyView` object, which holds the recorded view and the history of data losses.
+//! The `StandbyView` object, which holds the recorded view, the history of data losses and the
+//! format level.
 
 use standby_api::{Consent, DataLoss, StandbyView, StandbyViewSpec, names};
 use standby_core::{Epoch, Loss, View};
@@ -37,6 +38,24 @@ pub fn set_losses(object: &mut StandbyView, losses: &[DataLoss]) {
     let text = serde_json::json!(losses).to_string();
     let annotations = object.metadata.annotations.get_or_insert_default();
     annotations.insert(names::ANNOTATION_LOSSES.to_owned(), text);
+}
+
+/// Reads the format level from the view's annotation. A malformed one counts as absent rather than
+/// block a failover, since nodes report the level that they have stored.
+#[must_use]
+pub fn level(object: &StandbyView) -> u32 {
+    let annotations = object.metadata.annotations.as_ref();
+    let text = annotations.and_then(|annotations| annotations.get(names::ANNOTATION_LEVEL));
+    text.and_then(|text| text.parse().ok())
+        .unwrap_or(limits::LEVEL_FIRST)
+}
+
+/// Raises the format level in the view's annotation to at least `at_least`.
+pub fn raise_level(object: &mut StandbyView, at_least: u32) {
+    if at_least > level(object) {
+        let annotations = object.metadata.annotations.get_or_insert_default();
+        annotations.insert(names::ANNOTATION_LEVEL.to_owned(), at_least.to_string());
+    }
 }
 
 /// Merges two lists of losses, oldest first. If both have an entry for an epoch, `first` wins.

@@ -84,7 +84,13 @@ pub(crate) fn promotable(ctx: Context<'_>, view: &View) -> Vec<NodeId> {
         .collect();
     reports.sort_by_key(|report| {
         let preference = observation.preference_rank(&report.node.name);
-        (tier(report), preference, Reverse(report.last), &report.node)
+        (
+            tier(report),
+            report.has_holes,
+            preference,
+            Reverse(report.last),
+            &report.node,
+        )
     });
     reports.iter().map(|report| report.node.clone()).collect()
 }
@@ -194,8 +200,13 @@ fn evaluate(
         };
         Ok(why.into())
     } else {
+        let caveat = if report.has_holes {
+            ", but its history has holes"
+        } else {
+            ""
+        };
         Ok(format!(
-            "it has every acknowledged write (complete in epoch {})",
+            "it has every acknowledged write (complete in epoch {}){caveat}",
             view.epoch
         ))
     };

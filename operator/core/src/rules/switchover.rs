@@ -233,6 +233,8 @@ pub(crate) fn preferred_node<'a>(observation: &'a Observation, view: &View) -> O
     let can_take_over = |report: &NodeReport| {
         report.role == NodeRole::Follower
             && !report.disk_full
+            // A preference is not worth the history that clients would lose.
+            && (!report.has_holes || primary.has_holes)
             && (view.synchronous.contains(&report.node)
                 || is_caught_up(observation, primary, &report.node))
     };
@@ -285,11 +287,9 @@ pub(crate) fn is_caught_up(observation: &Observation, primary: &NodeReport, node
     {
         return false;
     }
-    primary.peer(node).is_some_and(|peer| {
-        peer_alive(observation, peer)
-            && !peer.in_snapshot
-            && primary.lag_of(peer) <= limits::CAUGHT_UP_LAG_ENTRIES_MAX
-    })
+    primary
+        .peer(node)
+        .is_some_and(|peer| peer_alive(observation, peer) && primary.excessive_lag(peer).is_none())
 }
 
 /// Whether `switchover` can start now. `is_healthy` means that nothing else is wrong with the
@@ -332,9 +332,11 @@ pub(crate) fn readiness(
         return Readiness::Blocked("the cluster is not healthy".into());
     }
     if !is_caught_up(observation, primary, &report.node) {
-        let detail = match primary.peer(&report.node) {
-            Some(peer) if peer.in_snapshot => "it is resyncing".to_owned(),
-            Some(peer) => format!("it is {} entries behind", primary.lag_of(peer)),
+        let lag = primary
+            .peer(&report.node)
+            .and_then(|peer| primary.excessive_lag(peer));
+        let detail = match lag {
+            Some(lag) => format!("it is {lag}"),
             None => "it does not follow the primary".to_owned(),
         };
         return Readiness::Blocked(format!("{name} has not caught up: {detail}"));

@@ -28,6 +28,8 @@ struct Rank {
     incomplete: bool,
     /// A standby on another host, and in another zone, survives more of the primary's failures.
     colocation: Colocation,
+    /// If promoted, the node could not serve undo or history from before its holes.
+    has_holes: bool,
     preference: (usize, usize),
     durable: Reverse<standby_core::Index>,
 }
@@ -69,6 +71,7 @@ pub(crate) fn ranked_candidates(
             due_for_replacement: rollout::is_due(observation, name),
             incomplete: !view.complete.contains(node),
             colocation: observation.colocation(&view.primary.name, name),
+            has_holes: report.has_holes,
             preference: observation.preference_rank(name),
             durable: Reverse(peer.map_or(report.durable, |peer| peer.durable)),
         };
@@ -102,23 +105,35 @@ pub(crate) struct Swap {
     pub new: NodeId,
 }
 
-/// A swap to a node that shares fewer failure domains with the primary.
-pub(crate) fn swap_for_isolation(observation: &Observation, view: &View) -> Option<Swap> {
-    let colocation = |node: &NodeId| observation.colocation(&view.primary.name, &node.name);
-    let old = view
-        .synchronous
-        .iter()
-        .min_by_key(|node| colocation(node))?;
-    if colocation(old) == Colocation::default() {
+/// A swap to a node that shares fewer failure domains with the primary, or that shares the same
+/// ones and has no holes in its history. Also returns that advantage in words.
+pub(crate) fn swap_for_better_standby(
+    observation: &Observation,
+    view: &View,
+) -> Option<(Swap, String)> {
+    let primary = &view.primary.name;
+    let drawbacks = |node: &NodeId| {
+        let name = &node.name;
+        (
+            observation.colocation(primary, name),
+            observation.has_holes(name),
+        )
+    };
+    let old = view.synchronous.iter().min_by_key(|node| drawbacks(node))?;
+    if drawbacks(old) == Default::default() {
         return None;
     }
     let new = lasting_replacements(observation, view)
         .into_iter()
-        .min_by_key(colocation)?;
-    (colocation(&new) < colocation(old)).then(|| Swap {
-        old: old.clone(),
-        new,
-    })
+        .min_by_key(drawbacks)
+        .filter(|new| drawbacks(new) < drawbacks(old))?;
+    let advantage = if drawbacks(&new).0 < drawbacks(old).0 {
+        format!("is better isolated from {primary}")
+    } else {
+        "has a fuller history".to_owned()
+    };
+    let old = old.clone();
+    Some((Swap { old, new }, advantage))
 }
 
 /// A swap away from a standby whose disk is full, and which would reject writes if promoted.

@@ -1,6 +1,6 @@
 //! Validation errors. Each message names the offending field.
 
-use standby_api::names;
+use standby_api::{Interface, names};
 
 use crate::spec::policy::WindowError;
 
@@ -54,6 +54,37 @@ pub enum Invalid {
         /// The rejected value.
         given: i64,
     },
+    /// The spec has settings of an interface that the cluster does not serve.
+    #[error("{field} needs spec.interface: {needs:?}, was {given:?}")]
+    OtherInterface {
+        /// The path of the settings.
+        field: &'static str,
+        /// The interface that they belong to.
+        needs: Interface,
+        /// The cluster's interface.
+        given: Interface,
+    },
+    /// The ZEO storage name is malformed.
+    #[error("spec.zeo.storageName must have 1 to 64 letters, digits or . _ -, was {given:?}")]
+    StorageName {
+        /// The rejected value.
+        given: String,
+    },
+    /// The ZEO transaction timeout is malformed or out of range.
+    #[error(
+        "spec.zeo.transactionTimeout must be a duration between 1s and 24h, such as 30s or 5m, \
+         was {given:?}"
+    )]
+    TransactionTimeout {
+        /// The rejected value.
+        given: String,
+    },
+    /// The ZEO pack schedule is malformed.
+    #[error("spec.zeo.pack.{problem}")]
+    PackSchedule {
+        /// The parse error.
+        problem: WindowError,
+    },
     /// The failure detection thresholds contradict each other.
     #[error(
         "spec.failover.detection.silenceMinMs must be at least {min} and at most {max}, was {given}"
@@ -94,6 +125,25 @@ pub enum Invalid {
         /// The limit.
         limit: String,
     },
+}
+
+/// Appends an error unless `given` is within `min..=max`. Returns `given`, or 0 if it is negative.
+pub(super) fn check_range(
+    errors: &mut Vec<Invalid>,
+    field: &'static str,
+    given: i64,
+    min: i64,
+    max: i64,
+) -> u64 {
+    if given < min || given > max {
+        errors.push(Invalid::Range {
+            field,
+            min,
+            max,
+            given,
+        });
+    }
+    u64::try_from(given).unwrap_or_default()
 }
 
 /// All validation errors of a resource.

@@ -48,6 +48,17 @@ pub enum WindowError {
 /// Maximum duration of a window, in minutes: one week.
 pub const WINDOW_MINUTES_MAX: i64 = 10_080;
 
+/// Parses a five-field cron expression.
+pub(super) fn parse_schedule(schedule: &str) -> Result<Cron, WindowError> {
+    let parser = CronParser::builder().seconds(Seconds::Disallowed).build();
+    parser
+        .parse(schedule)
+        .map_err(|error| WindowError::Schedule {
+            given: schedule.to_owned(),
+            problem: error.to_string(),
+        })
+}
+
 impl Window {
     /// Parses a window. Time zones come from the bundled database, so the result does not depend on
     /// the host.
@@ -55,14 +66,7 @@ impl Window {
         if !(1..=WINDOW_MINUTES_MAX).contains(&minutes) {
             return Err(WindowError::Duration { given: minutes });
         }
-        let opens = CronParser::builder()
-            .seconds(Seconds::Disallowed)
-            .build()
-            .parse(schedule)
-            .map_err(|error| WindowError::Schedule {
-                given: schedule.to_owned(),
-                problem: error.to_string(),
-            })?;
+        let opens = parse_schedule(schedule)?;
         let zone =
             TimeZoneDatabase::bundled()
                 .get(time_zone)

@@ -11,12 +11,15 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use standby_api::profile::Profile;
 use standby_api::{
     Client, Deletion, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkSource, Reads,
     Spread, StandbyCluster, names,
 };
 use standby_core::{ClusterId, Micros};
 
+use super::interface::{self, InterfaceOptions};
+use super::invalid::check_range;
 use super::quantity;
 use crate::spec::policy::{Limit, Policy, Window};
 
@@ -95,17 +98,22 @@ pub struct ValidatedCluster {
     pub pod_labels: BTreeMap<String, String>,
     /// Additional pod annotations from the spec.
     pub pod_annotations: BTreeMap<String, String>,
-    /// The database size at which etcd writes are rejected. `None` derives it from each node's disk
-    /// size.
-    pub quota_backend_bytes: Option<u64>,
-    /// The history retention for automatic compaction. `None` leaves compaction to clients.
-    pub auto_compaction_retention_ms: Option<u64>,
+    /// The settings of the interface.
+    pub interface_options: InterfaceOptions,
     /// Whether the cluster is hibernated, and so runs no pods.
     pub hibernated: bool,
     /// The namespace the operator runs in.
     pub operator_namespace: String,
     /// The operator's version.
     pub version: String,
+}
+
+impl ValidatedCluster {
+    /// The properties of the cluster's interface.
+    #[must_use]
+    pub fn profile(&self) -> &'static Profile {
+        self.interface.profile()
+    }
 }
 
 /// The failure detection thresholds.
@@ -211,8 +219,7 @@ struct Checked {
     uid: String,
     instances: usize,
     size_bytes: u64,
-    quota_backend_bytes: Option<u64>,
-    auto_compaction_retention_ms: Option<u64>,
+    interface_options: InterfaceOptions,
     detection: ValidatedDetection,
     replace_after: Micros,
     policy: Policy,
@@ -261,8 +268,7 @@ fn assemble(
         image_pull_secrets: spec.image_pull_secrets,
         pod_labels: spec.pod_metadata.labels,
         pod_annotations: spec.pod_metadata.annotations,
-        quota_backend_bytes: checked.quota_backend_bytes,
-        auto_compaction_retention_ms: checked.auto_compaction_retention_ms,
+        interface_options: checked.interface_options,
         hibernated: spec.hibernated,
         operator_namespace: settings.operator_namespace.clone(),
         version: settings.version.clone(),
@@ -306,25 +312,13 @@ impl Validator {
         let size_bytes = self.size(&spec.storage.size);
         let policy = self.policy(&spec.failover, &spec.maintenance);
         let replace_after_ms = spec.failover.replace_after_ms;
-        let retention = "spec.etcd.autoCompactionRetentionMs";
-        let mut retained = |given| match given {
-            0 => 0,
-            given => self.range(retention, given, 60_000, 2_678_400_000),
-        };
-        let auto_compaction_retention_ms =
-            spec.etcd.auto_compaction_retention_ms.map(&mut retained);
         Checked {
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             uid: self.present("metadata.uid", meta.uid.clone()),
             instances: usize::try_from(instances).unwrap_or_default(),
             size_bytes,
-            quota_backend_bytes: self.quota(
-                spec.etcd.quota_backend_bytes,
-                &spec.storage.size,
-                size_bytes,
-            ),
-            auto_compaction_retention_ms,
+            interface_options: interface::validate(spec, size_bytes, &mut self.0),
             detection: self.detection(&spec.failover.detection),
             replace_after: self.millis(
                 "spec.failover.replaceAfterMs",
@@ -389,15 +383,7 @@ impl Validator {
     }
 
     fn range(&mut self, field: &'static str, given: i64, min: i64, max: i64) -> u64 {
-        if given < min || given > max {
-            self.0.push(Invalid::Range {
-                field,
-                min,
-                max,
-                given,
-            });
-        }
-        u64::try_from(given).unwrap_or_default()
+        check_range(&mut self.0, field, given, min, max)
     }
 
     fn millis(&mut self, field: &'static str, given: i64, min: i64, max: i64) -> Micros {
@@ -412,20 +398,6 @@ impl Validator {
                     given: size.0.clone(),
                 });
                 0
-            }
-        }
-    }
-
-    fn quota(&mut self, quota: Option<i64>, size: &Quantity, size_bytes: u64) -> Option<u64> {
-        let given = quota?;
-        match u64::try_from(given) {
-            Ok(bytes) if bytes > 0 && bytes < size_bytes => Some(bytes),
-            _ => {
-                self.0.push(Invalid::Quota {
-                    size: size.0.clone(),
-                    given,
-                });
-                None
             }
         }
     }

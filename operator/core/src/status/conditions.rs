@@ -7,6 +7,7 @@ use standby_core::Micros;
 
 use super::fields::truncate_text;
 use super::inputs::Inputs;
+use crate::health::compatibility::mismatches;
 use crate::health::disk;
 use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
@@ -69,17 +70,17 @@ pub(super) fn conditions(
     let available = available(observation, plan);
     let safe = safe(observation, plan);
     let ready = ready(observation, &available, &safe, healthy);
-    let stalled = stalled(inputs);
+    let mismatch = mismatches(observation).next();
+    let mismatch = mismatch.map(|(name, found)| (found.reasons().0, found.describe(name)));
+    let stalled = with_problem(stalled(inputs), mismatch);
+    let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [
         (names::CONDITION_READY, with_pause(ready, plan)),
         (names::CONDITION_AVAILABLE, available),
         (names::CONDITION_SAFE, safe),
         (names::CONDITION_RECONCILING, reconciling),
-        (
-            names::CONDITION_STALLED,
-            with_spec_error(stalled, spec_error),
-        ),
+        (names::CONDITION_STALLED, with_problem(stalled, spec_error)),
     ]
     .into_iter()
     .map(|(kind, state)| condition(inputs, kind, &state))
@@ -115,17 +116,20 @@ fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
 pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)> {
     let primary = observation.live_primary()?;
     let name = &primary.node.name;
-    if primary.disk_full {
-        let message = format!("writes are refused: the disk of {name} is full");
-        return Some((Reason::DiskFull, message));
-    }
-    primary.quota_reached.then(|| {
-        let message = format!(
-            "writes are refused: the database on {name} has reached its quota; delete unneeded \
-             keys, then compact"
-        );
-        (Reason::QuotaReached, message)
-    })
+    let profile = observation.cluster.profile();
+    let (reason, problem, advice) = if primary.disk_full {
+        let problem = format!("the disk of {name} is full");
+        (Reason::DiskFull, problem, profile.disk_full_advice)
+    } else if primary.quota_reached {
+        let problem = format!("the database on {name} has reached its quota");
+        (Reason::QuotaReached, problem, profile.quota_advice)
+    } else {
+        return None;
+    };
+    let advice = advice
+        .map(|advice| format!("; {advice}"))
+        .unwrap_or_default();
+    Some((reason, format!("writes are refused: {problem}{advice}")))
 }
 
 /// Whether no reachable node can confirm that the primary works. The plan then offers options to
@@ -290,15 +294,16 @@ fn stalled(inputs: Inputs<'_>) -> State {
     Status::False.because(Reason::Progressing, "no manual intervention is needed")
 }
 
-/// An invalid spec stalls the cluster regardless of its nodes. If they are stalled too, their
-/// reason comes first.
-fn with_spec_error(stalled: State, spec_error: Option<&str>) -> State {
-    match spec_error {
+/// An invalid spec, or a node that does not suit the cluster, stalls it regardless of its phase. If
+/// it is stalled already, that reason comes first.
+fn with_problem(stalled: State, problem: Option<(Reason, String)>) -> State {
+    match problem {
         None => stalled,
-        Some(error) if stalled.is_true() => {
-            Status::True.because(stalled.reason, format!("{}; and {error}", stalled.message))
-        }
-        Some(error) => Status::True.because(Reason::Invalid, error),
+        Some((_, problem)) if stalled.is_true() => Status::True.because(
+            stalled.reason,
+            format!("{}; and {problem}", stalled.message),
+        ),
+        Some((reason, problem)) => Status::True.because(reason, problem),
     }
 }
 

@@ -5,6 +5,7 @@ use standby_api::reasons::Phase;
 use super::conditions::out_of_space;
 use super::fields::truncate;
 use super::inputs::Inputs;
+use crate::health::compatibility::mismatches;
 use crate::plan::RolloutStep;
 
 /// The length limit of the summary, in characters.
@@ -28,6 +29,9 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         },
         Phase::Alone => "Degraded: a single copy acknowledges writes",
         Phase::ViewUnknown => "Reading the recorded view",
+        Phase::AwaitingNodes if mismatches(inputs.observation).next().is_some() => {
+            "Waiting for user action: a node's image or volume does not suit this cluster"
+        }
         Phase::AwaitingNodes => "Setting up: waiting for the nodes",
         Phase::FirstView => "Setting up the primary",
         Phase::Recovering => "Recovering a lost view",

@@ -5,6 +5,7 @@ use standby_api::NodeStatus;
 
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
+use crate::health::compatibility::Mismatch;
 use crate::health::disk;
 use crate::model::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
 
@@ -27,7 +28,10 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .candidates
         .iter()
         .find(|verdict| verdict.name == name);
-    let (healthy, reason) = match check_health(observation, facts) {
+    let (healthy, reason) = match check_health(observation, name, facts) {
+        Ok(activity) if observation.has_holes(name) => {
+            (true, format!("{activity}; its history has holes"))
+        }
         Ok(activity) => (true, activity.to_owned()),
         Err(problem) => (false, problem),
     };
@@ -57,12 +61,20 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         since: unchanged_since.or(Some(Time(inputs.moment.wall))),
         promotable: verdict.is_some_and(|verdict| verdict.promotable),
         promotable_reason: truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why)),
+        has_holes: observation.has_holes(name),
     }
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
-fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static str, String> {
+fn check_health(
+    observation: &Observation,
+    name: &str,
+    facts: &NodeFacts,
+) -> Result<&'static str, String> {
     let pod = facts.pod.as_ref().ok_or("it has no pod")?;
+    if let Some(mismatch) = Mismatch::of(observation, facts) {
+        return Err(mismatch.describe(name));
+    }
     let Some(report) = facts.live() else {
         // Why the container is not running is more useful than the resulting connection error.
         return Err(match &facts.stream {
@@ -79,6 +91,9 @@ fn check_health(observation: &Observation, facts: &NodeFacts) -> Result<&'static
     };
     if report.refuses() {
         return Err(report.refusal.clone());
+    }
+    if let Some(why) = &report.refused_command {
+        return Err(format!("it refused a command: {why}"));
     }
     if report.disk_full {
         return Err(format!(

@@ -1,6 +1,7 @@
 //! In-memory state that the planner carries from one reconcile to the next. It is lost when another
 //! operator takes over, which costs time or status detail but never safety.
 
+mod blocked_rollout;
 mod committed;
 mod failover;
 mod read_leases;
@@ -12,6 +13,7 @@ use standby_api::StandbyClusterStatus;
 use standby_api::reasons::{Fault, Phase};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
+pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::read_leases::ReadLeases;
@@ -63,8 +65,8 @@ pub struct Tracker {
     pub(crate) highest_acknowledged: Index,
     /// The nodes outside the complete set that the primary has reached.
     pub(crate) catching_up: BTreeMap<String, Contact>,
-    /// The node that a rolling update is waiting for, and since when.
-    pub(crate) rollout_blocked_on: Option<(String, Micros)>,
+    /// The node that a rolling update is waiting for.
+    pub(crate) rollout_blocked_on: Option<BlockedRollout>,
     pub(crate) committed: Committed,
     pub(crate) read_leases: ReadLeases,
     pub(crate) timers: Timers,
@@ -319,7 +321,7 @@ impl Tracker {
     }
 
     /// Whether a switchover was just recorded, its target is not serving yet, and the old primary
-    /// is alive to forward requests.
+    /// is alive to forward requests or, if it cannot, to make clients redial without their backoff.
     pub(crate) fn old_primary_is_forwarding(&self, observation: &Observation, now: Micros) -> bool {
         let limit = Micros::from_millis(limits::PUBLISH_DELAY_MAX_MS);
         self.failover.as_ref().is_some_and(|failover| {

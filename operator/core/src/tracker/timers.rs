@@ -34,8 +34,9 @@ pub(crate) struct Timers {
     pub in_epoch: Timer,
     /// The cluster is healthy.
     pub healthy: Timer,
-    /// A caught-up node shares fewer failure domains with the primary than the standby does.
-    pub better_isolated_standby: Timer,
+    /// A caught-up node is better isolated from the primary than the standby, or has a fuller
+    /// history.
+    pub better_standby: Timer,
     /// There is a suspicion that does not warrant an action.
     pub suspicion: Timer,
     /// The primary is suspected, has failed or is switching over.

@@ -1,8 +1,11 @@
 //! Planner tests: each builds an observation and checks the plan made for it.
 
+mod catching_up;
+mod compatibility;
 mod data_loss;
 mod disks;
 mod first_view;
+mod holes;
 mod maintenance;
 mod partition;
 mod phases;

@@ -146,6 +146,11 @@ impl Driver {
     pub fn view_read(&mut self, view: &View, version: &str) {
         let mut object = StandbyView::new("db", StandbyViewSpec::from(view));
         object.metadata.resource_version = Some(version.into());
+        self.object_read(object);
+    }
+
+    /// Answers the pending read with `object`.
+    pub fn object_read(&mut self, object: StandbyView) {
         self.send(Input::ViewRead {
             result: Ok(Some(Box::new(object))),
             watermark: self.watermark.clone(),

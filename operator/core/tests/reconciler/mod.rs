@@ -3,4 +3,6 @@
 mod background;
 mod driver;
 mod failover;
+mod level;
+mod refused;
 mod spec;

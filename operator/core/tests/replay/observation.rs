@@ -47,6 +47,7 @@ impl Sim {
                 .map_or(Recorded::Absent, Recorded::View),
             nodes,
             losses: Vec::new(),
+            recorded_level: 0,
             wall: jiff::Timestamp::UNIX_EPOCH,
         }
     }

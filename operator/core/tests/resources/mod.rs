@@ -2,3 +2,5 @@
 
 mod objects;
 mod pki;
+mod zeo;
+mod zeo_clients;

@@ -18,7 +18,7 @@ use standby_operator_core::spec::validate::{
 
 use crate::support::assert_snapshot;
 
-fn settings() -> Settings {
+pub(super) fn settings() -> Settings {
     Settings {
         node_image: "standby-node:0.1.0".into(),
         operator_namespace: "standby-system".into(),
@@ -26,7 +26,7 @@ fn settings() -> Settings {
     }
 }
 
-fn resource(name: &str, spec: &Value) -> StandbyCluster {
+pub(super) fn resource(name: &str, spec: &Value) -> StandbyCluster {
     serde_json::from_value(json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",
@@ -41,7 +41,7 @@ fn resource(name: &str, spec: &Value) -> StandbyCluster {
     .expect("the resource deserializes")
 }
 
-fn valid(spec: &Value) -> ValidatedCluster {
+pub(super) fn valid(spec: &Value) -> ValidatedCluster {
     validate(&resource("db", spec), &settings(), None).expect("the resource is valid")
 }
 
@@ -80,7 +80,7 @@ fn full() -> ValidatedCluster {
     }))
 }
 
-fn assert_yaml(name: &str, object: &impl Serialize) {
+pub(super) fn assert_yaml(name: &str, object: &impl Serialize) {
     // Convert to JSON first, so that keys are sorted and absent fields stay absent.
     let value = serde_json::to_value(object).expect("serialize to JSON");
     let yaml = serde_yaml::to_string(&value).expect("serialize to YAML");
@@ -98,7 +98,7 @@ fn target(pod: &str, last: u8, role: NodeRole) -> Target {
     }
 }
 
-fn targets() -> [Target; 3] {
+pub(super) fn targets() -> [Target; 3] {
     [
         target("db-3", 3, NodeRole::Replica),
         target("db-1", 1, NodeRole::Primary),
@@ -230,7 +230,7 @@ fn role_changes_only_the_label() {
 }
 
 /// The spec hash in the pod's annotation.
-fn built_from(cluster: &ValidatedCluster) -> String {
+pub(super) fn built_from(cluster: &ValidatedCluster) -> String {
     let annotations = pod::pod(cluster, "db-1", None).metadata.annotations;
     annotations.expect("annotations")["standby.dev/built-from"].clone()
 }

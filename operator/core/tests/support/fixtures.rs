@@ -7,8 +7,9 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
-    Action, ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
-    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream,
+    Action, Capabilities, ClusterFacts, Container, DesiredResources, HostFacts, LinkState,
+    NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded,
+    Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -106,6 +107,10 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         disk_free_bytes: 1 << 29,
         disk_full: false,
         quota_reached: false,
+        capabilities: Capabilities::default(),
+        level: 0,
+        has_holes: false,
+        refused_command: None,
         version: "0.1.0".into(),
     }
 }
@@ -120,6 +125,7 @@ pub fn peer(serial: u32) -> Peer {
         awaited: false,
         complete: false,
         in_snapshot: false,
+        lag_bytes: 0,
     }
 }
 
@@ -187,6 +193,7 @@ pub fn observed(view: Option<View>) -> Observation {
         cluster: cluster_facts(),
         wall: Timestamp::UNIX_EPOCH,
         losses: Vec::new(),
+        recorded_level: 0,
         recorded,
         nodes,
     }
@@ -205,6 +212,19 @@ pub fn restarted_with_short_log() -> Observation {
     observation
 }
 
+/// Like [`observed`], for a ZEO cluster whose nodes support it.
+pub fn observed_zeo(view: Option<View>) -> Observation {
+    let mut observation = observed(view);
+    observation.cluster.desired.interface = standby_api::Interface::Zeo;
+    for serial in 1..=3 {
+        observation.report_of(serial).capabilities.features = vec!["zeo".into()];
+    }
+    observation
+}
+
+/// What a node of the first release prints when it is started with `--interface=zeo`.
+pub const USAGE_ERROR: &str = "error: invalid value 'zeo' for '--interface <INTERFACE>'";
+
 pub fn deletes_pods(plan: &Plan) -> bool {
     let mut actions = plan.actions.iter();
     actions.any(|planned| matches!(planned.action, Action::DeletePod { .. }))
@@ -221,6 +241,8 @@ pub trait ObservationExt {
     fn pod_of(&mut self, serial: u32) -> &mut PodFacts;
     fn pvc_of(&mut self, serial: u32) -> &mut PvcFacts;
     fn lose(&mut self, serial: u32);
+    /// Makes a node exit with `message` at every start, before it reports.
+    fn fail_to_start(&mut self, serial: u32, message: &str);
     /// Makes a node refuse the primary, because it knows of commits that the primary is missing
     /// (V11).
     fn refuse_primary(&mut self, serial: u32);
@@ -265,6 +287,17 @@ impl ObservationExt for Observation {
 
     fn lose(&mut self, serial: u32) {
         self.node_of(serial).stream = Stream::Lost(Loss::Refused);
+    }
+
+    fn fail_to_start(&mut self, serial: u32, message: &str) {
+        self.lose(serial);
+        self.node_of(serial).report = None;
+        self.pod_of(serial).waiting_reason = "CrashLoopBackOff".into();
+        self.pod_of(serial).container = Container {
+            exited: true,
+            termination_message: message.into(),
+            ..Container::default()
+        };
     }
 
     fn refuse_primary(&mut self, serial: u32) {

@@ -1,6 +1,7 @@
 //! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
+use standby_api::profile::Snippet;
 use standby_api::{
     DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, StandbyClusterStatus, names,
 };
@@ -21,6 +22,7 @@ pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
     if !status.nodes.is_empty() {
         sections.push(nodes(document, now));
     }
+    sections.extend(document.clients.iter().map(snippet));
     sections.extend(options(&document.header, &status.options));
     sections.extend(failovers(&status.failovers, now));
     sections.extend(requests(&status.orders, now));
@@ -203,6 +205,22 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> String {
         "REASON",
     ];
     table(&columns, document.status.nodes.iter().map(row))
+}
+
+fn snippet(snippet: &Snippet) -> String {
+    let access = if snippet.read_only {
+        "read-only"
+    } else {
+        "read-write"
+    };
+    let note = snippet.note.as_ref().map(|note| format!(" ({note})"));
+    let heading = format!(
+        "{}, {access}{}:\n",
+        snippet.format,
+        note.unwrap_or_default()
+    );
+    let lines = snippet.text.lines().map(|line| format!("  {line}\n"));
+    std::iter::once(heading).chain(lines).collect()
 }
 
 /// Renders the administrator's options, or `None` if no intervention is needed.

@@ -9,8 +9,8 @@ use standby_api::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Container, HostFacts, LinkState, Moment, NodeFacts, NodeReport, NodeRole, Observation, Peer,
-    PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts, role_in,
+    Capabilities, Container, HostFacts, LinkState, Moment, NodeFacts, NodeReport, NodeRole,
+    Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts, role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
@@ -137,6 +137,7 @@ impl Operator {
             wall: self.moment.wall,
             recorded: Recorded::View(self.view.clone()),
             losses: self.losses.clone(),
+            recorded_level: 0,
             nodes: nodes.into(),
         }
     }
@@ -232,6 +233,10 @@ impl Operator {
             disk_free_bytes: 8 << 30,
             disk_full: false,
             quota_reached: false,
+            capabilities: Capabilities::default(),
+            level: 0,
+            has_holes: false,
+            refused_command: None,
             version: "0.1.0".into(),
         }
     }
@@ -247,6 +252,7 @@ impl Operator {
             awaited: is_synchronous,
             complete: is_synchronous,
             in_snapshot: false,
+            lag_bytes: 0,
         }
     }
 }

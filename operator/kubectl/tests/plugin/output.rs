@@ -64,6 +64,18 @@ fn status_of_a_healthy_cluster() {
 }
 
 #[test]
+fn status_of_a_zeo_cluster_shows_client_configuration() {
+    let mut cluster = healthy();
+    cluster["spec"]["interface"] = "Zeo".into();
+    let document = status(&cluster);
+    assert_text_and_json("status_zeo", &document);
+    assert!(!document.render(now()).to_lowercase().contains("etcd"));
+    cluster["spec"]["tls"]["client"] = "Disabled".into();
+    cluster["spec"]["zeo"]["storageName"] = "main".into();
+    assert_snapshot("status_zeo_plaintext.txt", &status(&cluster).render(now()));
+}
+
+#[test]
 fn status_lists_the_options_for_manual_intervention() {
     assert_text_and_json("status_manual", &status(&manual()));
     assert_text_and_json("status_blocked", &status(&blocked()));

@@ -11,9 +11,9 @@ use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
 use standby_operator_core::model::{
-    Action, ClusterFacts, Container, DesiredResources, HostFacts, LinkState, NodeFacts, NodeReport,
-    NodeRole, Observation, Peer, PodFacts, Precondition, PrimaryLink, PvcFacts, Recorded, Stream,
-    WriteStall, check_record,
+    Action, Capabilities, ClusterFacts, Container, DesiredResources, HostFacts, LinkState,
+    NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition, PrimaryLink,
+    PvcFacts, Recorded, Stream, WriteStall, check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -66,6 +66,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         awaited: peer.awaited,
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
+        lag_bytes: 0,
     };
     NodeReport {
         at: world.now,
@@ -116,6 +117,10 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         disk_free_bytes: 1 << 29,
         disk_full: false,
         quota_reached: false,
+        capabilities: Capabilities::default(),
+        level: 0,
+        has_holes: false,
+        refused_command: None,
         applying: Micros(0),
         syncing: Micros(0),
         version: String::new(),
@@ -179,6 +184,7 @@ impl Operator {
             wall: Timestamp::UNIX_EPOCH,
             recorded: recorded.cloned().map_or(Recorded::Absent, Recorded::View),
             losses: Vec::new(),
+            recorded_level: 0,
             nodes,
         }
     }

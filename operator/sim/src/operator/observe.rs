@@ -158,6 +158,7 @@ impl<W: Workload> World<W> {
             // Stands in for the view's annotation and the status, which the simulated API server
             // does not store.
             losses: self.api.losses.clone(),
+            recorded_level: 0,
             ..observation
         })
     }

@@ -10,7 +10,7 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
+    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -237,6 +237,10 @@ impl<W: Workload> World<W> {
             disk_free_bytes: if full { 0 } else { 1 << 29 },
             disk_full: full,
             quota_reached: false,
+            capabilities: Capabilities::default(),
+            level: 0,
+            has_holes: false,
+            refused_command: None,
             applying: Micros(0),
             syncing: Micros(0),
             version: String::new(),
@@ -256,6 +260,7 @@ fn peer(peer: &PeerStatus) -> Peer {
         awaited: peer.awaited,
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
+        lag_bytes: 0,
     }
 }
 

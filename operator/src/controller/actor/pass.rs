@@ -95,6 +95,8 @@ impl Actor {
             Err(invalid) => {
                 let mut resource = StandbyCluster::new(&key.name, StandbyClusterSpec::for_unread());
                 resource.metadata = invalid.metadata;
+                // A failover must publish the port that the nodes listen on.
+                resource.spec.interface = context.caches.served_interface(key).unwrap_or_default();
                 (resource, Some(invalid.error))
             }
         };

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::Client;
-use standby_control::{CLIENT_PORT, CONTROL_PORT, PEER_PORT, v1};
+use standby_control::{CONTROL_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
 use standby_operator_core::reconciler::{NodeCommands, Requeue};
 use standby_operator_core::resources::service::{self, Access};
@@ -54,29 +53,33 @@ impl Actor {
 
     /// Hands every stream its commands. A stream sends them only if they changed.
     pub(super) fn command_nodes(&self, commands: &NodeCommands) {
-        let cluster = self.cluster();
-        let scheme = match cluster.client_tls {
-            Client::Mutual | Client::ServerOnly => "https",
-            Client::Disabled => "http",
-        };
-        let peer = |(name, ip): &(String, String)| v1::PeerAddress {
-            name: name.clone(),
-            peer: host_port(ip, PEER_PORT),
-            client_url: format!("{scheme}://{}", host_port(ip, CLIENT_PORT)),
-        };
-        let service = service::name(&cluster.name, Access::ReadWrite);
-        let namespace = &cluster.namespace;
-        let push = Arc::new(v1::PushView {
-            view: commands.view.as_ref().map(Into::into),
-            await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
-            previous_primary_stopped: commands.previous_stopped,
-            peers: commands.peers.iter().map(peer).collect(),
-            client_url: format!("{scheme}://{service}.{namespace}.svc:{CLIENT_PORT}"),
-            level: 0,
-        });
+        let push = Arc::new(push_view(&self.cluster(), commands));
         for (name, stream) in &self.streams {
             stream.set_commands(commands.for_node(name, push.clone()));
         }
+    }
+}
+
+fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands) -> v1::PushView {
+    let port = service::port(cluster, Access::ReadWrite);
+    let client_url = |host: &str| {
+        cluster
+            .profile()
+            .url(cluster.client_tls, &host_port(host, port))
+    };
+    let peer = |(name, ip): &(String, String)| v1::PeerAddress {
+        name: name.clone(),
+        peer: host_port(ip, PEER_PORT),
+        client_url: client_url(ip),
+    };
+    let service = service::name(&cluster.name, Access::ReadWrite);
+    v1::PushView {
+        view: commands.view.as_ref().map(Into::into),
+        await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
+        previous_primary_stopped: commands.previous_stopped,
+        peers: commands.peers.iter().map(peer).collect(),
+        client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
+        level: commands.level.unwrap_or_default(),
     }
 }
 

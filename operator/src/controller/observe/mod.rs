@@ -340,7 +340,14 @@ fn sandbox_pending_since(
 /// The last log message of a node. Kubernetes keeps the log tail of a container that exits with an
 /// error.
 fn termination_message(log: &str) -> String {
-    let line = log.trim_end().lines().next_back().unwrap_or_default();
+    // A usage error is followed by hints, and comes before any log line.
+    let usage_error = log
+        .lines()
+        .next()
+        .filter(|line| line.starts_with("error: "));
+    let line = usage_error
+        .or(log.trim_end().lines().next_back())
+        .unwrap_or_default();
     let read: Option<Value> = serde_json::from_str(line).ok();
     let message = read.as_ref().and_then(|line| line["message"].as_str());
     message

@@ -87,6 +87,9 @@ fn last_log_message_is_read_from_the_termination_message() {
     assert_eq!(message(log), "no disk");
     assert_eq!(message("killed\n"), "killed");
     assert_eq!(message(""), "");
+    let error = "error: invalid value 'zeo' for '--interface <INTERFACE>'";
+    let hints = "  [possible values: etcd]\n\nFor more information, try '--help'.\n";
+    assert_eq!(message(&format!("{error}\n{hints}")), error);
 }
 
 #[test]

@@ -20,10 +20,10 @@ use kube::runtime::reflector::{Lookup, ObjectRef, Store};
 use kube::runtime::watcher;
 use kube::{Client, Resource, ResourceExt};
 use parking_lot::Mutex;
-use standby_api::{StandbyCluster, StandbyView, names};
+use standby_api::{Interface, StandbyCluster, StandbyView, names};
 use standby_core::View;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
-use standby_operator_core::resources::service::Access;
+use standby_operator_core::resources::service::{self, Access};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -298,6 +298,13 @@ impl Caches {
         // Users may have added ports of their own.
         let mut ours = wanted.ports.iter().flatten();
         Some(found.type_ == wanted.type_ && ours.all(|port| ports.contains(port)))
+    }
+
+    /// The interface that a cluster's read-write Service was built for, if that Service exists.
+    #[must_use]
+    pub fn served_interface(&self, key: &Key) -> Option<Interface> {
+        let name = service::name(&key.name, Access::ReadWrite);
+        service::interface_of(&*self.services.get(&key.namespace, &name)?)
     }
 
     /// How often the slices have been listed. A relist follows a broken watch, for example after

@@ -1,3 +1,5 @@
+use standby_api::Interface;
+
 use super::*;
 
 #[test]
@@ -35,18 +37,52 @@ fn milli_phi_and_milliseconds_are_converted() {
 #[test]
 fn pod_ports_and_operator_identity_match_the_protocol() {
     use standby_operator_core::resources::{limits, pki};
+    let [etcd, zeo] = [Interface::Etcd, Interface::Zeo].map(Interface::profile);
+    assert_eq!(zeo.feature, Some(standby_control::features::ZEO));
     let built = [
-        limits::PORT_CLIENT,
+        etcd.read_write_port,
+        zeo.read_write_port,
+        zeo.read_only_port.expect("ZEO has a read-only port"),
         limits::PORT_PEER,
         limits::PORT_CONTROL,
         limits::PORT_PROBE,
     ];
     let state = [
         standby_control::CLIENT_PORT,
+        standby_control::ZEO_READ_WRITE_PORT,
+        standby_control::ZEO_READ_ONLY_PORT,
         standby_control::PEER_PORT,
         standby_control::CONTROL_PORT,
         standby_control::PROBE_PORT,
     ];
     assert_eq!(built, state);
     assert_eq!(pki::SAN_OPERATOR, standby_control::OPERATOR_IDENTITY);
+}
+
+#[test]
+fn version_gates_are_converted() {
+    let node = v1::NodeId {
+        name: "db-1".into(),
+        volume: "00ff".into(),
+    };
+    let peer = v1::PeerReport {
+        node: Some(node.clone()),
+        lag_bytes: 7,
+        ..v1::PeerReport::default()
+    };
+    let wire = v1::Report {
+        node: Some(node),
+        peers: vec![peer],
+        features: vec!["zeo".into()],
+        level_max: 3,
+        level: 2,
+        has_holes: true,
+        refused: "unknown command".into(),
+        ..v1::Report::default()
+    };
+    let report = report(wire, "pod", Micros(0)).expect("a valid report");
+    assert_eq!(report.capabilities.features, ["zeo"]);
+    assert_eq!((report.capabilities.level_max, report.level), (3, 2));
+    assert_eq!((report.has_holes, report.peers[0].lag_bytes), (true, 7));
+    assert_eq!(report.refused_command.as_deref(), Some("unknown command"));
 }

@@ -4,7 +4,6 @@ use standby_core::View;
 
 use super::due::is_not_running;
 use crate::health::connectivity::{no_report_reason, peer_alive};
-use crate::limits;
 use crate::model::{LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
 
 /// A cluster whose primary is in its role, in a view that can acknowledge writes.
@@ -71,11 +70,10 @@ impl<'a> Serving<'a> {
             .peer(&report.node)
             .filter(|peer| is_following && peer_alive(observation, peer))
             .ok_or("it does not follow the primary yet")?;
-        let lag = primary.lag_of(peer);
-        if peer.in_snapshot || lag > limits::CAUGHT_UP_LAG_ENTRIES_MAX {
-            return Err(format!("it is catching up, {lag} entries behind"));
+        match primary.excessive_lag(peer) {
+            Some(lag) => Err(format!("it is catching up, {lag}")),
+            None => Ok(()),
         }
-        Ok(())
     }
 }
 

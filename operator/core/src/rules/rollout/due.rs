@@ -69,6 +69,14 @@ pub(crate) fn is_due(observation: &Observation, name: &str) -> bool {
     due(observation, name).is_some()
 }
 
+/// Whether the pod `name` was created from an older spec.
+pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
+    let current = Some(&observation.cluster.desired.built_from);
+    observation
+        .pod(name)
+        .is_some_and(|pod| pod.built_from.as_ref() != current)
+}
+
 /// The pending replacement of the pod `name`, if there is one.
 pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due<'a>> {
     let facts = observation.node(name)?;
@@ -76,7 +84,7 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     let pod = facts.active_pod().filter(|_| facts.is_active())?;
     let pvc = facts.pvc.as_ref();
     let requested = observation.cluster.requests.restarts(name, &pod.uid);
-    let outdated = pod.built_from.as_deref() != Some(&observation.cluster.desired.built_from);
+    let outdated = is_outdated(observation, name);
     let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
     let cause = if requested {
         Cause::Requested

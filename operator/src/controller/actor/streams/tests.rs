@@ -1,4 +1,5 @@
 use serde_json::json;
+use standby_api::{Client, Interface};
 use standby_core::Micros;
 use standby_operator_core::model::PodFacts;
 use standby_operator_core::spec::validate::validate;
@@ -41,4 +42,29 @@ async fn stream_follows_the_heartbeat_interval_in_the_spec() {
 fn ipv6_address_is_bracketed() {
     assert_eq!(host_port("10.0.0.1", 2381), "10.0.0.1:2381");
     assert_eq!(host_port("fd00::1", 2381), "[fd00::1]:2381");
+}
+
+#[test]
+fn pushed_urls_follow_the_interface_and_the_tls_mode() {
+    let mut commands = NodeCommands::default();
+    commands.peers = vec![("db-1".into(), "fd00::1".into())];
+    commands.level = Some(2);
+    for (interface, client_tls, scheme, port) in [
+        (Interface::Etcd, Client::Mutual, "https", 2379),
+        (Interface::Etcd, Client::Disabled, "http", 2379),
+        (Interface::Zeo, Client::Mutual, "zeo", 8100),
+    ] {
+        let cluster = ValidatedCluster {
+            interface,
+            client_tls,
+            ..with_heartbeat(250)
+        };
+        let push = push_view(&cluster, &commands);
+        assert_eq!(push.client_url, format!("{scheme}://db-rw.shop.svc:{port}"));
+        assert_eq!(
+            push.peers[0].client_url,
+            format!("{scheme}://[fd00::1]:{port}")
+        );
+        assert_eq!(push.level, 2);
+    }
 }

@@ -1,0 +1,124 @@
+//! `spec.zeo`: the settings of the ZEO interface.
+
+#![allow(
+    clippy::doc_markdown,
+    reason = "kubectl explain shows these comments as plain text"
+)]
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Settings of the ZEO interface.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ZeoOptions {
+    /// Wire encoding. Pickle: every ZEO 5 and 6 client supports it. Msgpack: every client needs the
+    /// msgpack package, and hangs without it.
+    #[serde(default)]
+    pub encoding: ZeoEncoding,
+    /// The storage name that clients ask for. May contain letters, digits, '.', '_' and '-'.
+    #[serde(default = "storage_name_default")]
+    #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._-]+$')").message(Message::Expression(
+        "'storageName may contain only letters, digits and . _ -, was \"' + self + '\"'".into()
+    )))]
+    pub storage_name: String,
+    /// How long a client may hold the commit lock before it is disconnected, such as 30s or 5m.
+    /// Between 1s and 24h.
+    #[serde(default = "transaction_timeout_default")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')").message(Message::Expression(
+        "'transactionTimeout must be a duration with a unit, such as 30s or 5m, was \"' + self + '\"'".into()
+    )))]
+    pub transaction_timeout: String,
+    /// What a node copies when it resyncs. Full: every revision it lacks. Fast: only current
+    /// revisions, which leaves holes in that node's history; undo does not reach past them.
+    #[serde(default)]
+    pub recovery: ZeoRecovery,
+    /// Packing, which removes old revisions and unreachable objects.
+    #[serde(default)]
+    pub pack: ZeoPack,
+}
+
+/// The wire encoding of the ZEO protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ZeoEncoding {
+    /// Protocol Z5.
+    #[default]
+    Pickle,
+    /// Protocol M5.
+    Msgpack,
+}
+
+/// What a node copies when it resyncs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ZeoRecovery {
+    /// Every revision that it lacks.
+    #[default]
+    Full,
+    /// Only current revisions.
+    Fast,
+}
+
+/// Packing, which removes old revisions and unreachable objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ZeoPack {
+    /// When the primary packs, as a five-field cron expression in UTC or a macro such as @weekly.
+    /// If unset, only clients start a pack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = Rule::new("self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')").message(Message::Expression(
+        "'schedule must have five fields (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into()
+    )))]
+    pub schedule: Option<String>,
+    /// Days of history that a scheduled pack keeps for undo.
+    #[serde(default = "keep_days_default")]
+    #[schemars(range(min = 0, max = 36_500))]
+    pub keep_days: i32,
+    /// Whether a pack, scheduled or not, removes unreachable objects. Turn it off if other
+    /// databases hold references into this one.
+    #[serde(default = "garbage_collection_default")]
+    pub garbage_collection: bool,
+}
+
+impl Default for ZeoOptions {
+    fn default() -> Self {
+        Self {
+            encoding: ZeoEncoding::default(),
+            storage_name: storage_name_default(),
+            transaction_timeout: transaction_timeout_default(),
+            recovery: ZeoRecovery::default(),
+            pack: ZeoPack::default(),
+        }
+    }
+}
+
+impl Default for ZeoPack {
+    fn default() -> Self {
+        Self {
+            schedule: None,
+            keep_days: keep_days_default(),
+            garbage_collection: garbage_collection_default(),
+        }
+    }
+}
+
+fn storage_name_default() -> String {
+    "1".into()
+}
+
+fn transaction_timeout_default() -> String {
+    "300s".into()
+}
+
+fn keep_days_default() -> i32 {
+    7
+}
+
+fn garbage_collection_default() -> bool {
+    true
+}

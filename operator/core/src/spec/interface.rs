@@ -1,0 +1,54 @@
+//! Validates `spec.etcd` or `spec.zeo` and turns it into the node's flags. Everything else that
+//! depends on the interface is in its [`Profile`](standby_api::profile::Profile).
+
+mod etcd;
+mod zeo;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use standby_api::{EtcdOptions, Interface, StandbyClusterSpec};
+
+use super::invalid::Invalid;
+
+/// The validated settings of a cluster's interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InterfaceOptions {
+    /// The flags that every pod of this interface has.
+    pub(crate) flags: Vec<String>,
+    /// The flags that a pod has only if the spec sets their field.
+    pub(crate) optional_flags: Vec<String>,
+    /// The settings as they enter the pod hash.
+    pub(crate) hashed: BTreeMap<&'static str, Value>,
+}
+
+/// Validates the settings and appends their errors to `errors`. The result is usable even then, to
+/// recreate a pod that a failover needs.
+pub(super) fn validate(
+    spec: &StandbyClusterSpec,
+    size_bytes: u64,
+    errors: &mut Vec<Invalid>,
+) -> InterfaceOptions {
+    let sections = [
+        (
+            "spec.etcd",
+            Interface::Etcd,
+            spec.etcd != EtcdOptions::default(),
+        ),
+        ("spec.zeo", Interface::Zeo, spec.zeo.is_some()),
+    ];
+    for (field, needs, is_set) in sections {
+        if is_set && spec.interface != needs {
+            let given = spec.interface;
+            errors.push(Invalid::OtherInterface {
+                field,
+                needs,
+                given,
+            });
+        }
+    }
+    match spec.interface {
+        Interface::Etcd => etcd::validate(spec, size_bytes, errors),
+        Interface::Zeo => zeo::validate(&spec.zeo.clone().unwrap_or_default(), errors),
+    }
+}

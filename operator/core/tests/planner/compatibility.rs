@@ -1,0 +1,149 @@
+//! Version gates: images and volumes that do not suit the cluster, and the format level.
+
+use standby_api::names;
+use standby_api::reasons::{EventReason, Phase};
+use standby_core::OTHER_INTERFACE_MESSAGE;
+use standby_operator_core::model::{Action, Observation};
+use standby_operator_core::plan::Plan;
+
+use super::{Change, has_action, planned, steady_plan};
+use crate::support::{
+    ObservationExt, USAGE_ERROR, deletes_pods, healthy_view, id, observed, observed_zeo,
+};
+
+fn emits(plan: &Plan, reason: EventReason) -> bool {
+    plan.events.iter().any(|event| event.reason == reason)
+}
+
+fn retains(plan: &Plan, name: &str) -> bool {
+    has_action(
+        plan,
+        |action| matches!(action, Action::RetainPvcs { nodes } if nodes == &[name]),
+    )
+}
+
+#[test]
+fn node_that_cannot_start_keeps_its_pod_and_its_volume() {
+    for (message, reason) in [
+        (USAGE_ERROR, EventReason::UnsupportedImage),
+        (OTHER_INTERFACE_MESSAGE, EventReason::InterfaceMismatch),
+    ] {
+        for view in [None, Some(healthy_view())] {
+            let mut observation = observed_zeo(view);
+            observation.fail_to_start(3, message);
+            let plan = steady_plan(&observation);
+            assert!(emits(&plan, reason), "{plan}");
+            assert!(!deletes_pods(&plan), "{plan}");
+            assert!(!has_action(&plan, |action| matches!(
+                action,
+                Action::DeletePvc { .. }
+            )));
+        }
+    }
+}
+
+#[test]
+fn pods_with_an_unsupported_image_are_replaced_once_the_spec_changes() {
+    let mut observation = observed_zeo(None);
+    (1..=3).for_each(|serial| observation.fail_to_start(serial, USAGE_ERROR));
+    observation.cluster.desired.built_from = "newer".into();
+    assert!(deletes_pods(&planned(&observation)));
+}
+
+#[test]
+fn node_without_the_feature_gets_no_role() {
+    let mut new = observed_zeo(None);
+    assert_eq!(planned(&new).phase, Phase::FirstView);
+    new.report_of(1).capabilities.features.clear();
+    let plan = planned(&new);
+    assert_eq!(plan.phase, Phase::AwaitingNodes);
+    assert!(emits(&plan, EventReason::UnsupportedImage), "{plan}");
+
+    let mut running = observed_zeo(Some(healthy_view()));
+    running.report_of(2).capabilities.features.clear();
+    assert!(!planned(&running).candidates[1].promotable);
+}
+
+#[test]
+fn adopted_volume_is_owned_only_after_its_node_has_accepted_it() {
+    let owns = |plan: &Plan| has_action(plan, |action| matches!(action, Action::OwnPvc { .. }));
+    let mut observation = observed_zeo(None);
+    observation.node_of(3).pvc_created_for_cluster = false;
+    observation.pvc_of(3).owned = false;
+    assert!(owns(&planned(&observation)));
+    observation.node_of(3).report = None;
+    assert!(!owns(&planned(&observation)));
+}
+
+#[test]
+fn volume_of_another_interface_outlives_the_cluster() {
+    let mut observation = observed_zeo(None);
+    observation.fail_to_start(3, OTHER_INTERFACE_MESSAGE);
+    assert!(retains(&planned(&observation), "db-3"));
+    observation.cluster.deleting = true;
+    assert!(retains(&planned(&observation), "db-3"));
+}
+
+#[test]
+fn refused_command_raises_an_event() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.report_of(1).refused_command = Some("unknown command".into());
+    assert!(emits(&planned(&observation), EventReason::CommandRefused));
+}
+
+/// The spec needs level 2, and every node supports level 3.
+fn needing_level_two() -> Observation {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.desired.level = 2;
+    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 3);
+    observation
+}
+
+#[test]
+fn level_is_raised_to_what_the_spec_needs_in_a_view_of_the_same_nodes() {
+    let plan = steady_plan(&needing_level_two());
+    assert_eq!(plan.raised_level, Some(2));
+    let (next, _) = plan.view_to_record().expect("a view");
+    assert_eq!(next, &healthy_view().with_synchronous([id(2)].into()));
+}
+
+#[test]
+fn level_is_not_raised_without_need_or_without_every_node() {
+    let cases: [(Change, Option<&str>); 7] = [
+        (|it| it.cluster.desired.level = 1, None),
+        (|it| it.recorded_level = 2, None),
+        (|it| it.annotate(names::ANNOTATION_PAUSED, "true"), None),
+        (
+            |it| it.report_of(3).capabilities.level_max = 0,
+            Some("db-3, whose image"),
+        ),
+        (|it| it.lose(3), Some("db-3, which does not report")),
+        (|it| it.pod_of(3).built_from = None, Some("db-3, whose pod")),
+        (
+            |it| it.cluster.wanted.push("db-4".into()),
+            Some("db-4, which does not report"),
+        ),
+    ];
+    for (change, blocker) in cases {
+        let mut observation = needing_level_two();
+        change(&mut observation);
+        let plan = steady_plan(&observation);
+        assert!(plan.view_to_record().is_none(), "{plan}");
+        let deferred = plan.deferred.iter().find(|it| it.what.contains("level"));
+        assert_eq!(deferred.is_some(), blocker.is_some(), "{plan}");
+        assert!(
+            deferred
+                .zip(blocker)
+                .is_none_or(|(it, text)| it.why.contains(text)),
+            "{plan}"
+        );
+    }
+}
+
+#[test]
+fn node_below_the_recorded_level_is_reported() {
+    let mut observation = needing_level_two();
+    observation.recorded_level = 2;
+    observation.report_of(3).capabilities.level_max = 1;
+    assert!(emits(&planned(&observation), EventReason::UnsupportedImage));
+}
