@@ -11,6 +11,11 @@ pub const UNCOMMITTED_BYTES: usize = 512 << 20;
 /// Once the oldest uncommitted command's client has timed out, uncommitted commands are limited to
 /// the disk size divided by this.
 pub const UNCOMMITTED_STALLED_DIVISOR: u64 = 32;
+/// Maximum size of the uncommitted bulk data, which delays small commands and heartbeats: 35 ms at
+/// 1 Gbit/s.
+pub const BULK_UNCOMMITTED_BYTES: usize = 4 << 20;
+/// Bulk data waits while the primary or a synchronous node has more than this left to apply.
+pub const BULK_APPLY_LAG_BYTES: u64 = 64 << 20;
 /// Timeout for a client command to commit. Matches etcd: 5 s plus two election timeouts of 1 s.
 pub const PROPOSAL_TIMEOUT_MS: u64 = 7_000;
 /// Timeout for a linearizable read to get proof of primacy.
@@ -39,6 +44,11 @@ pub const RESTORE_BACKLOG_BYTES: u64 = 32 << 20;
 pub const APPEND_BYTES: usize = 1 << 20;
 /// Maximum size of a peer message. Large enough for any log frame.
 pub const PEER_MESSAGE_BYTES: usize = 64 << 20;
+/// Maximum size of the cursor with which a follower requests a snapshot.
+pub const SNAPSHOT_CURSOR_BYTES: usize = 64 << 10;
+/// Minimum interval between warnings about peer connections, which are retried several times a
+/// second.
+pub const PEER_WARNING_EVERY_MS: u64 = 10_000;
 /// How long a new commit index waits to be piggybacked on entries before it is sent alone.
 pub const COMMIT_NOTICE_MS: u64 = 3;
 /// Maximum number of entries applied in one batch.
@@ -51,6 +61,8 @@ pub const APPLY_DELAY_MS: u64 = 2;
 pub const CHECKPOINT_EVERY_BYTES: u64 = 64 << 20;
 /// The state is checkpointed after this long, if anything was applied.
 pub const CHECKPOINT_EVERY_MS: u64 = 30_000;
+/// Interval between polls of a state that checkpoints itself in the background.
+pub const CHECKPOINT_POLL_MS: u64 = 500;
 /// Amount of log retained for returning nodes, if the disk is large enough.
 pub const LOG_RETAIN_BYTES: u64 = 256 << 20;
 /// The retained log is limited to the disk size divided by this.

@@ -1,10 +1,13 @@
 //! Startup recovery: reconciles the log with the state, and decides whether the node may lead. A
 //! volume that cannot be continued is never repaired by guessing; it is resynced from the primary.
 
+use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
 use standby_core::{LogOutline, Position};
 use standby_store::log::{LogError, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
+
+use crate::replication::Capabilities;
 
 /// The result of recovery, for starting the replica.
 #[derive(Debug)]
@@ -20,6 +23,15 @@ pub fn is_rebuildable(log: &LogWriter, stored: Option<&StoredView>, volume: &Vol
     let own = &volume.identity().volume;
     let another = |stored: &StoredView| stored.view.complete.iter().any(|it| it.volume != *own);
     log.is_complete() || stored.is_some_and(another)
+}
+
+/// Returns the volume's format level, or fails if this build cannot read it. Must precede opening
+/// the log and the state.
+pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u32> {
+    let level = volume.load_level()?;
+    let checked = supported.check_level(level);
+    checked.context("the volume was written by a newer version, and is left untouched")?;
+    Ok(level)
 }
 
 /// Reconciles the log with a state that is applied up to `applied`.

@@ -204,6 +204,7 @@ impl<I: Interface> Engine<I> {
             run: self.run.clone(),
             driver: self.handles.driver.clone(),
             shared: Arc::clone(&self.shared),
+            log: self.log.clone(),
             clock: self.clock,
             changed: self.handles.changed.clone(),
             quiesce: Arc::new(move |epoch| {

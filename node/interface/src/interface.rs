@@ -12,7 +12,7 @@ use standby_core::NodeId;
 use standby_store::engine::{Engine, FjallOptions};
 use tokio_util::sync::CancellationToken;
 
-use crate::{ListenAddress, MachineError, Port, Replication, StateMachine, Stream};
+use crate::{ListenAddress, MachineError, OrderedReplication, Port, StateMachine, Stream};
 
 /// Why a server cannot start or continue. The process exits with it.
 pub type ServeError = Box<dyn Error + Send + Sync>;
@@ -114,7 +114,7 @@ pub trait StateDir {
 /// What the node hands to a server.
 pub struct ServeParts<O> {
     /// The replicated log.
-    pub replication: Arc<dyn Replication<O>>,
+    pub replication: Arc<dyn OrderedReplication<O>>,
     /// The node's disk and its connections to other nodes.
     pub host: Arc<dyn Host>,
     /// The port of `--client-listen`.

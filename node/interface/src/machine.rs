@@ -34,7 +34,7 @@ pub type SnapshotChunk = Bytes;
 pub trait SnapshotSource: Send {
     /// The position at which the snapshot was taken.
     fn position(&self) -> Position;
-    /// The next chunk; `None` at the end.
+    /// The next chunk; `None` at the end. A snapshot has at least one.
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError>;
 }
 
@@ -75,7 +75,8 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Describes what this state already holds, for the node that will send it a snapshot. Empty if
-    /// it always needs everything.
+    /// it always needs everything; otherwise at most 64 KiB, and the state stays readable at
+    /// [`StateMachine::applied`] during a restore.
     fn snapshot_cursor(&self) -> Bytes {
         Bytes::new()
     }

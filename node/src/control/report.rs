@@ -4,7 +4,10 @@ use std::sync::atomic::Ordering;
 
 use standby_control::v1;
 use standby_core::Epoch;
-use standby_core::replica::{LinkState, PeerStatus, RefusalReason, RoleKind, Status as CoreStatus};
+use standby_core::replica::{
+    LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
+};
+use standby_store::log::LogReader;
 
 use super::Session;
 use crate::limits::STALL_REPORT_MS;
@@ -47,19 +50,12 @@ impl Session {
             serving: status.serving,
             drained: status.drained,
             wants_handover: self.shared.terminating.load(Ordering::Relaxed),
-            peers: status.peers.iter().map(peer_report).collect(),
-            primary_link: status.primary_link.as_ref().map(|link| v1::PrimaryLink {
-                state: match link.state {
-                    LinkState::Up => v1::LinkState::Up,
-                    LinkState::Silent => v1::LinkState::Silent,
-                    LinkState::Refused => v1::LinkState::Refused,
-                    LinkState::NotPrimary => v1::LinkState::NotPrimary,
-                }
-                .into(),
-                silent_ms: link.silent.as_millis(),
-                phi_milli: link.phi_milli,
-                commits_stuck_ms: link.stuck.as_millis(),
-            }),
+            peers: status
+                .peers
+                .iter()
+                .map(|peer| peer_report(peer, &self.log))
+                .collect(),
+            primary_link: status.primary_link.as_ref().map(primary_link),
             write_stall: status.write_stall.as_ref().map(|stall| v1::WriteStall {
                 waiting_ms: stall.waiting.as_millis(),
                 local_disk: stall.local_disk,
@@ -85,12 +81,31 @@ impl Session {
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.applying.running_ms()),
             syncing_ms: if_long(self.shared.syncing.running_ms()),
-            ..v1::Report::default()
+            features: self.shared.capabilities.features.clone(),
+            level_max: self.shared.capabilities.level_max,
+            level: self.shared.level(),
+            has_holes: self.shared.has_holes.load(Ordering::Relaxed),
+            refused: String::new(),
         }
     }
 }
 
-fn peer_report(peer: &PeerStatus) -> v1::PeerReport {
+fn primary_link(link: &PrimaryLink) -> v1::PrimaryLink {
+    v1::PrimaryLink {
+        state: match link.state {
+            LinkState::Up => v1::LinkState::Up,
+            LinkState::Silent => v1::LinkState::Silent,
+            LinkState::Refused => v1::LinkState::Refused,
+            LinkState::NotPrimary => v1::LinkState::NotPrimary,
+        }
+        .into(),
+        silent_ms: link.silent.as_millis(),
+        phi_milli: link.phi_milli,
+        commits_stuck_ms: link.stuck.as_millis(),
+    }
+}
+
+fn peer_report(peer: &PeerStatus, log: &LogReader) -> v1::PeerReport {
     v1::PeerReport {
         node: Some((&peer.node).into()),
         connected: peer.session.is_some(),
@@ -100,6 +115,6 @@ fn peer_report(peer: &PeerStatus) -> v1::PeerReport {
         awaited: peer.awaited,
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
-        ..v1::PeerReport::default()
+        lag_bytes: log.bytes_after(peer.durable),
     }
 }

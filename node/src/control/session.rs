@@ -8,13 +8,14 @@ use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
 use standby_core::{ClusterId, Epoch, NodeId};
+use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{CONTROL_SILENT_MS, STATUS_TIMEOUT_MS};
-use crate::replication::{Clock, Command, Notification, Shared};
+use crate::replication::{Clock, Command, Notification, Shared, UnsupportedLevel};
 
 /// The node state that control sessions use.
 pub struct Session {
@@ -28,6 +29,8 @@ pub struct Session {
     pub driver: mpsc::UnboundedSender<Command>,
     /// State shared between threads.
     pub shared: Arc<Shared>,
+    /// Measures the followers' lag.
+    pub log: LogReader,
     /// The process's clock.
     pub clock: Clock,
     /// Incremented when a change should be reported to the operator.
@@ -39,6 +42,15 @@ pub struct Session {
 /// Lets the interface finish its work in progress, if this node leads the given epoch. It resolves
 /// within a few tens of milliseconds.
 pub type Quiesce = Arc<dyn Fn(Epoch) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// Why a command was not executed, or only in part. The session continues.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("this node's version does not know the command; run it with a newer image")]
+    UnknownCommand,
+    #[error(transparent)]
+    Level(#[from] UnsupportedLevel),
+}
 
 /// Why this node closed a session.
 #[derive(Debug, thiserror::Error)]
@@ -68,35 +80,52 @@ impl Session {
         let mut silent_at = silent_at();
         operator.send(&self.report(0).await?)?;
         loop {
-            let answers = tokio::select! {
+            let (answers, refusal) = tokio::select! {
                 order = timeout_at(silent_at, operator.recv()) => {
                     let Some(order) = order.map_err(|_| CloseReason::Silent)?? else {
                         return Ok(());
                     };
                     silent_at = self::silent_at();
                     self.shared.record_operator_contact(self.clock.now());
-                    let sequence = order.sequence;
-                    self.execute(order).await?;
-                    sequence
+                    (order.sequence, self.execute(order).await?)
                 }
                 change = changed.changed() => match change {
-                    Ok(()) => 0,
+                    Ok(()) => (0, None),
                     // The node is shutting down.
                     Err(_) => return Ok(()),
                 },
             };
-            operator.send(&self.report(answers).await?)?;
+            let mut report = self.report(answers).await?;
+            if let Some(refusal) = refusal {
+                tracing::warn!(%refusal, "refused a command of the operator");
+                report.refused = refusal.to_string();
+            }
+            operator.send(&report)?;
         }
     }
 
-    async fn execute(&self, order: v1::Order) -> Result<(), ConvertError> {
+    async fn execute(&self, order: v1::Order) -> Result<Option<Refusal>, ConvertError> {
         match order.order {
-            Some(v1::order::Order::PushView(push)) => self.push_view(push)?,
+            Some(v1::order::Order::PushView(push)) => {
+                let raised = self.raise_level(push.level);
+                // The view is taken regardless, because it may fence this node (V2).
+                self.push_view(push)?;
+                return Ok(raised.err());
+            }
             Some(v1::order::Order::StepDown(step_down)) => {
                 (self.quiesce)(Epoch(step_down.epoch)).await;
                 self.send(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
             }
-            Some(v1::order::Order::Ping(_)) | None => {}
+            Some(v1::order::Order::Ping(_)) => {}
+            None => return Ok(Some(Refusal::UnknownCommand)),
+        }
+        Ok(None)
+    }
+
+    fn raise_level(&self, level: u32) -> Result<(), Refusal> {
+        self.shared.capabilities.check_level(level)?;
+        if level > self.shared.level() {
+            self.send(Command::Notification(Notification::RaiseLevel(level)));
         }
         Ok(())
     }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use standby_core::replica::{Input, Status};
 use standby_core::{ClusterId, Epoch, Hello, LogOutline, Message, NodeId, View};
@@ -19,7 +20,7 @@ use tokio_util::codec::Framed;
 
 use super::dialer::{Addresses, connect};
 use super::network::Dial;
-use super::wire::{self, Packet};
+use super::wire::{self, Extension, Packet};
 use super::{PeerContext, connection};
 use crate::limits::{HANDSHAKE_MS, VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
 use crate::replication::Command;
@@ -112,11 +113,12 @@ impl Querier {
         };
         let own = status.view.as_ref().map_or(Epoch(0), |view| view.epoch);
         let stream = connect(network, &peer.peer).await?;
-        let hello = self.hello(status);
+        let supports = Extension::Supports(context.shared.capabilities.clone());
+        let hello = wire::encode_extended(&Message::Hello(self.hello(status)), supports);
         let limit = Duration::from_millis(HANDSHAKE_MS);
         let view = match &context.tls {
-            Some(tls) => exchange(tls.connect(stream, &peer.name, limit).await?, &hello).await?,
-            None => exchange(stream, &hello).await?,
+            Some(tls) => exchange(tls.connect(stream, &peer.name, limit).await?, hello).await?,
+            None => exchange(stream, hello).await?,
         };
         if view.epoch > own {
             tracing::info!(from = peer.name, %view, "learned a later view from another node");
@@ -148,15 +150,13 @@ impl Querier {
     }
 }
 
-/// Sends `hello` and waits for the peer's view.
-async fn exchange<S>(stream: S, hello: &Hello) -> Result<View, Failure>
+/// Sends the encoded `hello` and waits for the peer's view.
+async fn exchange<S>(stream: S, hello: Bytes) -> Result<View, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut frames = Framed::new(stream, connection::codec());
-    frames
-        .send(wire::encode(&Message::Hello(hello.clone())))
-        .await?;
+    frames.send(hello).await?;
     while let Some(frame) = frames.next().await {
         if let Packet::Core(Message::ViewIs(view)) = wire::decode(frame?.freeze())? {
             return Ok(view);

@@ -1,6 +1,8 @@
 //! The encoding of peer messages: protobuf, with entries embedded as log frames. Decoding verifies
 //! each frame's checksum.
 
+mod schema;
+
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use standby_control::v1;
@@ -8,7 +10,13 @@ use standby_core::ClusterId;
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
-use standby_store::log::{FrameContext, decode_frame, encode_frame, frame_bytes};
+use standby_store::log::{FrameContext, FrameError, decode_frame, encode_frame, frame_bytes};
+
+use self::schema::{
+    WireAppend, WireBeat, WireChunk, WireCursor, WireHello, WireKind, WirePacket, WireWelcome,
+};
+use crate::limits::SNAPSHOT_CURSOR_BYTES;
+use crate::replication::{Capabilities, Cursor};
 
 /// A decoded peer message.
 #[derive(Debug)]
@@ -16,6 +24,8 @@ use standby_store::log::{FrameContext, decode_frame, encode_frame, frame_bytes};
 pub enum Packet {
     /// A message for the replica.
     Core(Message),
+    /// A message for the replica, with fields for the connection.
+    Extended(Message, Extension),
     /// A snapshot chunk.
     SnapshotChunk {
         /// Whether this is the first chunk.
@@ -25,6 +35,23 @@ pub enum Packet {
     },
     /// The snapshot is complete.
     SnapshotEnd(Position),
+    /// Follower to primary: the reply to [`Extension::WantsCursor`].
+    Cursor(Cursor),
+    /// Primary to follower: what follows may use this format level.
+    Level(u32),
+    /// Primary to follower: why it closes the connection.
+    Refused(String),
+}
+
+/// The fields of a message that the replica does not use, and that older builds ignore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Extension {
+    /// In `Hello`: what the follower's build supports.
+    Supports(Capabilities),
+    /// In `SnapshotFollows`: the snapshot starts once the follower has sent its cursor.
+    WantsCursor,
+    /// In `HeartbeatReply`: the follower's applied index.
+    Applied(Index),
 }
 
 /// An invalid peer message.
@@ -36,129 +63,13 @@ pub enum WireError {
     /// A field is missing or out of range.
     #[error("peer message: {0}")]
     Content(String),
+    /// The message is intact, but this build does not know a part of it.
+    #[error("a peer sent {0}; run this node with a newer image")]
+    Newer(String),
 }
 
 fn missing(field: &str) -> WireError {
     WireError::Content(format!("{field} is missing"))
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WirePosition {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(uint64, tag = "2")]
-    index: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireHello {
-    #[prost(string, tag = "1")]
-    cluster_id: String,
-    #[prost(message, optional, tag = "2")]
-    node: Option<v1::NodeId>,
-    #[prost(message, optional, tag = "3")]
-    view: Option<v1::View>,
-    #[prost(message, optional, tag = "4")]
-    base: Option<WirePosition>,
-    #[prost(message, repeated, tag = "5")]
-    epochs: Vec<WirePosition>,
-    #[prost(message, optional, tag = "6")]
-    last: Option<WirePosition>,
-    #[prost(uint64, tag = "7")]
-    commit: u64,
-    #[prost(bool, tag = "8")]
-    damaged: bool,
-    #[prost(uint64, tag = "9")]
-    attempt: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireWelcome {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(message, optional, tag = "2")]
-    start: Option<WirePosition>,
-    #[prost(uint64, tag = "3")]
-    attempt: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireAppend {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(message, optional, tag = "2")]
-    previous: Option<WirePosition>,
-    #[prost(uint64, tag = "3")]
-    commit: u64,
-    #[prost(bytes = "bytes", tag = "4")]
-    frames: Bytes,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireBeat {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(uint64, tag = "2")]
-    sequence: u64,
-    #[prost(uint64, tag = "3")]
-    index: u64,
-    #[prost(uint64, tag = "4")]
-    stuck_us: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireChunk {
-    #[prost(bool, tag = "1")]
-    first: bool,
-    #[prost(bytes = "bytes", tag = "2")]
-    chunk: Bytes,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WirePacket {
-    #[prost(oneof = "WireKind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
-    kind: Option<WireKind>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum WireKind {
-    #[prost(message, tag = "1")]
-    Hello(WireHello),
-    #[prost(message, tag = "2")]
-    Welcome(WireWelcome),
-    #[prost(message, tag = "3")]
-    SnapshotFollows(WireWelcome),
-    #[prost(message, tag = "4")]
-    ViewIs(v1::View),
-    #[prost(uint32, tag = "5")]
-    Reject(u32),
-    #[prost(message, tag = "6")]
-    Append(WireAppend),
-    #[prost(message, tag = "7")]
-    Ack(WireBeat),
-    #[prost(message, tag = "8")]
-    Heartbeat(WireBeat),
-    #[prost(message, tag = "9")]
-    HeartbeatReply(WireBeat),
-    #[prost(message, tag = "10")]
-    SnapshotChunk(WireChunk),
-    #[prost(message, tag = "11")]
-    SnapshotEnd(WirePosition),
-}
-
-impl From<Position> for WirePosition {
-    fn from(position: Position) -> Self {
-        Self {
-            epoch: position.epoch.0,
-            index: position.index.0,
-        }
-    }
-}
-
-impl From<WirePosition> for Position {
-    fn from(position: WirePosition) -> Self {
-        Self::new(Epoch(position.epoch), Index(position.index))
-    }
 }
 
 const REJECT_FOREIGN: u32 = 1;
@@ -168,7 +79,29 @@ const REJECT_LACKS_COMMITTED: u32 = 3;
 /// Encodes a message.
 #[must_use]
 pub fn encode(message: &Message) -> Bytes {
-    finish(match message {
+    finish(kind_of(message))
+}
+
+/// Encodes a message with an extension.
+///
+/// # Panics
+/// If the extension belongs to another kind of message.
+#[must_use]
+pub fn encode_extended(message: &Message, extension: Extension) -> Bytes {
+    let mut kind = kind_of(message);
+    match (&mut kind, extension) {
+        (WireKind::Hello(hello), Extension::Supports(capabilities)) => {
+            (hello.features, hello.level_max) = (capabilities.features, capabilities.level_max);
+        }
+        (WireKind::SnapshotFollows(follows), Extension::WantsCursor) => follows.wants_cursor = true,
+        (WireKind::HeartbeatReply(beat), Extension::Applied(index)) => beat.applied = Some(index.0),
+        (_, extension) => panic!("{extension:?} does not extend {message:?}"),
+    }
+    finish(kind)
+}
+
+fn kind_of(message: &Message) -> WireKind {
+    match message {
         Message::Hello(hello) => WireKind::Hello(WireHello {
             cluster_id: hello.cluster_id.0.clone(),
             node: Some((&hello.node).into()),
@@ -184,6 +117,7 @@ pub fn encode(message: &Message) -> Bytes {
             commit: hello.commit.0,
             damaged: hello.damaged,
             attempt: hello.attempt,
+            ..WireHello::default()
         }),
         Message::Welcome {
             epoch,
@@ -193,11 +127,13 @@ pub fn encode(message: &Message) -> Bytes {
             epoch: epoch.0,
             start: Some((*start).into()),
             attempt: *attempt,
+            wants_cursor: false,
         }),
         Message::SnapshotFollows { epoch, attempt } => WireKind::SnapshotFollows(WireWelcome {
             epoch: epoch.0,
             start: None,
             attempt: *attempt,
+            wants_cursor: false,
         }),
         Message::ViewIs(view) => WireKind::ViewIs(view.into()),
         Message::Reject(RejectReason::ForeignCluster) => WireKind::Reject(REJECT_FOREIGN),
@@ -217,7 +153,7 @@ pub fn encode(message: &Message) -> Bytes {
             for entry in entries {
                 encode_frame(FrameContext::WIRE, 0, entry, &mut frames);
             }
-            return encode_append(*epoch, *previous, *commit, frames.freeze());
+            append(*epoch, *previous, *commit, frames.freeze())
         }
         Message::Ack { epoch, durable } => WireKind::Ack(beat(*epoch, 0, *durable, Micros(0))),
         Message::Heartbeat {
@@ -231,18 +167,22 @@ pub fn encode(message: &Message) -> Bytes {
             sequence,
             durable,
         } => WireKind::HeartbeatReply(beat(*epoch, *sequence, *durable, Micros(0))),
-    })
+    }
 }
 
 /// Encodes an `Append` whose entries are already framed.
 #[must_use]
 pub fn encode_append(epoch: Epoch, previous: Position, commit: Index, frames: Bytes) -> Bytes {
-    finish(WireKind::Append(WireAppend {
+    finish(append(epoch, previous, commit, frames))
+}
+
+fn append(epoch: Epoch, previous: Position, commit: Index, frames: Bytes) -> WireKind {
+    WireKind::Append(WireAppend {
         epoch: epoch.0,
         previous: Some(previous.into()),
         commit: commit.0,
         frames,
-    }))
+    })
 }
 
 /// Encodes a snapshot chunk.
@@ -257,6 +197,35 @@ pub fn encode_snapshot_end(position: Position) -> Bytes {
     finish(WireKind::SnapshotEnd(position.into()))
 }
 
+/// Encodes a follower's cursor.
+pub fn encode_cursor(cursor: Cursor) -> Result<Bytes, WireError> {
+    let Cursor { attempt, bytes } = cursor;
+    let cursor = check_cursor_size(bytes)?;
+    Ok(finish(WireKind::Cursor(WireCursor { attempt, cursor })))
+}
+
+/// Encodes a format level.
+#[must_use]
+pub fn encode_level(level: u32) -> Bytes {
+    finish(WireKind::Level(level))
+}
+
+/// Encodes the reason for closing a connection.
+#[must_use]
+pub fn encode_refusal(reason: String) -> Bytes {
+    finish(WireKind::Refused(reason))
+}
+
+fn check_cursor_size(cursor: Bytes) -> Result<Bytes, WireError> {
+    let given = cursor.len();
+    if given > SNAPSHOT_CURSOR_BYTES {
+        return Err(WireError::Content(format!(
+            "the snapshot cursor has {given} bytes, but the limit is {SNAPSHOT_CURSOR_BYTES}"
+        )));
+    }
+    Ok(cursor)
+}
+
 fn finish(kind: WireKind) -> Bytes {
     WirePacket { kind: Some(kind) }.encode_to_vec().into()
 }
@@ -267,14 +236,35 @@ fn beat(epoch: Epoch, sequence: u64, index: Index, stuck: Micros) -> WireBeat {
         sequence,
         index: index.0,
         stuck_us: stuck.0,
+        applied: None,
     }
 }
 
 /// Decodes a message.
 pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
-    let kind = WirePacket::decode(bytes)?
+    let mut kind = WirePacket::decode(bytes)?
         .kind
-        .ok_or_else(|| missing("kind"))?;
+        .ok_or_else(|| missing("a known kind"))?;
+    let extension = take_extension(&mut kind);
+    Ok(match (decode_kind(kind)?, extension) {
+        (Packet::Core(message), Some(extension)) => Packet::Extended(message, extension),
+        (packet, _) => packet,
+    })
+}
+
+fn take_extension(kind: &mut WireKind) -> Option<Extension> {
+    match kind {
+        WireKind::Hello(hello) if hello.level_max > 0 => Some(Extension::Supports(Capabilities {
+            features: std::mem::take(&mut hello.features),
+            level_max: hello.level_max,
+        })),
+        WireKind::SnapshotFollows(follows) if follows.wants_cursor => Some(Extension::WantsCursor),
+        WireKind::HeartbeatReply(beat) => beat.applied.map(Index).map(Extension::Applied),
+        _ => None,
+    }
+}
+
+fn decode_kind(kind: WireKind) -> Result<Packet, WireError> {
     Ok(Packet::Core(match kind {
         WireKind::Hello(hello) => Message::Hello(decode_hello(hello)?),
         WireKind::Welcome(welcome) => Message::Welcome {
@@ -316,6 +306,12 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
             return Ok(Packet::SnapshotChunk { first, chunk });
         }
         WireKind::SnapshotEnd(position) => return Ok(Packet::SnapshotEnd(position.into())),
+        WireKind::Cursor(WireCursor { attempt, cursor }) => {
+            let bytes = check_cursor_size(cursor)?;
+            return Ok(Packet::Cursor(Cursor { attempt, bytes }));
+        }
+        WireKind::Level(level) => return Ok(Packet::Level(level)),
+        WireKind::Refused(reason) => return Ok(Packet::Refused(reason)),
     }))
 }
 
@@ -358,8 +354,10 @@ fn decode_append(append: WireAppend) -> Result<Message, WireError> {
     let mut rest = append.frames;
     let mut before = previous;
     while !rest.is_empty() {
-        let frame = decode_frame(FrameContext::WIRE, &rest)
-            .map_err(|error| WireError::Content(format!("append.frames: {error}")))?;
+        let frame = decode_frame(FrameContext::WIRE, &rest).map_err(|error| match error {
+            FrameError::UnknownKind { .. } => WireError::Newer(error.to_string()),
+            _ => WireError::Content(format!("append.frames: {error}")),
+        })?;
         let position = frame.entry.position;
         // Checked, because a peer can send `u64::MAX`.
         let next = before.index.0.checked_add(1);

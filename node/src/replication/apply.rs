@@ -3,8 +3,13 @@
 //!
 //! It never applies beyond the commit index that it was given (V6). Any error is fatal.
 
+mod snapshots;
+#[cfg(test)]
+mod tests;
+
 use std::iter::Peekable;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use std::vec;
 
@@ -16,12 +21,14 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
+pub(crate) use self::snapshots::Snapshots;
 use super::pending::Reply;
-use super::{Closed, Command, Jobs, LogJob, Notification, Shared, fatal};
+use super::{Closed, Command, Jobs, LogJob, Notification, PeerLink, Shared, fatal};
 use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space};
 use crate::limits::{
     APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_DELAY_MS, CHECKPOINT_EVERY_BYTES,
-    CHECKPOINT_EVERY_MS, DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
+    CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS,
+    RESPONSE_BATCH_MIN,
 };
 
 /// A job for the apply thread.
@@ -32,11 +39,20 @@ pub enum ApplyJob<O> {
         through: Index,
         /// The waiting clients, in ascending index order.
         waiters: Vec<(Index, Reply<O>)>,
+        /// Whether a client is waiting, in `waiters` or for an ordered command.
+        awaited: bool,
     },
     /// Answer reads once everything before this job is applied.
     Reads(Vec<oneshot::Sender<Result<(), ReplicationError>>>),
     /// Open a snapshot for a follower.
     Snapshot(SnapshotRequest),
+    /// Send this node's cursor to the primary, which has announced a snapshot.
+    SendCursor {
+        /// The `attempt` of the announcement.
+        attempt: u64,
+        /// The connection to the primary.
+        link: UnboundedSender<PeerLink>,
+    },
     /// Restore a snapshot chunk from the primary. The first chunk starts a new state.
     Restore {
         /// Whether this is the first chunk.
@@ -46,6 +62,8 @@ pub enum ApplyJob<O> {
     },
     /// Finish restoring a snapshot that was taken at this position.
     FinishRestore(Position),
+    /// Suspend the restore, whose connection closed, or exit if the state cannot.
+    SuspendRestore,
     /// Checkpoint the state, then signal the sender.
     Close(Sender<()>),
 }
@@ -54,7 +72,9 @@ pub enum ApplyJob<O> {
 pub struct SnapshotRequest {
     /// The snapshot must include this index.
     pub at_least: Index,
-    /// Receives the opened snapshot.
+    /// What the follower already holds; empty if it needs everything.
+    pub cursor: bytes::Bytes,
+    /// Receives the opened snapshot. Dropped if the cursor cannot be served.
     pub reply: oneshot::Sender<Box<dyn SnapshotSource>>,
 }
 
@@ -105,24 +125,29 @@ impl<M: StateMachine> ApplyThread<M> {
     /// Runs until the driver stops.
     pub fn run(mut self) {
         let mut since_checkpoint = 0;
-        let every = Duration::from_millis(CHECKPOINT_EVERY_MS);
+        let in_background = self.machine.background_checkpoint().is_some();
+        let every = Duration::from_millis(if in_background {
+            CHECKPOINT_POLL_MS
+        } else {
+            CHECKPOINT_EVERY_MS
+        });
         let mut checkpoint_due = Instant::now() + every;
-        let mut wanted: Vec<SnapshotRequest> = Vec::new();
+        let mut snapshots = Snapshots::default();
         let mut deferred = Deferred::default();
+        self.publish_holes();
         loop {
             let wake = deferred.due.unwrap_or(checkpoint_due).min(checkpoint_due);
             let wait = wake.saturating_duration_since(Instant::now());
             match self.jobs.next_within(wait) {
-                Ok(Some(ApplyJob::Apply { through, waiters })) if waiters.is_empty() => {
-                    deferred.add(through);
-                }
+                Ok(Some(ApplyJob::Apply {
+                    through,
+                    awaited: false,
+                    ..
+                })) => deferred.add(through),
                 Ok(Some(job)) => {
                     // Apply deferred entries first, to keep the jobs in order.
                     since_checkpoint += self.apply(deferred.take(), Vec::new());
-                    match job {
-                        ApplyJob::Snapshot(request) => wanted.push(request),
-                        job => since_checkpoint += self.take(job),
-                    }
+                    since_checkpoint += self.take(job, &mut snapshots);
                 }
                 Ok(None) => {}
                 Err(Closed) => return,
@@ -130,57 +155,48 @@ impl<M: StateMachine> ApplyThread<M> {
             if deferred.due.is_some_and(|due| due <= Instant::now()) {
                 since_checkpoint += self.apply(deferred.take(), Vec::new());
             }
-            self.open_snapshots(&mut wanted);
+            self.open_snapshots(&mut snapshots);
             let due = Instant::now() >= checkpoint_due;
-            if since_checkpoint >= CHECKPOINT_EVERY_BYTES || (due && since_checkpoint > 0) {
+            if in_background {
+                if due {
+                    self.poll_background_work();
+                }
+            } else if since_checkpoint >= CHECKPOINT_EVERY_BYTES || (due && since_checkpoint > 0) {
                 self.checkpoint();
                 since_checkpoint = 0;
             }
-            if due || since_checkpoint == 0 {
+            if due || (since_checkpoint == 0 && !in_background) {
                 checkpoint_due = Instant::now() + every;
             }
         }
     }
 
     /// Runs a job and returns the number of bytes applied.
-    pub(crate) fn take(&mut self, job: ApplyJob<M::Outcome>) -> u64 {
+    pub(crate) fn take(&mut self, job: ApplyJob<M::Outcome>, snapshots: &mut Snapshots) -> u64 {
         match job {
-            ApplyJob::Apply { through, waiters } => return self.apply(through, waiters),
+            ApplyJob::Apply {
+                through, waiters, ..
+            } => return self.apply(through, waiters),
             ApplyJob::Reads(replies) => {
                 for reply in replies {
                     // The client may have disconnected.
                     let _ = reply.send(Ok(()));
                 }
             }
-            ApplyJob::Snapshot(_) => unreachable!("snapshot requests are queued separately"),
-            ApplyJob::Restore { first, chunk } => {
-                if first {
-                    // Nothing is readable until the restore finishes, so report an applied index of
-                    // zero.
-                    self.shared.set_applied(Index(0));
-                    self.machine
-                        .begin_restore()
-                        .unwrap_or_else(|e| fatal("starting a snapshot restore", &e));
-                }
-                let bytes = chunk.len() as u64;
-                self.wait_for_space();
-                let taken = self.machine.restore_chunk(chunk);
-                taken.unwrap_or_else(|error| fatal("restoring a snapshot", &error));
-                self.shared.restore_backlog.shrink(bytes);
-            }
-            ApplyJob::FinishRestore(position) => {
-                let finished = self.machine.finish_restore(position);
-                finished.unwrap_or_else(|error| fatal("finishing a snapshot restore", &error));
-                self.shared.set_applied(position.index);
-                // Sends to other threads fail only when the process exits.
-                let _ = self.log_jobs.send(LogJob::Reset(position));
-            }
-            ApplyJob::Close(done) => {
-                self.checkpoint();
-                let _ = done.send(());
-            }
+            ApplyJob::Snapshot(request) => snapshots.request(request),
+            ApplyJob::SendCursor { attempt, link } => self.send_cursor(attempt, &link),
+            ApplyJob::Restore { first, chunk } => self.restore(snapshots, first, chunk),
+            ApplyJob::FinishRestore(position) => self.finish_restore(snapshots, position),
+            ApplyJob::SuspendRestore => self.suspend_restore(snapshots),
+            ApplyJob::Close(done) => self.close(&done),
         }
         0
+    }
+
+    fn close(&mut self, done: &Sender<()>) {
+        self.checkpoint();
+        // The caller may have timed out.
+        let _ = done.send(());
     }
 
     fn apply(&mut self, through: Index, waiters: Vec<(Index, Reply<M::Outcome>)>) -> u64 {
@@ -206,7 +222,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 // gain.
                 self.checkpoint();
             }
-            self.wait_for_space();
+            self.wait_for_space(|| false);
             let awaited = waiters.peek().map(|(index, _)| *index);
             let unawaited = entries
                 .partition_point(|entry| awaited.is_none_or(|index| entry.position.index < index));
@@ -220,22 +236,37 @@ impl<M: StateMachine> ApplyThread<M> {
             self.shared.applying.stop();
             let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
             assert!(
-                (1..=entries.len()).contains(&count),
-                "the state machine applied between one and all of the given entries"
+                count <= entries.len(),
+                "the state machine applied at most the given entries"
             );
+            if count == 0 {
+                // The entry is applied in steps, which may take longer than a shutdown may wait.
+                let is_close = |job: &_| matches!(job, ApplyJob::Close(_));
+                if let Some(ApplyJob::Close(done)) = self.jobs.take_out_of_order(is_close) {
+                    self.close(&done);
+                }
+            }
             entries.truncate(count);
             bytes += super::log_thread_bytes(&entries);
             self.shared.set_applied(self.machine.applied().index);
             self.answer(&mut waiters, &entries, outcomes);
+            let durable = self.machine.background_checkpoint();
+            if let Some(durable) = durable.filter(|at| at.index > self.shared.checkpoint()) {
+                self.publish_checkpoint(durable);
+            }
         }
         bytes
     }
 
     /// Blocks while disk space is low. Running out inside the engine is fatal, and a restart would
-    /// find the same disk. Reads of applied data continue meanwhile.
-    fn wait_for_space(&self) {
+    /// find the same disk. Reads of applied data continue meanwhile. Returns `false` if the wait
+    /// was `canceled`.
+    fn wait_for_space(&self, canceled: impl Fn() -> bool) -> bool {
         let mut waited_ms = 0;
         while !may_apply(&self.shared) && waited_ms < DISK_SPACE_TIMEOUT_MS {
+            if canceled() {
+                return false;
+            }
             if waited_ms == 0 {
                 tracing::error!("the state machine is waiting for disk space");
             }
@@ -245,6 +276,7 @@ impl<M: StateMachine> ApplyThread<M> {
         if waited_ms > 0 {
             tracing::info!(waited_ms, "the state machine resumed");
         }
+        true
     }
 
     /// Sends the outcomes to the clients whose commands were applied.
@@ -277,28 +309,35 @@ impl<M: StateMachine> ApplyThread<M> {
         }
     }
 
-    pub(crate) fn open_snapshots(&mut self, wanted: &mut Vec<SnapshotRequest>) {
-        let applied = self.machine.applied().index;
-        while let Some(at) = wanted
-            .iter()
-            .position(|request| request.at_least <= applied)
-        {
-            let request = wanted.swap_remove(at);
-            let source = self.machine.snapshot();
-            let source = source.unwrap_or_else(|error| fatal("opening a snapshot", &error));
-            // The follower may have disconnected.
-            let _ = request.reply.send(source);
-        }
-    }
-
     pub(crate) fn checkpoint(&mut self) {
         let position = self.machine.checkpoint();
         let position = position.unwrap_or_else(|error| fatal("checkpointing the state", &error));
+        self.publish_checkpoint(position);
+    }
+
+    /// Publishes what the state's own threads have done. An unchanged checkpoint is published
+    /// again, because the log is released in steps and lagging followers hold it back.
+    fn poll_background_work(&self) {
+        if let Some(position) = self.machine.background_checkpoint() {
+            self.publish_checkpoint(position);
+        }
+        self.publish_holes();
+    }
+
+    fn publish_checkpoint(&self, position: Position) {
         self.shared.set_checkpoint(position.index);
-        let _ = self
-            .driver
-            .send(Command::Notification(Notification::Checkpoint(
-                position.index,
-            )));
+        self.notify(Notification::Checkpoint(position.index));
+    }
+
+    fn publish_holes(&self) {
+        let has_holes = self.machine.has_holes();
+        if self.shared.has_holes.swap(has_holes, Ordering::Relaxed) != has_holes {
+            self.notify(Notification::ReportNow);
+        }
+    }
+
+    fn notify(&self, notification: Notification) {
+        // The driver stops only when the process exits.
+        let _ = self.driver.send(Command::Notification(notification));
     }
 }

@@ -6,6 +6,7 @@
 
 mod clients;
 mod notifications;
+mod ordered;
 mod publish;
 #[cfg(test)]
 mod tests;
@@ -15,103 +16,24 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use standby_core::replica::{Input, Output, ReadTicket, Replica, RoleKind, SessionId, Status};
-use standby_core::{Epoch, Index, Message, NodeId, Position, View};
+use standby_core::replica::{Input, Output, ReadTicket, Replica, RoleKind, SessionId};
+use standby_core::{Index, Micros, NodeId, View};
 use standby_interface::{ReplicationError, RoleInfo};
 use standby_store::volume::{PeerAddress, StoredView};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use self::ordered::Ordered;
 use super::digest::Digest;
 use super::pending::Pending;
 use super::spin_wait::SpinWait;
-use super::{ApplyJob, Clock, LogJob, Proposals, Shared, SnapshotRequest, Tail, log_thread_bytes};
+use super::{
+    ApplyJob, Clock, Command, LogJob, PeerLink, Proposals, Shared, Tail, log_thread_bytes,
+};
 use crate::limits::{
     DRIVER_BATCH_MAX, LOG_BACKLOG_BYTES, SPIN_BATCH_ENTRIES_MAX, SPIN_FOR_COMMAND_US,
     SPIN_FOR_RESPONSE_US, SPIN_IN_FLIGHT_MAX,
 };
-use standby_core::Micros;
-use standby_interface::SnapshotSource;
-
-/// A message to the driver.
-#[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
-pub enum Command {
-    /// An input for the replica.
-    Input(Input),
-    /// A peer connection was established.
-    Peer {
-        /// The connection's ID.
-        session: SessionId,
-        /// The connection's command queue.
-        link: mpsc::UnboundedSender<PeerLink>,
-        /// Whether this node dialed the peer.
-        dialed: bool,
-    },
-    /// A snapshot has started to arrive.
-    SnapshotBegins {
-        /// The connection's ID.
-        session: SessionId,
-        /// Receives whether to accept it.
-        reply: oneshot::Sender<bool>,
-    },
-    /// Client commands are queued in [`Proposals`].
-    Proposed,
-    /// A linearizable read that is not covered by a lease.
-    Read(oneshot::Sender<Result<(), ReplicationError>>),
-    /// A query for the replica's current status.
-    Status(oneshot::Sender<Status>),
-    /// A notification from another thread or the control port.
-    Notification(Notification),
-}
-
-/// An event that the driver handles without stepping the replica.
-#[derive(Debug)]
-pub enum Notification {
-    /// The operator should get a report now: termination or a switchover was requested, or the disk
-    /// became full or recovered.
-    ReportNow,
-    /// The connection closed during a snapshot restore, which leaves the state unreadable with no
-    /// known replacement.
-    SnapshotInterrupted,
-    /// The state is durable up to this index.
-    Checkpoint(Index),
-    /// The peers' addresses and the read-write URL.
-    Addresses {
-        /// The epoch of the view that they were pushed with.
-        epoch: Option<Epoch>,
-        /// The peers' addresses.
-        peers: Vec<PeerAddress>,
-        /// The URL of the read-write Service.
-        client_url: String,
-    },
-}
-
-/// A command from the driver to a peer connection.
-#[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
-pub enum PeerLink {
-    /// Send a message.
-    Send(Message),
-    /// Stream the log from after `start`.
-    Stream {
-        /// The epoch that the messages carry.
-        epoch: Epoch,
-        /// The end of the follower's log.
-        start: Position,
-    },
-    /// Raise the stream's limit and commit index.
-    Limit {
-        /// The last index to send.
-        upto: Index,
-        /// The commit index to send.
-        commit: Index,
-    },
-    /// Stop streaming.
-    StopStream,
-    /// Send a snapshot once it can be opened.
-    Snapshot(oneshot::Receiver<Box<dyn SnapshotSource>>),
-    /// Close the connection.
-    Close,
-}
 
 /// The driver's dependencies.
 pub struct DriverParts<O> {
@@ -156,6 +78,7 @@ pub struct Driver<O> {
     parts: DriverParts<O>,
     links: BTreeMap<SessionId, mpsc::UnboundedSender<PeerLink>>,
     pending: Pending<O>,
+    ordered: Ordered,
     reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), ReplicationError>>>,
     next_ticket: u64,
     /// When to next drop requests whose clients are gone.
@@ -164,6 +87,8 @@ pub struct Driver<O> {
     /// Tracked here because the replica forgets them at each epoch change, and such a follower
     /// sends nothing until it is done.
     resyncing: BTreeSet<SessionId>,
+    /// The connection whose snapshot this node last accepted.
+    restoring_from: Option<SessionId>,
     /// The number of bytes received from the primary at the last check.
     from_primary_bytes: u64,
     /// On a primary, the last time by which every awaited node had replied.
@@ -190,10 +115,12 @@ impl<O: Send + 'static> Driver<O> {
             parts,
             links: BTreeMap::new(),
             pending: Pending::default(),
+            ordered: Ordered::default(),
             reads: BTreeMap::new(),
             next_ticket: 0,
             prune_due: Micros(0),
             resyncing: BTreeSet::new(),
+            restoring_from: None,
             from_primary_bytes: 0,
             answered_at: Micros(0),
             in_flight: VecDeque::new(),
@@ -333,6 +260,7 @@ impl<O: Send + 'static> Driver<O> {
                     Input::Closed(session) => {
                         self.links.remove(session);
                         self.resyncing.remove(session);
+                        self.ordered.applied.remove(session);
                     }
                     Input::StepDown(epoch) => self.before_stepping_down(*epoch),
                     Input::SnapshotInstalled(_) => self.parts.tail.clear(),
@@ -355,6 +283,9 @@ impl<O: Send + 'static> Driver<O> {
             }
             Command::SnapshotBegins { session, reply } => {
                 let taken = self.parts.replica.begin_snapshot(session);
+                if taken {
+                    self.restoring_from = Some(session);
+                }
                 // If the connection has closed, it reports that separately.
                 let _ = reply.send(taken);
             }
@@ -394,6 +325,7 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Executes the replica's outputs, then publishes the resulting state.
     fn process_outputs(&mut self) {
+        self.update_writer();
         let mut ready = Vec::new();
         for output in self.parts.replica.drain() {
             self.execute(output, &mut ready);
@@ -445,13 +377,11 @@ impl<O: Send + 'static> Driver<O> {
             }
             Output::StopStream(session) => self.link(session, PeerLink::StopStream),
             Output::SendSnapshot { session, at_least } => {
-                let (reply, source) = oneshot::channel();
-                self.apply_job(ApplyJob::Snapshot(SnapshotRequest { at_least, reply }));
                 // The connection may have closed in the same batch.
                 if self.links.contains_key(&session) {
                     self.resyncing.insert(session);
                 }
-                self.link(session, PeerLink::Snapshot(source));
+                self.link(session, PeerLink::Snapshot { at_least });
             }
             Output::Close(session) => self.link(session, PeerLink::Close),
             Output::Follow(node) => {
@@ -464,9 +394,11 @@ impl<O: Send + 'static> Driver<O> {
             Output::Commit(index) => {
                 self.parts.shared.set_commit(index);
                 let waiters = self.pending.through(index);
+                let awaited = self.commit_ordered(index) || !waiters.is_empty();
                 self.apply_job(ApplyJob::Apply {
                     through: index,
                     waiters,
+                    awaited,
                 });
             }
             // Queued behind the earlier commits, so those are applied before the read is answered.

@@ -9,11 +9,11 @@ use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
 use standby_interface::{
     MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
-use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::admission::{check_disk_space, check_entry_size};
 use super::{Clock, Command, Notification, Proposals, Shared};
 use crate::limits::{
     PROPOSAL_TIMEOUT_MS, PROPOSALS_IN_FLIGHT_BYTES, PROPOSALS_IN_FLIGHT_MAX, READ_TIMEOUT_MS,
@@ -128,29 +128,6 @@ impl<O: Send + 'static> NodeReplication<O> {
         }
     }
 
-    /// Rejects an oversized command early, because the log rejecting it would be fatal.
-    fn fits_into_log(payload: &Bytes) -> Result<(), ReplicationError> {
-        let (given_bytes, most_bytes) = (payload.len(), FRAME_PAYLOAD_MAX_BYTES);
-        if given_bytes > most_bytes {
-            return Err(ReplicationError::TooLarge {
-                given_bytes,
-                most_bytes,
-            });
-        }
-        Ok(())
-    }
-
-    fn check_disk_space(&self) -> Result<(), ReplicationError> {
-        if !self.shared.disk_full.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let total = self.shared.disk_total.load(Ordering::Relaxed);
-        Err(ReplicationError::DiskFull {
-            free_bytes: self.shared.disk_free.load(Ordering::Relaxed),
-            needed_bytes: crate::disk_watch::reserve_bytes(total),
-        })
-    }
-
     /// Reports a client's switchover request to the operator, and waits until the primary changes
     /// or the request times out.
     async fn request_switchover(&self, name: String) -> Result<(), ReplicationError> {
@@ -222,9 +199,9 @@ impl<O: Send + 'static> NodeReplication<O> {
 impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
     fn propose(&self, payload: Bytes, frees_space: bool) -> ReplicationFuture<'_, (Position, O)> {
         Box::pin(async move {
-            Self::fits_into_log(&payload)?;
+            check_entry_size(&payload)?;
             if !frees_space {
-                self.check_disk_space()?;
+                check_disk_space(&self.shared, None)?;
             }
             let waiting = Waiting::enter(&self.shared, payload.len())?;
             let (reply, answer) = oneshot::channel();

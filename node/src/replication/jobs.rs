@@ -2,6 +2,7 @@
 //!
 //! It never spins: when all CPUs are busy, spinning takes time from the thread being waited for.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -15,6 +16,8 @@ pub struct Closed;
 #[derive(Debug)]
 pub struct Jobs<T> {
     inbox: UnboundedReceiver<T>,
+    /// Jobs that [`Jobs::take_out_of_order`] passed over. They precede those in `inbox`.
+    skipped: VecDeque<T>,
     /// Used only to block with a timeout.
     runtime: Runtime,
 }
@@ -28,7 +31,14 @@ pub fn jobs<T>() -> std::io::Result<(UnboundedSender<T>, Jobs<T>)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()?;
-    Ok((sender, Jobs { inbox, runtime }))
+    Ok((
+        sender,
+        Jobs {
+            inbox,
+            skipped: VecDeque::new(),
+            runtime,
+        },
+    ))
 }
 
 impl<T> Jobs<T> {
@@ -50,7 +60,16 @@ impl<T> Jobs<T> {
 
     /// The next job, if one is already queued.
     pub fn take(&mut self) -> Option<T> {
-        self.inbox.try_recv().ok()
+        let skipped = self.skipped.pop_front();
+        skipped.or_else(|| self.inbox.try_recv().ok())
+    }
+
+    /// The first queued job that is `urgent`. The others keep their order.
+    pub fn take_out_of_order(&mut self, urgent: impl Fn(&T) -> bool) -> Option<T> {
+        let arrived = std::iter::from_fn(|| self.inbox.try_recv().ok());
+        self.skipped.extend(arrived);
+        let at = self.skipped.iter().position(urgent)?;
+        self.skipped.remove(at)
     }
 }
 

@@ -39,6 +39,9 @@ pub enum LogJob {
         /// The URL of the read-write Service.
         client_url: String,
     },
+    /// Store a format level, if it is higher than the stored one. Without a view, it is stored with
+    /// the first view.
+    RaiseLevel(u32),
     /// Release the log segments that are no longer needed.
     Release {
         /// The state's durable index.
@@ -162,6 +165,12 @@ impl LogThread {
             waited_ms += DISK_CHECK_MS;
         }
         self.end_waiting(doing, waited_ms);
+        let level = self.volume.level();
+        if level > self.shared.level() {
+            tracing::info!(level, "raised the format level");
+            self.shared.set_level(level);
+            self.report_now();
+        }
     }
 
     fn begin_waiting(&self, doing: &'static str, error: &dyn std::error::Error) {
@@ -169,6 +178,10 @@ impl LogThread {
         let shared = &self.shared;
         shared.log_awaits_space.store(true, Ordering::Relaxed);
         shared.disk_full.store(true, Ordering::Relaxed);
+        self.report_now();
+    }
+
+    fn report_now(&self) {
         // The driver stops only when the process exits.
         let _ = self
             .driver
@@ -220,6 +233,7 @@ impl LogThread {
                     self.stored = Some(stored);
                 }
             }
+            LogJob::RaiseLevel(level) => self.raise_level(level),
             LogJob::Release {
                 checkpoint,
                 peers,
@@ -248,6 +262,16 @@ impl LogThread {
         self.notify(Input::ViewStored(epoch));
     }
 
+    fn raise_level(&mut self, level: u32) {
+        if level <= self.shared.level() {
+            return;
+        }
+        self.volume.raise_level(level);
+        if let Some(stored) = self.stored.clone() {
+            self.write_state("storing the format level", &stored);
+        }
+    }
+
     /// Releases the log up to the checkpoint, and returns whether that freed anything. Nodes that
     /// needed those entries resync from a snapshot. Retried while the log waits for space, because
     /// checkpoints continue.
@@ -272,9 +296,9 @@ impl LogThread {
         let min_free = (total / 4)
             .min(LAG_FREE_BYTES)
             .max(total / LAG_FREE_MIN_DIVISOR);
-        // A follower that is resyncing would have to start over.
-        let resyncing = peers == Index(0);
-        let has_space = free > min_free && (resyncing || log_bytes <= LAG_LOG_MAX_BYTES);
+        // A follower that is resyncing would have to start over, unless it can resume.
+        let starts_over = peers == Index(0) && !self.shared.resyncs_resume.load(Ordering::Relaxed);
+        let has_space = free > min_free && (starts_over || log_bytes <= LAG_LOG_MAX_BYTES);
         let is_small = log_bytes
             <= retain_bytes
                 .saturating_mul(2)

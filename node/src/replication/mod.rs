@@ -1,26 +1,35 @@
 //! Runs the replica on three threads: the driver, the log writer and the applier. They execute its
 //! outputs against the disk, the sockets and the state machine, and feed the completions back.
 
+mod admission;
 mod apply;
+mod capabilities;
 mod clock;
 mod digest;
 mod driver;
 mod handle;
 mod jobs;
 mod log_thread;
+mod messages;
+mod ordered;
 mod pending;
 mod proposals;
 mod shared;
 mod spin_wait;
 mod tail;
+mod writer;
 
+#[cfg(test)]
+pub(crate) use apply::Snapshots;
 pub use apply::{ApplyJob, ApplyThread, SnapshotRequest};
+pub use capabilities::{Capabilities, UnsupportedLevel};
 pub use clock::Clock;
-pub use driver::{Command, Driver, DriverParts, Notification, PeerLink};
+pub use driver::{Driver, DriverParts};
 pub use handle::NodeReplication;
 pub use jobs::{Closed, Jobs, jobs};
 pub(crate) use log_thread::bytes_of as log_thread_bytes;
 pub use log_thread::{LogJob, LogThread};
+pub use messages::{Command, Cursor, Notification, PeerLink};
 pub use proposals::{Proposal, Proposals};
 pub use shared::{LogBacklog, LogSpace, Rebuildable, Shared};
 pub use tail::{Tail, TailFrames};

@@ -7,7 +7,11 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index, Micros};
+use standby_store::volume::FIRST_LEVEL;
 use tokio::sync::{Notify, watch};
+
+use super::Capabilities;
+use super::ordered::OrderedQueue;
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.
@@ -121,6 +125,20 @@ pub struct Shared {
     pub applying: Stopwatch,
     /// Times the log thread's current job.
     pub syncing: Stopwatch,
+    /// Ordered commands on their way to the log.
+    pub(super) ordered: OrderedQueue,
+    /// What this build supports.
+    pub capabilities: Capabilities,
+    /// The format level that is durable on the volume.
+    level: watch::Sender<u32>,
+    /// The state lacks old revisions that a fast recovery skipped.
+    pub has_holes: AtomicBool,
+    /// The current restore's connection has closed.
+    pub restore_interrupted: AtomicBool,
+    /// Followers send cursors, so a repeated snapshot carries only what they lack.
+    pub resyncs_resume: AtomicBool,
+    /// Runs since the last warning about a peer connection.
+    pub peer_warning: Stopwatch,
 }
 
 impl Shared {
@@ -150,7 +168,31 @@ impl Shared {
             restore_backlog: LogBacklog::default(),
             applying: Stopwatch::default(),
             syncing: Stopwatch::default(),
+            ordered: OrderedQueue::default(),
+            capabilities: Capabilities::own(),
+            level: watch::Sender::new(FIRST_LEVEL),
+            has_holes: AtomicBool::new(false),
+            restore_interrupted: AtomicBool::new(false),
+            resyncs_resume: AtomicBool::new(false),
+            peer_warning: Stopwatch::default(),
         }
+    }
+
+    /// The highest format level at which this node may append.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        *self.level.borrow()
+    }
+
+    /// Publishes a format level once it is durable.
+    pub fn set_level(&self, level: u32) {
+        self.level.send_replace(level);
+    }
+
+    /// Resolves once at least `level` is durable.
+    pub async fn level_stored(&self, level: u32) {
+        // The sender lives as long as `self`.
+        let _ = self.level.subscribe().wait_for(|now| *now >= level).await;
     }
 
     /// Whether disk space is short, so that the log should retain nothing for returning nodes.
@@ -294,6 +336,16 @@ impl Stopwatch {
     /// Marks the start of an operation.
     pub fn start(&self) {
         self.since_ms.store(self.now_ms(), Ordering::Relaxed);
+    }
+
+    /// Starts the stopwatch, unless it has been running for less than `limit_ms`. Returns whether
+    /// it did.
+    pub fn restart_after(&self, limit_ms: u64) -> bool {
+        let due = self.since_ms.load(Ordering::Relaxed) == 0 || self.running_ms() >= limit_ms;
+        if due {
+            self.start();
+        }
+        due
     }
 
     /// Marks the end of the operation.

@@ -120,6 +120,12 @@ impl Tail {
         }))
     }
 
+    /// The approximate size of the log after `index`.
+    #[must_use]
+    pub fn bytes_after(&self, index: Index) -> u64 {
+        self.log.bytes_after(index)
+    }
+
     fn position_of(&self, index: Index) -> Option<Position> {
         let held = self.entries.read();
         let at = held.0.front().and_then(|first| {

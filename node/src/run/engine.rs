@@ -22,8 +22,8 @@ use crate::limits::{
 use crate::peers::dialer;
 use crate::recovery::{self, Reconciled};
 use crate::replication::{
-    ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, LogJob, LogThread, Proposals,
-    Shared, Tail, jobs,
+    ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, LogJob, LogThread,
+    Proposals, Shared, Tail, jobs,
 };
 
 use super::state::EngineFlags;
@@ -65,12 +65,7 @@ pub(super) fn start<I: Interface>(
     options: &I::Options,
     servers: &Handle,
 ) -> anyhow::Result<Engine<I>> {
-    let mut volume = Volume::open(&config.data_dir, &config.name).context("--data-dir")?;
-    disk_watch::check_size(&config.data_dir).context("--data-dir")?;
-    let cluster_id = config.cluster_id.clone();
-    let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));
-    volume.bind(&cluster_id).context("--cluster-id")?;
-    volume.ensure_view_durable()?;
+    let (volume, cluster_id, level) = open_volume(config, I::NAME)?;
     let stored = volume.load_view()?;
     let node = NodeId {
         name: config.name.clone(),
@@ -105,6 +100,7 @@ pub(super) fn start<I: Interface>(
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
     let shared = Arc::new(shared(&state, &volume, flags));
+    shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
     let stored_epoch = replica.epoch();
@@ -138,6 +134,19 @@ pub(super) fn start<I: Interface>(
         interface,
         stored_epoch,
     })
+}
+
+/// Opens the volume and binds it to the cluster. Also returns its format level.
+fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, ClusterId, u32)> {
+    let mut volume =
+        Volume::open_for(&config.data_dir, &config.name, interface).context("--data-dir")?;
+    let level = recovery::load_level(&volume, &Capabilities::own())?;
+    disk_watch::check_size(&config.data_dir).context("--data-dir")?;
+    let cluster_id = config.cluster_id.clone();
+    let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));
+    volume.bind(&cluster_id).context("--cluster-id")?;
+    volume.ensure_view_durable()?;
+    Ok((volume, cluster_id, level))
 }
 
 /// Reconciles the log with the state. A quarantined state is removed only after a clean recovery;

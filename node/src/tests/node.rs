@@ -23,7 +23,7 @@ use crate::peers::{PeerContext, dialer, listener, views};
 use crate::recovery;
 use crate::replication::{
     ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, FATAL_EXIT, LogJob, LogThread,
-    Proposals, Shared, Tail, jobs,
+    Proposals, Shared, Snapshots, Tail, jobs,
 };
 
 /// Simulated duration of a log or state job.
@@ -111,14 +111,11 @@ async fn run_apply_jobs(
     mut thread: DropOnThread<ApplyThread<Machine>>,
     mut inbox: UnboundedReceiver<ApplyJob<()>>,
 ) {
-    let (mut wanted, mut unsaved) = (Vec::new(), 0);
+    let (mut snapshots, mut unsaved) = (Snapshots::default(), 0);
     while let Some(job) = inbox.recv().await {
         tokio::time::sleep(Duration::from_millis(WORK_MS)).await;
-        match job {
-            ApplyJob::Snapshot(request) => wanted.push(request),
-            job => unsaved += thread.get().take(job),
-        }
-        thread.get().open_snapshots(&mut wanted);
+        unsaved += thread.get().take(job, &mut snapshots);
+        thread.get().open_snapshots(&mut snapshots);
         if unsaved >= CHECKPOINT_BYTES {
             thread.get().checkpoint();
             unsaved = 0;

@@ -213,7 +213,7 @@ fn newer_format_version_is_rejected() {
     let text = fs::read_to_string(&path).unwrap();
     fs::write(
         &path,
-        text.replacen("standby-identity 1 ", "standby-identity 2 ", 1),
+        text.replacen("standby-identity 1 ", "standby-identity 3 ", 1),
     )
     .unwrap();
     let error = Volume::open(dir.path(), "db-1").unwrap_err();
@@ -221,8 +221,8 @@ fn newer_format_version_is_rejected() {
         matches!(
             error,
             VolumeError::Version {
-                found: 2,
-                known: 1,
+                found: 3,
+                known: 2,
                 ..
             }
         ),

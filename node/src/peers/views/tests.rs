@@ -87,7 +87,7 @@ async fn later_view_from_a_peer_is_adopted() {
     let answered = querier.query_next(&context, &Tcp, (&known, 0), false).await;
     answered.expect("the query succeeds");
     match other.await.expect("the peer task finishes") {
-        Packet::Core(Message::Hello(hello)) => {
+        Packet::Extended(Message::Hello(hello), Extension::Supports(_)) => {
             assert_eq!(
                 hello.view,
                 Some(view(4, "p")),

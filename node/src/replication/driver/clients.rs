@@ -18,11 +18,16 @@ impl<O: Send + 'static> Driver<O> {
     pub(super) fn propose(&mut self) {
         let durable = self.parts.replica.log().durable();
         while self.in_flight.pop_front_if(|end| *end <= durable).is_some() {}
-        let replica = &self.parts.replica;
-        let accepted = replica.accepts_proposals() && !replica.is_being_replaced();
-        if !accepted || self.in_flight.len() < BATCHES_IN_FLIGHT_MAX {
+        if !self.accepts_commands() || self.in_flight.len() < BATCHES_IN_FLIGHT_MAX {
             self.propose_all();
+            self.append_ordered();
         }
+    }
+
+    /// Whether a command appended now could be acknowledged.
+    pub(super) fn accepts_commands(&self) -> bool {
+        let replica = &self.parts.replica;
+        replica.accepts_proposals() && !replica.is_being_replaced()
     }
 
     fn propose_all(&mut self) {
@@ -62,6 +67,7 @@ impl<O: Send + 'static> Driver<O> {
         if replica.accepts_proposals() && replica.epoch() == epoch {
             (self.parts.hold_clients)();
             self.propose_all();
+            self.drain_writer();
         }
     }
 
@@ -95,6 +101,7 @@ impl<O: Send + 'static> Driver<O> {
         self.prune_due = now.plus(Micros::from_millis(PRUNE_EVERY_MS));
         self.reads.retain(|_, reply| !reply.is_closed());
         self.parts.proposals.prune_abandoned();
+        self.parts.shared.ordered.prune_abandoned();
     }
 }
 

@@ -1,10 +1,12 @@
-//! Handles notifications that bypass the replica: disk space changes, checkpoints, interrupted
-//! snapshots and new addresses.
+//! Handles notifications: disk space changes, checkpoints, interrupted snapshots, format levels and
+//! new addresses.
+
+use std::sync::atomic::Ordering;
 
 use standby_core::Index;
 
-use super::{Driver, Notification};
-use crate::replication::{Fatal, LogJob, exit_fatally};
+use super::Driver;
+use crate::replication::{ApplyJob, LogJob, Notification};
 
 impl<O: Send + 'static> Driver<O> {
     pub(super) fn notification(&mut self, notification: Notification) {
@@ -17,17 +19,24 @@ impl<O: Send + 'static> Driver<O> {
                     self.release(shared.checkpoint());
                 }
             }
-            Notification::SnapshotInterrupted => {
-                if self.parts.replica.is_restoring() {
-                    exit_fatally(&Fatal {
-                        what: "a snapshot restore was interrupted",
-                        error:
-                            "the next start resumes from the previous state and requests another \
-                             snapshot"
-                                .into(),
-                    });
+            Notification::SnapshotInterrupted(session) => {
+                if self
+                    .restoring_from
+                    .take_if(|from| *from == session)
+                    .is_some()
+                {
+                    let interrupted = &self.parts.shared.restore_interrupted;
+                    interrupted.store(true, Ordering::Relaxed);
+                    self.apply_job(ApplyJob::SuspendRestore);
                 }
             }
+            Notification::RestoreSuspended => {
+                self.parts.replica.suspend_snapshot(self.parts.clock.now());
+            }
+            Notification::PeerApplied(session, index) => {
+                self.ordered.applied.insert(session, index);
+            }
+            Notification::RaiseLevel(level) => self.log_job(LogJob::RaiseLevel(level)),
             Notification::Checkpoint(checkpoint) => self.release(checkpoint),
             // Ignore stale addresses from an operator that missed a leader election.
             Notification::Addresses {

@@ -28,6 +28,7 @@ impl<O: Send + 'static> Driver<O> {
         self.digest_due = now.plus(Micros::from_millis(REPORT_PACE_MS));
         let status = replica.status(now);
         self.update_answered_at(&status, now);
+        self.pace_bulk_data(&status);
         let another = has_reachable_complete_peer(&status);
         self.parts.shared.rebuildable.set_from_peer(another);
         self.publish_role(&status, now);

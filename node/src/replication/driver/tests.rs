@@ -1,7 +1,7 @@
 //! Tests of what the driver publishes between commands.
 
-use standby_core::ClusterId;
 use standby_core::replica::{Start, Timing};
+use standby_core::{ClusterId, Epoch};
 use standby_core::{LogOutline, ViewChange};
 use standby_interface::Role;
 use standby_store::log::{Log, LogOptions};

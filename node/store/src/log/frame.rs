@@ -86,9 +86,15 @@ pub enum FrameError {
         /// The expected segment number.
         expected: u64,
     },
-    /// The checksum or the entry kind is invalid.
+    /// The checksum is invalid.
     #[error("frame is damaged: its checksum does not match")]
     Damaged,
+    /// The frame is intact, but this build does not know its entry kind.
+    #[error("an entry of the unknown kind {kind}, written by a newer version")]
+    UnknownKind {
+        /// The kind in the header.
+        kind: u8,
+    },
 }
 
 /// Returns the encoded size of a frame with `payload` bytes of payload, including padding.
@@ -193,7 +199,8 @@ pub(crate) fn check_frame(context: FrameContext, bytes: &[u8]) -> Result<FrameHe
     if checksum(context, &bytes[..FRAME_HEADER_BYTES], body) != u32_at(bytes, 4) {
         return Err(FrameError::Damaged);
     }
-    let kind = EntryKind::from_byte(bytes[36]).ok_or(FrameError::Damaged)?;
+    let kind = bytes[36];
+    let kind = EntryKind::from_byte(kind).ok_or(FrameError::UnknownKind { kind })?;
     Ok(FrameHeader {
         position: Position::new(Epoch(u64_at(bytes, 16)), Index(u64_at(bytes, 8))),
         kind,

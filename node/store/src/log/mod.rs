@@ -179,6 +179,19 @@ pub enum LogError {
         /// The version this build supports.
         known: u32,
     },
+    /// The log holds an intact entry of a kind that this build does not know. It is unchanged.
+    #[error(
+        "log segment {segment:016x} has an entry of the unknown kind {kind} at byte {offset}: it \
+         was written by a newer version, and is left untouched; run that version"
+    )]
+    NewerEntry {
+        /// The segment's number.
+        segment: u64,
+        /// Byte offset in the segment file.
+        offset: u32,
+        /// The entry's kind.
+        kind: u8,
+    },
 }
 
 impl LogError {
@@ -205,9 +218,9 @@ impl Log {
     /// truncates a torn tail. Everything reported in [`Recovered`] is durable on return.
     ///
     /// # Errors
-    /// [`LogError::Io`], [`LogError::Option`], [`LogError::Version`], or [`LogError::NoSpace`] if a
-    /// new segment is needed and does not fit. Corruption is reported in [`Recovered`], not as an
-    /// error.
+    /// [`LogError::Io`], [`LogError::Option`], [`LogError::Version`], [`LogError::NewerEntry`], or
+    /// [`LogError::NoSpace`] if a new segment is needed and does not fit. Corruption is reported in
+    /// [`Recovered`], not as an error.
     pub fn open(
         dir: &Path,
         options: LogOptions,

@@ -229,6 +229,24 @@ impl LogReader {
         self.state.read().epochs.clone()
     }
 
+    /// The size of the entries after `index`, which may be overstated by
+    /// [`SPARSE_INDEX_BYTES`](crate::limits::SPARSE_INDEX_BYTES). Released entries do not count.
+    #[must_use]
+    pub fn bytes_after(&self, index: Index) -> u64 {
+        let state = self.state.read();
+        if index >= state.last.index {
+            return 0;
+        }
+        let mut bytes = 0;
+        for segment in state.segments.iter().rev() {
+            bytes += u64::from(segment.end - segment.offset_before(index.next()));
+            if segment.header.base.index <= index {
+                break;
+            }
+        }
+        bytes
+    }
+
     /// Returns the position of the entry or base at `index`, or `None` outside the log.
     #[must_use]
     pub fn position_of(&self, index: Index) -> Option<Position> {

@@ -1,7 +1,6 @@
 //! Crash recovery: finds the live segments and the end of the log, and distinguishes a torn tail
 //! from corruption. It only reads; the writer makes the repairs.
 
-use std::io;
 use std::sync::Arc;
 
 use standby_core::{Epoch, Index, Position};
@@ -226,7 +225,7 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Res
             continue;
         }
         let mut segment = Segment::new(header, candidate.file, candidate.size);
-        read_segment(&mut segment, limit, found).map_err(LogError::io("read a segment"))?;
+        read_segment(&mut segment, limit, found)?;
         found.segments.push(segment);
     }
     Ok(())
@@ -247,10 +246,11 @@ fn read_segment(
     segment: &mut Segment,
     limit: Option<Index>,
     found: &mut Scanned,
-) -> io::Result<()> {
+) -> Result<(), LogError> {
     let context = segment.header.context();
     let mut scan = SegmentScanner::new(Arc::clone(&segment.file), segment.size);
-    let mut known_durable = read_mark(segment.file.as_ref(), context)?;
+    let mut known_durable =
+        read_mark(segment.file.as_ref(), context).map_err(LogError::io("read a segment"))?;
     while limit.is_none_or(|limit| found.last.index < limit) {
         let Ok(frame) = scan.frame(context, segment.end)? else {
             break;
@@ -329,14 +329,17 @@ impl SegmentScanner {
     }
 
     /// Returns `wanted` bytes at `offset`, or fewer at the end of the file.
-    fn at(&mut self, offset: u32, wanted: usize) -> io::Result<&[u8]> {
+    fn at(&mut self, offset: u32, wanted: usize) -> Result<&[u8], LogError> {
         let wanted = wanted.min(self.size.saturating_sub(offset) as usize);
         let is_buffered =
             offset >= self.start && (offset - self.start) as usize + wanted <= self.buffer.len();
         if !is_buffered {
             let max = self.size.saturating_sub(offset) as usize;
             self.buffer.resize(wanted.max(SCAN_CHUNK_BYTES).min(max), 0);
-            let count = self.file.read_at(&mut self.buffer, u64::from(offset))?;
+            let count = self
+                .file
+                .read_at(&mut self.buffer, u64::from(offset))
+                .map_err(LogError::io("read a segment"))?;
             self.buffer.truncate(count);
             self.start = offset;
         }
@@ -345,23 +348,29 @@ impl SegmentScanner {
         Ok(&self.buffer[from..to])
     }
 
-    /// Validates the frame at `offset`.
+    /// Validates the frame at `offset`. An entry of a newer version ends recovery, which would
+    /// otherwise truncate it as a torn tail or report it as damage.
     fn frame(
         &mut self,
         context: FrameContext,
         offset: u32,
-    ) -> io::Result<Result<super::frame::FrameHeader, FrameError>> {
-        match check_frame(context, self.at(offset, FRAME_HEADER_BYTES)?) {
-            Err(FrameError::Short { needed }) => {
-                let bytes = self.at(offset, needed)?;
-                Ok(check_frame(context, bytes))
-            }
+    ) -> Result<Result<super::frame::FrameHeader, FrameError>, LogError> {
+        let checked = match check_frame(context, self.at(offset, FRAME_HEADER_BYTES)?) {
+            Err(FrameError::Short { needed }) => check_frame(context, self.at(offset, needed)?),
+            checked => checked,
+        };
+        match checked {
+            Err(FrameError::UnknownKind { kind }) => Err(LogError::NewerEntry {
+                segment: context.segment,
+                offset,
+                kind,
+            }),
             checked => Ok(checked),
         }
     }
 
     /// Searches for frames of this segment after `end`, where the valid frames stop.
-    fn tail(&mut self, context: FrameContext, end: u32) -> io::Result<Tail> {
+    fn tail(&mut self, context: FrameContext, end: u32) -> Result<Tail, LogError> {
         let step = u32::try_from(FRAME_ALIGN_BYTES).expect("the alignment fits in 32 bits");
         let mut tail = Tail {
             known_durable: 0,
@@ -390,7 +399,7 @@ impl SegmentScanner {
     }
 
     /// Returns the size of the torn frame at `end`, or 0 if its header is unreadable.
-    fn torn_bytes(&mut self, context: FrameContext, end: u32) -> io::Result<u64> {
+    fn torn_bytes(&mut self, context: FrameContext, end: u32) -> Result<u64, LogError> {
         let max = u64::from(self.size.saturating_sub(end));
         let header_bytes = self.at(end, FRAME_HEADER_BYTES)?;
         if peek_segment(header_bytes) != Some(context.segment) {

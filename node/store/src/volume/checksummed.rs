@@ -7,6 +7,7 @@
 //! ```
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use serde::Serialize;
@@ -19,11 +20,15 @@ use crate::limits::CHECKSUMMED_FILE_MAX_BYTES;
 /// Suffix of the temporary file used for an atomic replacement.
 const TEMP_SUFFIX: &str = ".new";
 
-/// A record's type and format version.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Kind {
-    pub magic: &'static str,
-    pub version: u32,
+/// A value that is stored as a record.
+pub(super) trait Record: Serialize + DeserializeOwned {
+    /// The record's type.
+    const MAGIC: &'static str;
+    /// The format versions that this build reads.
+    const VERSIONS: RangeInclusive<u32>;
+
+    /// The oldest format version that can hold this value, so that older builds read what they can.
+    fn version(&self) -> u32;
 }
 
 /// Whether `name` is a temporary file left by an interrupted replacement.
@@ -40,13 +45,13 @@ pub(super) struct Dir<'a> {
 }
 
 /// Encodes a value as a checksummed record.
-pub(super) fn text(kind: Kind, value: &impl Serialize) -> Vec<u8> {
+pub(super) fn text<T: Record>(value: &T) -> Vec<u8> {
     let body = serde_json::to_vec(value).expect("plain structs serialize to JSON");
     let crc = crc32c::crc32c(&body);
     let mut text = format!(
         "{} {} crc32c {crc:08x} bytes {}\n",
-        kind.magic,
-        kind.version,
+        T::MAGIC,
+        value.version(),
         body.len()
     )
     .into_bytes();
@@ -56,13 +61,8 @@ pub(super) fn text(kind: Kind, value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Atomically and durably replaces the file with a record of `value`.
-pub(super) fn write(
-    kind: Kind,
-    dir: Dir<'_>,
-    name: &str,
-    value: &impl Serialize,
-) -> Result<(), VolumeError> {
-    replace(dir, name, &text(kind, value))
+pub(super) fn write(dir: Dir<'_>, name: &str, value: &impl Record) -> Result<(), VolumeError> {
+    replace(dir, name, &text(value))
 }
 
 /// Atomically and durably replaces the file's contents.
@@ -106,41 +106,40 @@ fn content(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Reads and decodes the file. Returns `None` only if it does not exist.
-pub(super) fn read<T: DeserializeOwned>(
-    kind: Kind,
-    dir: Dir<'_>,
-    name: &str,
-) -> Result<Option<T>, VolumeError> {
+pub(super) fn read<T: Record>(dir: Dir<'_>, name: &str) -> Result<Option<T>, VolumeError> {
     let path = &dir.path.join(name);
     let text = content(dir.disk, name).map_err(VolumeError::io("read", path))?;
     let Some(text) = text else { return Ok(None) };
-    decode(kind, path, &text).map(Some)
+    decode(path, &text).map(Some)
 }
 
 /// Decodes the record at the start of `text`, ignoring what follows it. `path` is used in errors.
-pub(super) fn decode<T: DeserializeOwned>(
-    kind: Kind,
-    path: &Path,
-    text: &[u8],
-) -> Result<T, VolumeError> {
+pub(super) fn decode<T: Record>(path: &Path, text: &[u8]) -> Result<T, VolumeError> {
     let damaged = |reason: String| VolumeError::Damaged {
         path: path.to_owned(),
         reason,
     };
-    let (version, body) = verify(kind, text).map_err(|reason| damaged(reason.to_owned()))?;
-    if version != kind.version {
-        let known = kind.version;
+    let (version, body) = verify(T::MAGIC, text).map_err(|reason| damaged(reason.to_owned()))?;
+    if !T::VERSIONS.contains(&version) {
+        let known = *T::VERSIONS.end();
         return Err(VolumeError::Version {
             path: path.to_owned(),
             found: version,
             known,
         });
     }
-    serde_json::from_slice(body).map_err(|error| damaged(error.to_string()))
+    let value: T = serde_json::from_slice(body).map_err(|error| damaged(error.to_string()))?;
+    // The checksum does not cover the header.
+    if value.version() != version {
+        return Err(damaged(format!(
+            "the contents are not of format version {version}"
+        )));
+    }
+    Ok(value)
 }
 
 /// Verifies the header and the checksum, and returns the version and the body.
-fn verify(kind: Kind, text: &[u8]) -> Result<(u32, &[u8]), &'static str> {
+fn verify<'a>(expected: &str, text: &'a [u8]) -> Result<(u32, &'a [u8]), &'static str> {
     let end = text
         .iter()
         .position(|byte| *byte == b'\n')
@@ -150,7 +149,7 @@ fn verify(kind: Kind, text: &[u8]) -> Result<(u32, &[u8]), &'static str> {
     let [magic, version, "crc32c", crc, "bytes", bytes] = words[..] else {
         return Err("the header line is malformed");
     };
-    if magic != kind.magic {
+    if magic != expected {
         return Err("wrong file type");
     }
     let version = version.parse().map_err(|_| "the version is not a number")?;

@@ -1,16 +1,16 @@
 //! The volume's identity file, created at the first start.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 use standby_core::{ClusterId, VolumeId};
 use uuid::Uuid;
 
-use super::checksummed::{self, Dir, Kind};
+use super::checksummed::{self, Dir, Record};
 use super::{IDENTITY_FILE, LOCK_FILE, VolumeError};
 
-const KIND: Kind = Kind {
-    magic: "standby-identity",
-    version: 1,
-};
+/// The interface of a volume whose identity names none.
+pub(super) const DEFAULT_INTERFACE: &str = "etcd";
 
 /// Entries that do not make a data directory count as non-empty.
 const IGNORED_ENTRIES: [&str; 2] = ["lost+found", LOCK_FILE];
@@ -27,6 +27,19 @@ pub struct Identity {
     pub node_name: String,
     /// Whether a view was ever stored. Used to detect a missing state file.
     pub view_stored: bool,
+    /// The interface whose data the volume holds, unless it is etcd. Only version 2 has it, so that
+    /// a build that knows only etcd refuses the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interface: Option<String>,
+}
+
+impl Record for Identity {
+    const MAGIC: &'static str = "standby-identity";
+    const VERSIONS: RangeInclusive<u32> = 1..=2;
+
+    fn version(&self) -> u32 {
+        if self.interface.is_some() { 2 } else { 1 }
+    }
 }
 
 /// Generates a volume ID of 16 hexadecimal digits. The UUID's halves are mixed so that its fixed
@@ -37,16 +50,31 @@ pub(super) fn random_volume_id() -> VolumeId {
 }
 
 impl Identity {
-    pub(super) fn read(dir: Dir<'_>) -> Result<Option<Self>, VolumeError> {
-        checksummed::read(KIND, dir, IDENTITY_FILE)
+    /// Reads the identity, and checks that the volume holds the data of `interface`.
+    pub(super) fn read(dir: Dir<'_>, interface: &str) -> Result<Option<Self>, VolumeError> {
+        let Some(identity) = checksummed::read::<Self>(dir, IDENTITY_FILE)? else {
+            return Ok(None);
+        };
+        let actual = identity.interface.as_deref().unwrap_or(DEFAULT_INTERFACE);
+        if actual != interface {
+            return Err(VolumeError::OtherInterface {
+                actual: actual.to_owned(),
+                given: interface.to_owned(),
+            });
+        }
+        Ok(Some(identity))
     }
 
     pub(super) fn write(&self, dir: Dir<'_>) -> Result<(), VolumeError> {
-        checksummed::write(KIND, dir, IDENTITY_FILE, self)
+        checksummed::write(dir, IDENTITY_FILE, self)
     }
 
     /// Creates the identity of an empty directory.
-    pub(super) fn create(dir: Dir<'_>, node_name: &str) -> Result<Self, VolumeError> {
+    pub(super) fn create(
+        dir: Dir<'_>,
+        node_name: &str,
+        interface: &str,
+    ) -> Result<Self, VolumeError> {
         let names = dir.disk.list();
         let names = names.map_err(VolumeError::io("list", dir.path))?;
         let is_data = |name: &String| {
@@ -63,6 +91,7 @@ impl Identity {
             cluster_id: None,
             node_name: node_name.to_owned(),
             view_stored: false,
+            interface: (interface != DEFAULT_INTERFACE).then(|| interface.to_owned()),
         };
         identity.write(dir)?;
         Ok(identity)

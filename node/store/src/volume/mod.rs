@@ -10,7 +10,7 @@ mod slots;
 mod state;
 
 pub use identity::Identity;
-pub use state::{PeerAddress, StoredView};
+pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
 
 use std::fmt;
 use std::fs::{File, TryLockError};
@@ -18,12 +18,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, VolumeId};
+use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, OTHER_INTERFACE_MESSAGE, VolumeId};
 
 use crate::disk::{DirectoryDisk, Disk, create_directory};
 
 use checksummed::Dir;
+use identity::DEFAULT_INTERFACE;
 use slots::Slots;
+use state::State;
 
 const LOCK_FILE: &str = "lock";
 const IDENTITY_FILE: &str = "identity";
@@ -91,6 +93,17 @@ pub enum VolumeError {
         /// The requested cluster.
         given: ClusterId,
     },
+    /// The volume holds the data of another client protocol.
+    #[error(
+        "{OTHER_INTERFACE_MESSAGE}: {actual}, not {given}; its data is left untouched. Use an \
+         empty volume, or the interface {actual}"
+    )]
+    OtherInterface {
+        /// The interface in the volume's identity.
+        actual: String,
+        /// The requested interface.
+        given: String,
+    },
 }
 
 impl VolumeError {
@@ -113,6 +126,8 @@ pub struct Volume {
     identity: Identity,
     /// State of the view file's slots, or `None` if not yet read.
     slots: Option<Slots>,
+    /// The format level that is written with the view.
+    level: u32,
     _lock: Option<File>,
 }
 
@@ -132,16 +147,25 @@ impl Volume {
         matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
     }
 
-    /// Locks the directory for this process. A new one is created and given an identity.
+    /// Like [`Volume::open_for`], for etcd.
+    pub fn open(path: &Path, node_name: &str) -> Result<Self, VolumeError> {
+        Self::open_for(path, node_name, DEFAULT_INTERFACE)
+    }
+
+    /// Locks the directory for this process. A new one is created and given an identity, which
+    /// permanently binds it to `interface`.
     ///
     /// # Errors
-    /// [`VolumeError::InUse`] or [`VolumeError::Io`]. [`VolumeError::Damaged`],
-    /// [`VolumeError::Version`] or [`VolumeError::IdentityMissing`] if the identity cannot be read.
-    pub fn open(path: &Path, node_name: &str) -> Result<Self, VolumeError> {
+    /// [`VolumeError::InUse`], [`VolumeError::OtherInterface`] or [`VolumeError::Io`].
+    /// [`VolumeError::Damaged`], [`VolumeError::Version`] or [`VolumeError::IdentityMissing`] if
+    /// the identity cannot be read.
+    pub fn open_for(path: &Path, node_name: &str, interface: &str) -> Result<Self, VolumeError> {
         create_directory(path).map_err(VolumeError::io("create", path))?;
-        let lock = lock(path)?;
         let disk = DirectoryDisk::open(path).map_err(VolumeError::io("open", path))?;
-        Self::begin(Arc::new(disk), path, node_name, Some(lock))
+        // Refuse a foreign volume before creating even the lock file.
+        Identity::read(Dir { disk: &disk, path }, interface)?;
+        let lock = lock(path)?;
+        Self::begin(Arc::new(disk), path, (node_name, interface), Some(lock))
     }
 
     /// Like [`Volume::open`], on the given disk and without locking. `path` is used in errors and
@@ -150,28 +174,29 @@ impl Volume {
     /// # Errors
     /// Like [`Volume::open`], except for [`VolumeError::InUse`].
     pub fn open_on(disk: Arc<dyn Disk>, path: &Path, node_name: &str) -> Result<Self, VolumeError> {
-        Self::begin(disk, path, node_name, None)
+        Self::begin(disk, path, (node_name, DEFAULT_INTERFACE), None)
     }
 
     fn begin(
         disk: Arc<dyn Disk>,
         path: &Path,
-        node_name: &str,
+        (node_name, interface): (&str, &str),
         lock: Option<File>,
     ) -> Result<Self, VolumeError> {
         let dir = Dir {
             disk: disk.as_ref(),
             path,
         };
-        let identity = match Identity::read(dir)? {
+        let identity = match Identity::read(dir, interface)? {
             Some(identity) => identity,
-            None => Identity::create(dir, node_name)?,
+            None => Identity::create(dir, node_name, interface)?,
         };
         let mut volume = Self {
             path: path.to_owned(),
             disk,
             identity,
             slots: None,
+            level: FIRST_LEVEL,
             _lock: lock,
         };
         if volume.identity.node_name != node_name {
@@ -252,11 +277,31 @@ impl Volume {
     /// # Errors
     /// [`VolumeError::Damaged`] if the file is corrupt, or missing although a view was stored.
     pub fn load_view(&self) -> Result<Option<StoredView>, VolumeError> {
-        Ok(self.read_view()?.map(|(stored, _)| stored))
+        Ok(self.read_view()?.map(|(state, _)| state.into_view()))
     }
 
-    fn read_view(&self) -> Result<Option<(StoredView, Slots)>, VolumeError> {
-        let found = StoredView::read(self.dir(), STATE_FILE)?;
+    /// Returns the stored format level.
+    ///
+    /// # Errors
+    /// Like [`Volume::load_view`].
+    pub fn load_level(&self) -> Result<u32, VolumeError> {
+        let state = self.read_view()?;
+        Ok(state.map_or(FIRST_LEVEL, |(state, _)| state.level()))
+    }
+
+    /// Raises the format level that the next [`Volume::store_view`] stores. It never decreases.
+    pub fn raise_level(&mut self, level: u32) {
+        self.level = self.level.max(level);
+    }
+
+    /// After [`Volume::store_view`], the format level that it stored.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.level
+    }
+
+    fn read_view(&self) -> Result<Option<(State, Slots)>, VolumeError> {
+        let found = slots::read(self.dir(), STATE_FILE)?;
         if found.is_none() && self.identity.view_stored {
             let path = self.path.join(STATE_FILE);
             let reason = "the file is missing, although a view was adopted".to_owned();
@@ -272,14 +317,18 @@ impl Volume {
     pub fn store_view(&mut self, stored: &StoredView) -> Result<(), VolumeError> {
         let known = match self.slots.take() {
             Some(slots) => Some(slots),
-            None => self.read_view()?.map(|(_, slots)| slots),
+            None => self.read_view()?.map(|(state, slots)| {
+                self.raise_level(state.level());
+                slots
+            }),
         };
+        let state = State::new(stored.clone(), self.level);
         self.slots = Some(match known {
             Some(mut slots) => {
-                stored.store(&mut slots, self.dir(), STATE_FILE)?;
+                slots.store(self.dir(), STATE_FILE, state)?;
                 slots
             }
-            None => stored.create(self.dir(), STATE_FILE)?,
+            None => Slots::create(self.dir(), STATE_FILE, state)?,
         });
         if !self.identity.view_stored {
             self.replace_identity(Identity {

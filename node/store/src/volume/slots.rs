@@ -9,12 +9,12 @@
 //! [`Slots::mirror`] copies the newest value to both slots, after which either may be corrupted.
 
 use std::io;
+use std::ops::RangeInclusive;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeError;
-use super::checksummed::{self, Dir, Kind};
+use super::checksummed::{self, Dir, Record};
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -23,6 +23,15 @@ use crate::limits::SLOT_BYTES;
 struct Numbered<T> {
     number: u64,
     stored: T,
+}
+
+impl<T: Record> Record for Numbered<T> {
+    const MAGIC: &'static str = T::MAGIC;
+    const VERSIONS: RangeInclusive<u32> = T::VERSIONS;
+
+    fn version(&self) -> u32 {
+        self.stored.version()
+    }
 }
 
 /// The state of a two-slot file.
@@ -47,8 +56,7 @@ fn at(slot: u64) -> u64 {
     slot * SLOT_BYTES as u64
 }
 
-fn slot_of<T: DeserializeOwned>(
-    kind: Kind,
+fn slot_of<T: Record>(
     dir: Dir<'_>,
     name: &str,
     file: &dyn DiskFile,
@@ -63,7 +71,7 @@ fn slot_of<T: DeserializeOwned>(
     if read == SLOT_BYTES && text.iter().all(|byte| *byte == 0) {
         return Ok(Slot::Unused);
     }
-    match checksummed::decode(kind, &path, &text) {
+    match checksummed::decode(&path, &text) {
         Ok(numbered) => Ok(Slot::Valid(numbered, text)),
         Err(newer @ VolumeError::Version { .. }) => Err(newer),
         Err(damage) => Ok(Slot::Damaged(damage)),
@@ -71,11 +79,7 @@ fn slot_of<T: DeserializeOwned>(
 }
 
 /// Reads the newest value. Returns `None` only if the file does not exist.
-pub(super) fn read<T: DeserializeOwned>(
-    kind: Kind,
-    dir: Dir<'_>,
-    name: &str,
-) -> Result<Option<(T, Slots)>, VolumeError> {
+pub(super) fn read<T: Record>(dir: Dir<'_>, name: &str) -> Result<Option<(T, Slots)>, VolumeError> {
     let path = dir.path.join(name);
     let file = match dir.disk.open(name) {
         Ok(file) => file,
@@ -85,7 +89,7 @@ pub(super) fn read<T: DeserializeOwned>(
     let mut found: Option<(T, Slots)> = None;
     let mut damage = None;
     for slot in [0, 1] {
-        match slot_of::<T>(kind, dir, name, file.as_ref(), slot)? {
+        match slot_of::<T>(dir, name, file.as_ref(), slot)? {
             Slot::Unused => {}
             Slot::Damaged(error) => damage = Some(error),
             Slot::Valid(Numbered { number, stored }, text) => {
@@ -115,9 +119,8 @@ pub(super) fn read<T: DeserializeOwned>(
     }
 }
 
-fn encode_slot<T: Serialize>(kind: Kind, number: u64, value: &T) -> Vec<u8> {
-    let stored = value;
-    let mut text = checksummed::text(kind, &Numbered { number, stored });
+fn encode_slot(number: u64, stored: impl Record) -> Vec<u8> {
+    let mut text = checksummed::text(&Numbered { number, stored });
     assert!(
         text.len() <= SLOT_BYTES,
         "a view with the addresses of up to ten nodes fits in a slot"
@@ -129,12 +132,11 @@ fn encode_slot<T: Serialize>(kind: Kind, number: u64, value: &T) -> Vec<u8> {
 impl Slots {
     /// Atomically and durably creates the file with `value`.
     pub(super) fn create(
-        kind: Kind,
         dir: Dir<'_>,
         name: &str,
-        value: &impl Serialize,
+        value: impl Record,
     ) -> Result<Self, VolumeError> {
-        let text = encode_slot(kind, 1, value);
+        let text = encode_slot(1, value);
         // Write both slots, so that later writes need no new blocks.
         checksummed::replace(dir, name, &[&text[..], &text[..]].concat())?;
         Ok(Self {
@@ -148,13 +150,12 @@ impl Slots {
     /// Durably stores a value. A crash leaves either this value or the previous one.
     pub(super) fn store(
         &mut self,
-        kind: Kind,
         dir: Dir<'_>,
         name: &str,
-        value: &impl Serialize,
+        value: impl Record,
     ) -> Result<(), VolumeError> {
         let (number, slot) = (self.number + 1, 1 - self.newest);
-        let text = encode_slot(kind, number, value);
+        let text = encode_slot(number, value);
         overwrite(dir, name, slot, &text)?;
         *self = Self {
             number,

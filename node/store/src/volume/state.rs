@@ -1,17 +1,15 @@
 //! The adopted view and its peer addresses, stored so that a restarted node can find its primary
-//! without an operator.
+//! without an operator, and the format level of the log and the state.
+
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use standby_core::View;
 
-use super::VolumeError;
-use super::checksummed::{Dir, Kind};
-use super::slots::{self, Slots};
+use super::checksummed::Record;
 
-const KIND: Kind = Kind {
-    magic: "standby-state",
-    version: 2,
-};
+/// The format level of every build, and of a volume that stores none.
+pub const FIRST_LEVEL: u32 = 1;
 
 /// The addresses of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,21 +35,47 @@ pub struct StoredView {
     pub client_url: String,
 }
 
-impl StoredView {
-    pub(super) fn read(dir: Dir<'_>, name: &str) -> Result<Option<(Self, Slots)>, VolumeError> {
-        slots::read(KIND, dir, name)
+/// The contents of the state file.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct State {
+    view: View,
+    peers: Vec<PeerAddress>,
+    client_url: String,
+    /// The format level, if it is above the first. Only version 3 has it, so that a build that
+    /// predates levels refuses the volume before it opens the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    level: Option<u32>,
+}
+
+impl Record for State {
+    const MAGIC: &'static str = "standby-state";
+    const VERSIONS: RangeInclusive<u32> = 2..=3;
+
+    fn version(&self) -> u32 {
+        if self.level.is_some() { 3 } else { 2 }
+    }
+}
+
+impl State {
+    pub(super) fn new(stored: StoredView, level: u32) -> Self {
+        Self {
+            view: stored.view,
+            peers: stored.peers,
+            client_url: stored.client_url,
+            level: (level > FIRST_LEVEL).then_some(level),
+        }
     }
 
-    pub(super) fn create(&self, dir: Dir<'_>, name: &str) -> Result<Slots, VolumeError> {
-        Slots::create(KIND, dir, name, self)
+    pub(super) fn level(&self) -> u32 {
+        self.level.unwrap_or(FIRST_LEVEL)
     }
 
-    pub(super) fn store(
-        &self,
-        slots: &mut Slots,
-        dir: Dir<'_>,
-        name: &str,
-    ) -> Result<(), VolumeError> {
-        slots.store(KIND, dir, name, self)
+    pub(super) fn into_view(self) -> StoredView {
+        StoredView {
+            view: self.view,
+            peers: self.peers,
+            client_url: self.client_url,
+        }
     }
 }

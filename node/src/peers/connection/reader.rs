@@ -1,0 +1,214 @@
+//! The receiving half of a peer connection. It passes messages to the driver and snapshot chunks to
+//! the apply thread, and stops reading while either is backlogged.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use standby_core::Message;
+use standby_core::replica::{Input, SessionId};
+use tokio::io::AsyncRead;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::codec::FramedRead;
+use tokio_util::io::InspectReader;
+
+use super::{CloseReason, NotifyOnDrop, SHUTTING_DOWN, codec, warn};
+use crate::limits::{LOG_BACKLOG_BYTES, RESTORE_BACKLOG_BYTES};
+use crate::peers::PeerContext;
+use crate::peers::wire::{self, Extension, Packet, WireError};
+use crate::replication::{ApplyJob, Capabilities, Command, Notification, PeerLink};
+
+pub(super) struct Reader<'a, O> {
+    context: &'a PeerContext<O>,
+    session: SessionId,
+    /// The queue of the sending half.
+    link: mpsc::UnboundedSender<PeerLink>,
+    /// The names in the peer's certificate, if it presented one.
+    certified: Option<Vec<String>>,
+    /// Reports an interruption if it is dropped before the snapshot is complete.
+    snapshot: Option<NotifyOnDrop<'a, O>>,
+}
+
+impl<'a, O: Send + 'static> Reader<'a, O> {
+    pub(super) fn new(
+        context: &'a PeerContext<O>,
+        session: SessionId,
+        link: mpsc::UnboundedSender<PeerLink>,
+        certified: Option<Vec<String>>,
+    ) -> Self {
+        Self {
+            context,
+            session,
+            link,
+            certified,
+            snapshot: None,
+        }
+    }
+
+    /// Reads until the connection closes. Only a connection to the primary has a `timeout`.
+    pub(super) async fn run(
+        mut self,
+        read: impl AsyncRead,
+        timeout: Option<Duration>,
+    ) -> Result<(), CloseReason> {
+        let shared = &*self.context.shared;
+        let received = &shared.from_primary_bytes;
+        let read = InspectReader::new(read, |bytes: &[u8]| {
+            if timeout.is_some() {
+                received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            }
+        });
+        let frames = FramedRead::with_capacity(read, codec(), 64 << 10);
+        tokio::pin!(frames);
+        loop {
+            let before = received.load(Ordering::Relaxed);
+            let next = match timeout {
+                Some(limit) => match tokio::time::timeout(limit, frames.next()).await {
+                    // A large message is still arriving over a slow link.
+                    Err(_) if received.load(Ordering::Relaxed) != before => continue,
+                    next => next?,
+                },
+                None => frames.next().await,
+            };
+            let Some(frame) = next else { return Ok(()) };
+            let packet = wire::decode(frame?.freeze()).map_err(|error| match error {
+                WireError::Newer(_) => warn(shared, error),
+                _ => error.into(),
+            })?;
+            self.receive(packet, timeout.is_some()).await?;
+        }
+    }
+
+    async fn receive(&mut self, packet: Packet, from_primary: bool) -> Result<(), CloseReason> {
+        match packet {
+            Packet::Core(message) => self.receive_message(message, None).await,
+            Packet::Extended(message, extension) => {
+                self.receive_message(message, Some(extension)).await
+            }
+            Packet::SnapshotChunk { first, chunk } => self.receive_chunk(first, chunk).await,
+            Packet::SnapshotEnd(position) => {
+                let Some(mut guard) = self.snapshot.take() else {
+                    return Err("received the end of a snapshot that never started".into());
+                };
+                guard.end = None;
+                self.apply_job(ApplyJob::FinishRestore(position))
+            }
+            Packet::Cursor(cursor) => self.link(PeerLink::PeerCursor(cursor)),
+            Packet::Level(level) if from_primary => self.store_level(level).await,
+            Packet::Level(_) => Err("a follower sent a format level".into()),
+            Packet::Refused(reason) => {
+                let reason = format!("the peer refused this node: {reason:.500}");
+                Err(warn(&self.context.shared, reason))
+            }
+        }
+    }
+
+    async fn receive_message(
+        &self,
+        message: Message,
+        extension: Option<Extension>,
+    ) -> Result<(), CloseReason> {
+        check_name(&message, self.certified.as_deref())?;
+        match (&message, extension) {
+            (Message::Hello(_), extension) => {
+                let peer = match extension {
+                    Some(Extension::Supports(capabilities)) => capabilities,
+                    _ => Capabilities::default(),
+                };
+                let supported = peer.check_level(self.context.shared.level());
+                self.link(PeerLink::PeerSupports(peer))?;
+                if supported.is_err() {
+                    // The sending half refuses it. The replica must not count it as a follower.
+                    return Ok(());
+                }
+            }
+            (&Message::SnapshotFollows { attempt, .. }, Some(Extension::WantsCursor)) => {
+                let link = self.link.clone();
+                self.apply_job(ApplyJob::SendCursor { attempt, link })?;
+            }
+            (_, Some(Extension::Applied(index))) => {
+                let applied = Notification::PeerApplied(self.session, index);
+                self.command(Command::Notification(applied))?;
+            }
+            _ => {}
+        }
+        let appends = matches!(message, Message::Append { .. });
+        self.command(Command::Input(Input::Message(self.session, message)))?;
+        if appends {
+            self.context.backlog().below(LOG_BACKLOG_BYTES).await;
+        }
+        Ok(())
+    }
+
+    async fn receive_chunk(&mut self, first: bool, chunk: Bytes) -> Result<(), CloseReason> {
+        if first {
+            if self.snapshot.is_some() {
+                return Err("a snapshot started during another one".into());
+            }
+            self.snapshot = Some(self.begin_snapshot().await?);
+        } else if self.snapshot.is_none() {
+            return Err("received a snapshot chunk before the first one".into());
+        }
+        let backlog = &self.context.shared.restore_backlog;
+        backlog.grow(chunk.len() as u64);
+        self.apply_job(ApplyJob::Restore { first, chunk })?;
+        backlog.below(RESTORE_BACKLOG_BYTES).await;
+        Ok(())
+    }
+
+    /// Asks the driver whether to accept the snapshot that starts on this connection.
+    async fn begin_snapshot(&self) -> Result<NotifyOnDrop<'a, O>, CloseReason> {
+        let session = self.session;
+        let (reply, answer) = oneshot::channel();
+        self.command(Command::SnapshotBegins { session, reply })?;
+        let interrupted = Notification::SnapshotInterrupted(session);
+        let mut guard = NotifyOnDrop {
+            context: self.context,
+            end: Some(Command::Notification(interrupted)),
+        };
+        if answer.await? {
+            return Ok(guard);
+        }
+        guard.end = None;
+        Err("received a snapshot that the primary did not announce".into())
+    }
+
+    /// Stores the primary's format level before reading anything that may use it.
+    async fn store_level(&self, level: u32) -> Result<(), CloseReason> {
+        let shared = &self.context.shared;
+        let supported = shared.capabilities.check_level(level);
+        supported.map_err(|error| warn(shared, error))?;
+        self.command(Command::Notification(Notification::RaiseLevel(level)))?;
+        shared.level_stored(level).await;
+        Ok(())
+    }
+
+    fn command(&self, command: Command) -> Result<(), CloseReason> {
+        let sent = self.context.driver.send(command);
+        sent.map_err(|_| SHUTTING_DOWN.into())
+    }
+
+    fn apply_job(&self, job: ApplyJob<O>) -> Result<(), CloseReason> {
+        let sent = self.context.apply_jobs.send(job);
+        sent.map_err(|_| SHUTTING_DOWN.into())
+    }
+
+    fn link(&self, command: PeerLink) -> Result<(), CloseReason> {
+        let sent = self.link.send(command);
+        sent.map_err(|_| "the connection is closing".into())
+    }
+}
+
+/// Rejects a `Hello` for any node other than the one that the peer's certificate names.
+fn check_name(message: &Message, certified: Option<&[String]>) -> Result<(), CloseReason> {
+    if let (Message::Hello(hello), Some(names)) = (message, certified)
+        && !names.contains(&hello.node.name)
+    {
+        let name = &hello.node.name;
+        return Err(
+            format!("peer identifies as {name:?}, but its certificate is for {names:?}").into(),
+        );
+    }
+    Ok(())
+}

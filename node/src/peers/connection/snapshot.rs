@@ -1,0 +1,94 @@
+//! An outgoing snapshot: waiting for the follower's cursor, opening the snapshot and reading its
+//! chunks.
+
+use bytes::Bytes;
+use standby_core::Index;
+use standby_interface::{MachineError, SnapshotChunk, SnapshotSource};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{CloseReason, SHUTTING_DOWN};
+use crate::peers::wire;
+use crate::replication::{ApplyJob, SnapshotRequest};
+
+/// A snapshot chunk that was read, and the source of the next one.
+type ChunkRead = (
+    Result<Option<SnapshotChunk>, MachineError>,
+    Box<dyn SnapshotSource>,
+);
+
+/// An outgoing snapshot.
+pub(super) enum Snapshot {
+    AwaitingCursor {
+        at_least: Index,
+    },
+    Opening(oneshot::Receiver<Box<dyn SnapshotSource>>),
+    /// Chunks are read in the background, so that a slow disk does not delay heartbeats.
+    Reading {
+        chunk: oneshot::Receiver<ChunkRead>,
+        /// No chunk has been sent yet.
+        first: bool,
+    },
+}
+
+/// The next step of a snapshot.
+pub(super) enum Progress {
+    Opened,
+    /// An encoded chunk to send.
+    Chunk(Bytes),
+    /// The encoded end of the snapshot.
+    End(Bytes),
+}
+
+impl Snapshot {
+    /// Asks the apply thread for a snapshot that omits what `cursor` describes.
+    pub(super) fn open<O>(
+        apply_jobs: &mpsc::UnboundedSender<ApplyJob<O>>,
+        at_least: Index,
+        cursor: Bytes,
+    ) -> Result<Self, CloseReason> {
+        let (reply, opening) = oneshot::channel();
+        let request = SnapshotRequest {
+            at_least,
+            cursor,
+            reply,
+        };
+        let sent = apply_jobs.send(ApplyJob::Snapshot(request));
+        sent.map_err(|_| SHUTTING_DOWN)?;
+        Ok(Self::Opening(opening))
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        matches!(self, Self::Reading { first: false, .. })
+    }
+
+    /// Waits for the next step, and starts reading the following chunk. Cancel-safe.
+    pub(super) async fn advance(&mut self) -> Result<Progress, CloseReason> {
+        match self {
+            Self::AwaitingCursor { .. } => std::future::pending().await,
+            Self::Opening(opening) => {
+                let source = opening.await.map_err(|_| "cannot open a snapshot")?;
+                *self = Self::read(source, true);
+                Ok(Progress::Opened)
+            }
+            Self::Reading { chunk, first } => {
+                let (chunk, source) = chunk.await.map_err(|_| "reading a snapshot panicked")?;
+                let Some(chunk) = chunk? else {
+                    return Ok(Progress::End(wire::encode_snapshot_end(source.position())));
+                };
+                let chunk = wire::encode_chunk(*first, chunk);
+                *self = Self::read(source, false);
+                Ok(Progress::Chunk(chunk))
+            }
+        }
+    }
+
+    fn read(mut source: Box<dyn SnapshotSource>, first: bool) -> Self {
+        let (sender, chunk) = oneshot::channel();
+        tokio::task::spawn_blocking(move || {
+            let chunk = source.next_chunk();
+            // The connection may have closed.
+            let _ = sender.send((chunk, source));
+        });
+        Self::Reading { chunk, first }
+    }
+}

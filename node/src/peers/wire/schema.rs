@@ -1,0 +1,151 @@
+//! The protobuf schema of peer messages. An older build ignores a new field, but closes the
+//! connection on a new kind, so a new kind needs a feature.
+
+use bytes::Bytes;
+use standby_control::v1;
+use standby_core::{Epoch, Index, Position};
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WirePosition {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireHello {
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    #[prost(message, optional, tag = "2")]
+    pub node: Option<v1::NodeId>,
+    #[prost(message, optional, tag = "3")]
+    pub view: Option<v1::View>,
+    #[prost(message, optional, tag = "4")]
+    pub base: Option<WirePosition>,
+    #[prost(message, repeated, tag = "5")]
+    pub epochs: Vec<WirePosition>,
+    #[prost(message, optional, tag = "6")]
+    pub last: Option<WirePosition>,
+    #[prost(uint64, tag = "7")]
+    pub commit: u64,
+    #[prost(bool, tag = "8")]
+    pub damaged: bool,
+    #[prost(uint64, tag = "9")]
+    pub attempt: u64,
+    #[prost(string, repeated, tag = "10")]
+    pub features: Vec<String>,
+    /// Zero if the build predates this field and `features`.
+    #[prost(uint32, tag = "11")]
+    pub level_max: u32,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireWelcome {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(message, optional, tag = "2")]
+    pub start: Option<WirePosition>,
+    #[prost(uint64, tag = "3")]
+    pub attempt: u64,
+    #[prost(bool, tag = "4")]
+    pub wants_cursor: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireAppend {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(message, optional, tag = "2")]
+    pub previous: Option<WirePosition>,
+    #[prost(uint64, tag = "3")]
+    pub commit: u64,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub frames: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireBeat {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    #[prost(uint64, tag = "4")]
+    pub stuck_us: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub applied: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireCursor {
+    #[prost(uint64, tag = "1")]
+    pub attempt: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub cursor: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireChunk {
+    #[prost(bool, tag = "1")]
+    pub first: bool,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub chunk: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WirePacket {
+    #[prost(
+        oneof = "WireKind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
+    pub kind: Option<WireKind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(super) enum WireKind {
+    #[prost(message, tag = "1")]
+    Hello(WireHello),
+    #[prost(message, tag = "2")]
+    Welcome(WireWelcome),
+    #[prost(message, tag = "3")]
+    SnapshotFollows(WireWelcome),
+    #[prost(message, tag = "4")]
+    ViewIs(v1::View),
+    #[prost(uint32, tag = "5")]
+    Reject(u32),
+    #[prost(message, tag = "6")]
+    Append(WireAppend),
+    #[prost(message, tag = "7")]
+    Ack(WireBeat),
+    #[prost(message, tag = "8")]
+    Heartbeat(WireBeat),
+    #[prost(message, tag = "9")]
+    HeartbeatReply(WireBeat),
+    #[prost(message, tag = "10")]
+    SnapshotChunk(WireChunk),
+    #[prost(message, tag = "11")]
+    SnapshotEnd(WirePosition),
+    #[prost(message, tag = "12")]
+    Cursor(WireCursor),
+    #[prost(uint32, tag = "13")]
+    Level(u32),
+    #[prost(string, tag = "14")]
+    Refused(String),
+}
+
+impl From<Position> for WirePosition {
+    fn from(position: Position) -> Self {
+        Self {
+            epoch: position.epoch.0,
+            index: position.index.0,
+        }
+    }
+}
+
+impl From<WirePosition> for Position {
+    fn from(position: WirePosition) -> Self {
+        Self::new(Epoch(position.epoch), Index(position.index))
+    }
+}

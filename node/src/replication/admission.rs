@@ -1,0 +1,39 @@
+//! Checks that a command must pass before it is queued for the log.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use standby_interface::ReplicationError;
+use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
+
+use super::Shared;
+use crate::disk_watch::reserve_bytes;
+
+/// Rejects an oversized command early, because the log rejecting it would be fatal.
+pub(super) fn check_entry_size(payload: &Bytes) -> Result<(), ReplicationError> {
+    let (given_bytes, most_bytes) = (payload.len(), FRAME_PAYLOAD_MAX_BYTES);
+    if given_bytes > most_bytes {
+        return Err(ReplicationError::TooLarge {
+            given_bytes,
+            most_bytes,
+        });
+    }
+    Ok(())
+}
+
+/// Fails if the disk is full, or if writing `planned_bytes` would use the reserve.
+pub(super) fn check_disk_space(
+    shared: &Shared,
+    planned_bytes: Option<u64>,
+) -> Result<(), ReplicationError> {
+    let free_bytes = shared.disk_free.load(Ordering::Relaxed);
+    let needed_bytes = reserve_bytes(shared.disk_total.load(Ordering::Relaxed));
+    let too_large = |bytes| free_bytes.saturating_sub(bytes) < needed_bytes;
+    if shared.disk_full.load(Ordering::Relaxed) || planned_bytes.is_some_and(too_large) {
+        return Err(ReplicationError::DiskFull {
+            free_bytes,
+            needed_bytes,
+        });
+    }
+    Ok(())
+}
