@@ -50,6 +50,9 @@ pub enum ExtensionError {
     /// The pickle has this many bytes.
     #[error("the transaction extension has {0} bytes; the limit is {EXTENSION_BYTES_MAX}")]
     TooLarge(usize),
+    /// It holds an object of this class.
+    #[error("the transaction extension holds a {0}; use only built-in types")]
+    Class(String),
     /// It could not be read back.
     #[error("the transaction extension is invalid: {0}")]
     Invalid(#[from] DecodeError),

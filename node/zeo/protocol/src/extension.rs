@@ -3,14 +3,44 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::limits::{ELEMENTS_MAX, EXTENSION_BYTES_MAX, EXTENSION_DEPTH_MAX};
-use crate::pickle::Loader;
+use crate::pickle::{Loader, Op, Ops};
 use crate::value::lookup;
 use crate::{DecodeError, Encoding, ExtensionError, Object, Value};
 
-/// The stored form of the extension that `tpc_begin` received. An empty extension has no bytes.
+/// The modules whose objects the stock server accepts in a message.
+const MODULES: [&str; 5] = [
+    "builtins",
+    "__builtin__",
+    "copy_reg",
+    "zodbpickle",
+    "ZopeUndo.Prefix",
+];
+
+/// The stored form of the extension that `tpc_begin` received.
+///
+/// Objects of other modules are refused, as by the stock server: clients would not unpickle the
+/// `history` and `undoInfo` replies that contain them.
+pub fn from_value(value: &Value) -> Result<Bytes, ExtensionError> {
+    let stored = to_pickle(value)?;
+    if value.as_dict().is_some() {
+        parse(&stored)?;
+        let mut ops = Ops::new(&stored);
+        while let Ok(op) = ops.read() {
+            if let Op::Global(module, name) = op
+                && !MODULES.iter().any(|allowed| allowed.as_bytes() == module)
+            {
+                let class = format!("{}.{}", module.escape_ascii(), name.escape_ascii());
+                return Err(ExtensionError::Class(class));
+            }
+        }
+    }
+    Ok(stored)
+}
+
+/// The stored form of an extension with any values. An empty extension has no bytes.
 ///
 /// As in ZODB, bytes are taken to be a pickle already and are kept as they are.
-pub fn from_value(value: &Value) -> Result<Bytes, ExtensionError> {
+pub fn to_pickle(value: &Value) -> Result<Bytes, ExtensionError> {
     let stored = match value {
         Value::None => return Ok(Bytes::new()),
         Value::Dict(items) if items.is_empty() => return Ok(Bytes::new()),
@@ -24,9 +54,6 @@ pub fn from_value(value: &Value) -> Result<Bytes, ExtensionError> {
     };
     if stored.len() > EXTENSION_BYTES_MAX {
         return Err(ExtensionError::TooLarge(stored.len()));
-    }
-    if value.as_dict().is_some() {
-        parse(&stored)?;
     }
     // The copy releases the message's buffer.
     Ok(Bytes::copy_from_slice(&stored))

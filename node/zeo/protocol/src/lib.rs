@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod datafs;
 mod encode;
 mod error;
 pub mod extension;

@@ -41,3 +41,12 @@ pub(crate) const IDLE_STACK_MAX: usize = 256;
 
 /// The most characters of a string, or items of a container, that `Display` shows.
 pub(crate) const DISPLAY_ITEMS_MAX: usize = 80;
+
+/// The largest object record that is read from a `Data.fs`.
+pub const RECORD_BYTES_MAX: usize = 256 << 20;
+
+/// The buffer for reading or writing a `Data.fs`.
+pub(crate) const FILE_BUFFER_BYTES: usize = 64 << 10;
+
+/// How many revisions are searched for the target of a back pointer before the data is repeated.
+pub(crate) const BACK_POINTER_SEARCH_MAX: usize = 1000;

@@ -40,6 +40,11 @@ pub fn is_blob(data: &[u8]) -> bool {
         .is_ok_and(|pickles| has_class(&mut Ops::new(&pickles), "ZODB.blob", "Blob"))
 }
 
+/// Whether an unknown storage wrapper, such as an encrypting one, hides the record's content.
+pub fn is_opaque(data: &[u8]) -> bool {
+    matches!(inflate(data, 0), Err(RecordError::Transformed(_)))
+}
+
 /// Whether the record is a `BTrees.Length.Length` that [`resolve_length`] can read.
 pub fn is_length(data: &[u8]) -> bool {
     read_length(data).is_some()

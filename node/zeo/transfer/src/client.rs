@@ -116,6 +116,11 @@ impl Client {
         self.encoding
     }
 
+    /// Changes how long to wait while the server neither reads nor writes.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+    }
+
     /// Buffers a request. `args` is a tuple.
     pub fn request(&mut self, method: &str, args: impl Encode) -> Pending {
         self.last_id += 1;

@@ -16,3 +16,24 @@ pub(crate) const WRITE_BYTES: usize = 256 << 10;
 
 /// The size of an uploaded blob chunk.
 pub(crate) const BLOB_CHUNK_BYTES: usize = 128 << 10;
+
+/// How long an import or export waits for a silent server. A huge transaction is slow to commit.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// The most imported transactions that await their replies.
+pub(crate) const IMPORT_WINDOW: usize = 1024;
+
+/// The most objects in one imported transaction, which is what the server accepts.
+pub(crate) const TRANSACTION_RECORDS_MAX: u64 = 5_000_000;
+
+/// The transactions that an export reads at once, each with an open iterator on the server.
+pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
+
+/// The most records that an export requests in one round trip.
+pub(crate) const EXPORT_RECORDS: usize = 4096;
+
+/// The record bytes that an export aims to hold at most, judging by the sizes of recent records.
+pub(crate) const EXPORT_BYTES: usize = 16 << 20;
+
+/// The time between progress lines when standard error is not a terminal.
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

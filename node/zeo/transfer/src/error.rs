@@ -1,0 +1,113 @@
+//! Why an import or export failed.
+
+use std::path::{Path, PathBuf};
+
+use standby_zeo_protocol::datafs::FileError;
+use standby_zeo_protocol::{Oid, RecordError, Tid};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::ClientError;
+
+/// A failed import or export.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    /// A local file is unusable.
+    #[error("{}: {cause}", path.display())]
+    File {
+        /// The file or directory.
+        path: PathBuf,
+        /// The failure.
+        cause: FileError,
+    },
+    /// A record in a valid file is not a pickle.
+    #[error(
+        "{}: object {oid} at offset {offset}: {cause}; --allow-unreadable-records imports it as it is",
+        path.display()
+    )]
+    Record {
+        /// The file.
+        path: PathBuf,
+        /// The object.
+        oid: Oid,
+        /// Where the record starts.
+        offset: u64,
+        /// The failure.
+        cause: RecordError,
+    },
+    /// The file of a blob record is missing.
+    #[error(
+        "the blob of the record at offset {offset} is missing: {}; check --blob-dir, or pass \
+         --allow-missing-blobs to import the record without it",
+        path.display()
+    )]
+    MissingBlobFile {
+        /// Where the record starts.
+        offset: u64,
+        /// The expected file.
+        path: PathBuf,
+    },
+    /// The server has a blob record without its content.
+    #[error(
+        "the server has no blob for object {oid} in transaction {tid}; --allow-missing-blobs \
+         exports the record without it"
+    )]
+    MissingBlob {
+        /// The object.
+        oid: Oid,
+        /// The revision.
+        tid: Tid,
+    },
+    /// The target of an import has other transactions.
+    #[error(
+        "the target is not empty and has another history: its last transaction {0} is not in the \
+         file. Import into a new database, before any application connects to it"
+    )]
+    OtherHistory(Tid),
+    /// The target of an export is in use.
+    #[error("{} already exists; an export never overwrites", .0.display())]
+    Exists(PathBuf),
+    /// A pack removed revisions that the export needs.
+    #[error("the database was packed during the export; run the export again")]
+    Packed,
+    /// The import began and can be resumed.
+    #[error("the import stopped at transaction {tid}: {cause}; run the same command to resume")]
+    Stopped {
+        /// The first transaction that is not known to be committed.
+        tid: Tid,
+        /// The failure.
+        cause: ClientError,
+    },
+    /// A call failed.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The process received SIGINT or SIGTERM.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+/// Attaches a path to the error of a file operation.
+pub(crate) trait AtPath<T> {
+    fn at(self, path: &Path) -> Result<T, TransferError>;
+}
+
+impl<T, E: Into<FileError>> AtPath<T> for Result<T, E> {
+    fn at(self, path: &Path) -> Result<T, TransferError> {
+        self.map_err(|cause| TransferError::File {
+            path: path.to_owned(),
+            cause: cause.into(),
+        })
+    }
+}
+
+/// Runs `work` until SIGINT or SIGTERM. Dropping it then removes its temporary files and processes.
+pub async fn interruptible<T, E: From<TransferError>>(
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let received = |kind| async move { signal(kind).ok()?.recv().await };
+    tokio::select! {
+        biased;
+        Some(()) = received(SignalKind::interrupt()) => Err(TransferError::Interrupted.into()),
+        Some(()) = received(SignalKind::terminate()) => Err(TransferError::Interrupted.into()),
+        result = work => result,
+    }
+}

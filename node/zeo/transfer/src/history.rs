@@ -1,0 +1,222 @@
+//! Reads a server's transactions and records in few round trips.
+//!
+//! ZEO's iterators return one item per call, and opening a transaction's records needs its ID. So
+//! one iterator runs a batch ahead to learn the IDs, a second follows to open the records, and
+//! records are requested speculatively, because their number is unknown.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use standby_zeo_protocol::datafs::{Record, Transaction};
+use standby_zeo_protocol::{Tid, Value, extension};
+
+use crate::client::{Pending, parse};
+use crate::limits::{EXPORT_BYTES, EXPORT_RECORDS, EXPORT_TRANSACTIONS};
+use crate::{Client, ClientError, TransferError};
+
+/// A transaction, or a record of the transaction before it.
+pub(crate) enum Item {
+    Transaction(Transaction),
+    Record(Record),
+}
+
+/// A transaction of the current batch.
+struct Open {
+    /// The header and records that were received but not yet returned.
+    items: VecDeque<Item>,
+    /// The record iterator, until it is exhausted.
+    iterator: Option<Value>,
+    received: usize,
+}
+
+pub(crate) struct History {
+    /// The iterator that runs ahead, until it is exhausted.
+    leader: Option<Value>,
+    follower: Value,
+    /// The server can return extensions as they are stored. The stock server cannot.
+    raw_extensions: bool,
+    batch: VecDeque<Open>,
+    buffered_bytes: usize,
+    /// The size of the largest recent record.
+    record_bytes: usize,
+}
+
+impl History {
+    /// Starts at `first` and ends with `last`.
+    pub async fn open(client: &mut Client, first: Tid, last: Tid) -> Result<Self, ClientError> {
+        let probe = client.call("iterator_start", (first, last)).await?;
+        let raw_extensions = match client.call("iterator_next", (&probe, true)).await {
+            Err(error) if error.is("TypeError") => false,
+            result => result.map(|_| true)?,
+        };
+        client.one_way("iterator_gc", (vec![probe],));
+        Ok(Self {
+            leader: Some(client.call("iterator_start", (first, last)).await?),
+            follower: client.call("iterator_start", (first, last)).await?,
+            raw_extensions,
+            batch: VecDeque::new(),
+            buffered_bytes: 0,
+            record_bytes: EXPORT_BYTES,
+        })
+    }
+
+    /// The next item. No request is outstanding when this returns.
+    pub async fn next(&mut self, client: &mut Client) -> Result<Option<Item>, TransferError> {
+        loop {
+            match self.batch.front_mut() {
+                Some(open) if !open.items.is_empty() => {
+                    let item = open.items.pop_front();
+                    if let Some(Item::Record(record)) = &item {
+                        self.buffered_bytes -= size(record);
+                    }
+                    return Ok(item);
+                }
+                Some(open) if open.iterator.is_none() => _ = self.batch.pop_front(),
+                Some(_) => self.fetch_records(client).await?,
+                None if self.leader.is_none() => return Ok(None),
+                None => self.open_batch(client).await?,
+            }
+        }
+    }
+
+    async fn open_batch(&mut self, client: &mut Client) -> Result<(), TransferError> {
+        let requests = (0..EXPORT_TRANSACTIONS).map(|_| {
+            if self.raw_extensions {
+                client.request("iterator_next", (&self.leader, true))
+            } else {
+                client.request("iterator_next", (&self.leader,))
+            }
+        });
+        let requests = requests.collect();
+        let (headers, exhausted) = collect(client, requests, parse_transaction).await?;
+        if exhausted {
+            self.leader = None;
+        }
+        let requests = headers.into_iter().map(|header| {
+            let next = client.request("iterator_next", (&self.follower,));
+            (
+                next,
+                client.request("iterator_record_start", (&self.follower, header.tid)),
+                header,
+            )
+        });
+        for (next, records, header) in requests.collect::<Vec<_>>() {
+            if first_tid(&client.reply(next).await?) != Some(header.tid) {
+                return Err(TransferError::Packed);
+            }
+            let iterator = Some(client.reply(records).await?);
+            let items = VecDeque::from([Item::Transaction(header)]);
+            self.batch.push_back(Open {
+                items,
+                iterator,
+                received: 0,
+            });
+        }
+        Ok(())
+    }
+
+    /// One round trip. Each transaction is asked for as many records as it has returned so far, so
+    /// at most half of the requests are wasted.
+    async fn fetch_records(&mut self, client: &mut Client) -> Result<(), ClientError> {
+        let allowed = |bytes: usize| (bytes / self.record_bytes.max(1)).min(EXPORT_RECORDS);
+        // The first transaction is not held back by what is buffered behind it.
+        let mut budget = allowed(EXPORT_BYTES).max(2);
+        let mut budget_behind = allowed(EXPORT_BYTES.saturating_sub(self.buffered_bytes));
+        let mut rounds = Vec::new();
+        for open in self.batch.iter_mut().filter(|open| open.iterator.is_some()) {
+            let count = open.received.max(2).min(budget);
+            if count == 0 {
+                break;
+            }
+            budget_behind = budget_behind.saturating_sub(count);
+            budget = budget_behind;
+            let requests =
+                (0..count).map(|_| client.request("iterator_record_next", (&open.iterator,)));
+            rounds.push((requests.collect(), open));
+        }
+        self.record_bytes /= 4;
+        for (requests, open) in rounds {
+            let (records, exhausted) = collect(client, requests, parse_record).await?;
+            if exhausted {
+                open.iterator = None;
+            }
+            open.received += records.len();
+            for record in records {
+                self.buffered_bytes += size(&record);
+                self.record_bytes = self.record_bytes.max(size(&record));
+                open.items.push_back(Item::Record(record));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first transaction after `tid`.
+pub(crate) async fn transaction_after(
+    client: &mut Client,
+    tid: Tid,
+) -> Result<Option<Transaction>, ClientError> {
+    let iterator = client
+        .call("iterator_start", (tid.next(), Value::None))
+        .await?;
+    let request = client.request("iterator_next", (iterator,));
+    Ok(collect(client, vec![request], parse_transaction)
+        .await?
+        .0
+        .pop())
+}
+
+/// Takes the replies of one iterator, and reports whether it is exhausted.
+async fn collect<T>(
+    client: &mut Client,
+    requests: Vec<Pending>,
+    convert: fn(&Value) -> Option<T>,
+) -> Result<(Vec<T>, bool), ClientError> {
+    let (mut items, mut exhausted) = (Vec::new(), false);
+    for request in requests {
+        match client.reply(request).await {
+            // The server forgets an iterator after its last item.
+            Ok(_) | Err(ClientError::Server(_)) if exhausted => {}
+            Ok(Value::None) => exhausted = true,
+            reply => items.push(parse(&reply?, convert)?),
+        }
+    }
+    Ok((items, exhausted))
+}
+
+fn size(record: &Record) -> usize {
+    size_of::<Item>() + record.data.as_ref().map_or(0, Bytes::len)
+}
+
+fn first_tid(item: &Value) -> Option<Tid> {
+    item.as_slice()?.first()?.as_tid()
+}
+
+fn parse_transaction(item: &Value) -> Option<Transaction> {
+    let [tid, status, user, description, extension] = item.as_slice()? else {
+        return None;
+    };
+    Some(Transaction {
+        tid: tid.as_tid()?,
+        packed: status.as_str()? == "p",
+        user: user.as_bytes()?.clone(),
+        description: description.as_bytes()?.clone(),
+        extension: extension::to_pickle(extension).ok()?,
+    })
+}
+
+fn parse_record(item: &Value) -> Option<Record> {
+    let [oid, _tid, data, data_txn] = item.as_slice()? else {
+        return None;
+    };
+    let data = if data.is_none() {
+        None
+    } else {
+        Some(data.as_bytes()?.clone())
+    };
+    Some(Record {
+        oid: oid.as_oid()?,
+        data,
+        data_txn: data_txn.as_tid(),
+    })
+}

@@ -1,0 +1,203 @@
+//! Copies a `Data.fs` and its blobs to a server, keeping the transaction IDs.
+
+mod resume;
+mod source;
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::path::PathBuf;
+
+use standby_zeo_protocol::datafs::{Record, Transaction};
+use standby_zeo_protocol::{Tid, Value};
+
+use crate::client::{Pending, TransactionId, parse};
+use crate::error::AtPath;
+use crate::limits::{IMPORT_WINDOW, TRANSFER_TIMEOUT};
+use crate::progress::Progress;
+use crate::{Client, ClientError, Summary, TransferError};
+use source::{Blob, Source};
+
+/// What to import.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct ImportOptions {
+    /// The FileStorage file, usually Data.fs. It is only read.
+    pub file: PathBuf,
+
+    /// The file's blob directory, in the bushy or lawn layout. Default: FILE.blobs.
+    #[arg(long, value_name = "DIR")]
+    pub blob_dir: Option<PathBuf>,
+
+    /// Import blob records whose files are missing. Opening such a blob fails.
+    #[arg(long)]
+    pub allow_missing_blobs: bool,
+
+    /// Import records that are not valid pickles. They can make garbage collection fail.
+    #[arg(long)]
+    pub allow_unreadable_records: bool,
+
+    /// Do not show progress.
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+/// A file that was checked completely and can be imported.
+pub struct Import {
+    source: Source,
+    quiet: bool,
+    /// The size of the file and its blobs.
+    total_bytes: u64,
+    /// The size of the blobs that are sent or already present.
+    blob_bytes: u64,
+    summary: Summary,
+}
+
+/// A transaction that was sent but is not yet known to be committed.
+struct InFlight {
+    tid: Tid,
+    vote: Pending,
+    finish: Pending,
+}
+
+impl Import {
+    /// Reads the whole file and looks for every blob. Nothing is written.
+    pub fn check(options: &ImportOptions) -> Result<Self, TransferError> {
+        let mut source = Source::open(options)?;
+        let (total_bytes, warnings) = source.check(options)?;
+        let summary = Summary {
+            warnings,
+            ..Summary::default()
+        };
+        Ok(Self {
+            source,
+            quiet: options.quiet,
+            total_bytes,
+            blob_bytes: 0,
+            summary,
+        })
+    }
+
+    /// Sends the transactions that the server lacks. It must be empty or hold a prefix of the file.
+    pub async fn run(mut self, client: &mut Client) -> Result<Summary, TransferError> {
+        client.set_timeout(TRANSFER_TIMEOUT);
+        let present = resume::skip_present(&mut self.source, client).await?;
+        (self.summary.already_present, self.summary.last) = (present.transactions, present.last);
+        self.blob_bytes = present.blob_bytes;
+        let mut window = VecDeque::new();
+        match self.send_all(client, &mut window).await {
+            Ok(()) => Ok(self.summary),
+            Err(TransferError::Client(cause)) => {
+                // A server closes the connection after it refuses a transaction. Its reply says why.
+                while window
+                    .front()
+                    .is_some_and(|sent: &InFlight| client.has_reply(&sent.vote))
+                {
+                    confirm(client, &mut window).await?;
+                }
+                let tid = window.front().map_or(self.summary.last, |sent| sent.tid);
+                Err(TransferError::Stopped { tid, cause })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn send_all(
+        &mut self,
+        client: &mut Client,
+        window: &mut VecDeque<InFlight>,
+    ) -> Result<(), TransferError> {
+        let mut progress = Progress::start("importing", self.total_bytes, self.quiet);
+        let mut id = 0;
+        while let Some(transaction) = self.source.next_transaction()? {
+            let Transaction {
+                tid,
+                user,
+                description,
+                extension,
+                ..
+            } = &transaction;
+            id += 1;
+            self.summary.last = *tid;
+            client.one_way(
+                "tpc_begin",
+                (id, user, description, extension, tid, transaction.status()),
+            );
+            while let Some(record) = self.source.next_record()? {
+                self.send_record(client, id, *tid, &record).await?;
+                progress.set(self.source.offset() + self.blob_bytes);
+            }
+            let (vote, finish) = (
+                client.request("vote", (id,)),
+                client.request("tpc_finish", (id,)),
+            );
+            window.push_back(InFlight {
+                tid: *tid,
+                vote,
+                finish,
+            });
+            self.summary.transactions += 1;
+            client.flush_if_full().await?;
+            if window.len() == IMPORT_WINDOW {
+                while window.len() > IMPORT_WINDOW / 2 {
+                    confirm(client, window).await?;
+                }
+            }
+        }
+        while !window.is_empty() {
+            confirm(client, window).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_record(
+        &mut self,
+        client: &mut Client,
+        id: TransactionId,
+        tid: Tid,
+        record: &Record,
+    ) -> Result<(), TransferError> {
+        client.one_way(
+            "restorea",
+            (record.oid, tid, &record.data, record.data_txn, id),
+        );
+        self.summary.add_record(record);
+        match (self.source.blob(record, tid)?, &record.data) {
+            (Blob::File(path, _), Some(data)) => {
+                let content = File::open(&path).at(&path)?;
+                let size = match client
+                    .store_blob(id, (record.oid, tid, data), content)
+                    .await
+                {
+                    Err(ClientError::Blob(cause)) => return Err(cause).at(&path),
+                    size => size?,
+                };
+                self.summary.add_blob(size);
+                self.blob_bytes += size;
+            }
+            // A pack of the source may have removed it since the check.
+            (Blob::Missing(path), _) => self.source.tolerate_missing(path)?,
+            _ => {}
+        }
+        Ok(client.flush_if_full().await?)
+    }
+}
+
+/// Waits until the oldest transaction in `window` is committed under its own ID.
+async fn confirm(
+    client: &mut Client,
+    window: &mut VecDeque<InFlight>,
+) -> Result<(), TransferError> {
+    let Some(InFlight { tid, vote, finish }) = window.pop_front() else {
+        return Ok(());
+    };
+    let committed = async {
+        client.reply(vote).await?;
+        let finished = client.reply(finish).await?;
+        parse(&finished, |finished| {
+            Value::as_tid(finished).filter(|&found| found == tid)
+        })
+    };
+    committed
+        .await
+        .map(drop)
+        .map_err(|cause| TransferError::Stopped { tid, cause })
+}
