@@ -16,14 +16,13 @@ use standby_api::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStat
 use crate::cluster::Cluster;
 use crate::command::poll_until;
 use crate::error::{Error, Result};
+use crate::interface::Interface;
 use crate::kubernetes::{is_ready, pod_address};
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use crate::workload::{Target, Tls};
 
 /// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";
-/// The port on which a node serves clients.
-pub(crate) const CLIENT_PORT: u16 = 2379;
 
 /// A `StandbyCluster` on the local Kubernetes.
 #[derive(Clone)]
@@ -34,10 +33,12 @@ pub struct Database<'a> {
     pub namespace: String,
     /// Its name.
     pub name: String,
+    /// The protocol that it serves.
+    pub interface: Interface,
 }
 
 impl<'a> Database<'a> {
-    /// Creates a three-node `StandbyCluster` and waits until it is Ready.
+    /// Creates a three-node etcd `StandbyCluster` and waits until it is Ready.
     pub async fn create(cluster: &'a Cluster, namespace: &str, name: &str) -> Result<Self> {
         Self::apply(cluster, namespace, &manifest(name)).await
     }
@@ -47,7 +48,10 @@ impl<'a> Database<'a> {
         let object: serde_yaml::Value = serde_yaml::from_str(text)?;
         let name = object["metadata"]["name"].as_str();
         let name = name.ok_or_else(|| Error::Unexpected("metadata.name is missing".to_owned()))?;
+        let interface = object["spec"].get("interface").cloned();
+        let interface = interface.map(serde_yaml::from_value).transpose()?;
         let db = Self {
+            interface: interface.unwrap_or_default(),
             cluster,
             namespace: namespace.to_owned(),
             name: name.to_owned(),
@@ -324,8 +328,12 @@ impl<'a> Database<'a> {
         let tls = self
             .certificates(&format!("{name}.{}.svc", self.namespace))
             .await?;
+        let port = match kind {
+            "rw" => self.interface.read_write_port(),
+            _ => self.interface.read_only_port(),
+        };
         Ok(Target {
-            endpoints: vec![format!("https://{address}:{CLIENT_PORT}")],
+            endpoints: vec![self.interface.url(&address, port)],
             tls: Some(tls),
         })
     }
@@ -334,7 +342,7 @@ impl<'a> Database<'a> {
         self.node_lookup().certificates(server_name).await
     }
 
-    /// The client endpoint of every pod that has an IP, by pod name.
+    /// The endpoint for reads of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         self.node_lookup().targets_of_pods().await
     }
@@ -345,6 +353,7 @@ impl<'a> Database<'a> {
             client: self.client(),
             namespace: self.namespace.clone(),
             name: self.name.clone(),
+            interface: self.interface,
         }
     }
 
@@ -385,10 +394,11 @@ pub struct NodeLookup {
     client: Client,
     namespace: String,
     name: String,
+    interface: Interface,
 }
 
 impl NodeLookup {
-    /// The client endpoint of every pod that has an IP, by pod name.
+    /// The endpoint for reads of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let of = format!("{}={}", names::LABEL_CLUSTER, self.name);
@@ -397,7 +407,7 @@ impl NodeLookup {
         for pod in list.items {
             if let Ok(address) = pod_address(&pod) {
                 let target = Target {
-                    endpoints: vec![format!("https://{address}:{CLIENT_PORT}")],
+                    endpoints: vec![self.interface.url(address, self.interface.read_only_port())],
                     tls: Some(self.certificates(&pod.name_any()).await?),
                 };
                 found.insert(pod.name_any(), target);

@@ -70,7 +70,7 @@ const WRITES_AROUND: usize = 200;
 /// afterwards.
 pub async fn measure(
     db: &Database<'_>,
-    workload: &impl Load,
+    workload: &(impl Load + ?Sized),
     fault: Fault,
 ) -> Result<(Measurement, Option<FailoverStatus>)> {
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;

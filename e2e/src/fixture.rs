@@ -1,20 +1,25 @@
 //! The fixture of most e2e tests: a Ready cluster under checked load. It measures write gaps after
 //! a fault, and finally verifies that the cluster recovers by itself with a clean history.
 
-use futures::future::BoxFuture;
+use std::time::{Duration, Instant};
+
+use futures::future::LocalBoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use standby_api::StandbyClusterStatus;
 use standby_api::reasons::Fault;
 
-use crate::checked_load::{CheckedLoad, Record, Verdict, check_history};
+use crate::checked_load::CheckedLoad;
+use crate::checked_workload::{CheckedWorkload, Outcome};
 use crate::cluster::Cluster;
 use crate::command::poll_until;
-use crate::database::{Database, manifest};
+use crate::database::Database;
 use crate::error::{Result, ensure};
 use crate::faults::{self, FaultGuard};
-use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use crate::workload::{Load, now_us};
+use crate::interface::Interface;
+use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POLL_INTERVAL};
+use crate::workload::{Target, now_us};
+use crate::zeo::{BankLoad, ServerSync};
 
 /// The number of acknowledged writes that shows that the cluster accepts writes.
 const WRITES: usize = 100;
@@ -27,12 +32,20 @@ const HELD_SECONDS: u8 = 3;
 /// The write gap that shows that the primary has stepped down.
 const STEPPED_DOWN_US: i64 = 1_000_000;
 
+/// Starts the checked workload of the cluster's interface.
+pub async fn start_workload(db: &Database<'_>) -> Result<Box<dyn CheckedWorkload>> {
+    Ok(match db.interface {
+        Interface::Etcd => Box::new(CheckedLoad::start(db).await?),
+        Interface::Zeo => Box::new(BankLoad::start(db, ServerSync::All).await?),
+    })
+}
+
 /// A cluster under checked load.
-pub struct Fixture<'a> {
+pub struct Fixture<'a, W: ?Sized = dyn CheckedWorkload> {
     /// The cluster under test.
     pub db: Database<'a>,
     /// The load on it.
-    pub load: CheckedLoad,
+    pub load: Box<W>,
     /// The status at the baseline, before the fault.
     pub before: StandbyClusterStatus,
     /// The primary's pod at the baseline.
@@ -43,15 +56,17 @@ pub struct Fixture<'a> {
 }
 
 impl<'a> Fixture<'a> {
-    /// Creates a three-node cluster and waits until it accepts writes.
-    pub async fn start(cluster: &'a Cluster, namespace: &str) -> Result<Self> {
-        Self::start_with(cluster, namespace, &manifest("db")).await
-    }
-
     /// Creates a cluster from a manifest and waits until it accepts writes.
-    pub async fn start_with(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
-        let db = Database::apply(cluster, namespace, text).await?;
-        let load = CheckedLoad::start(&db).await?;
+    pub async fn start(cluster: &'a Cluster, namespace: &str, manifest: &str) -> Result<Self> {
+        let db = Database::apply(cluster, namespace, manifest).await?;
+        let load = start_workload(&db).await?;
+        Self::with_load(db, load).await
+    }
+}
+
+impl<'a, W: CheckedWorkload + ?Sized + 'static> Fixture<'a, W> {
+    /// Waits until a cluster accepts the writes of `load`.
+    pub async fn with_load(db: Database<'a>, load: Box<W>) -> Result<Self> {
         load.wait_for_acks(WRITES).await?;
         let mut fixture = Self {
             before: db.status().await?,
@@ -195,31 +210,53 @@ impl<'a> Fixture<'a> {
         )
     }
 
-    /// Reverts all faults, and checks that the cluster becomes Ready and Safe without manual
-    /// intervention, that every node is healthy, that writes succeed, and that the history is
-    /// clean.
-    pub fn finish(self) -> BoxFuture<'a, Result<Verdict>> {
-        Box::pin(async move {
-            let name = self.db.namespace.clone();
-            let verdict = check_history(&self.finish_unchecked().await?, &name).await?;
-            eprintln!("       {verdict}");
-            verdict.must_be_clean()?;
-            Ok(verdict)
+    /// Reads through `target` on new connections while `action` runs. Fails if no read succeeds for
+    /// longer than `gap_max`.
+    pub async fn read_during(
+        &self,
+        target: &Target,
+        gap_max: Duration,
+        action: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let (mut answered, mut longest) = (Instant::now(), Duration::ZERO);
+        let read = async {
+            loop {
+                if self.load.position(target).await.is_ok() {
+                    longest = longest.max(answered.elapsed());
+                    answered = Instant::now();
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            result = Box::pin(action) => result?,
+            () = Box::pin(read) => {}
+        }
+        let longest = longest.max(answered.elapsed());
+        eprintln!("       reads paused for {} ms", longest.as_millis());
+        ensure(longest <= gap_max, || {
+            format!("reads paused for {longest:?}, more than {gap_max:?}")
         })
     }
 
-    /// Like [`Fixture::finish`], but returns the history instead of checking it.
-    pub fn finish_unchecked(self) -> BoxFuture<'a, Result<Record>> {
+    /// Reverts all faults, and checks that the cluster becomes Ready and Safe without manual
+    /// intervention, that every node is healthy, and that writes succeed.
+    pub async fn recover(&self) -> Result<()> {
+        let Self { db, load, .. } = self;
+        faults::heal(db.cluster).await?;
+        db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+        for node in db.status().await?.nodes {
+            db.wait_until_healthy(&node.name).await?;
+        }
+        db.wait_for_single_primary().await?;
+        load.wait_for_acks(WRITES).await
+    }
+
+    /// Like [`Fixture::recover`], and also checks that the history is clean.
+    pub fn finish(self) -> LocalBoxFuture<'a, Result<Outcome>> {
         Box::pin(async move {
-            let Self { db, load, .. } = self;
-            faults::heal(db.cluster).await?;
-            db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
-            for node in db.status().await?.nodes {
-                db.wait_until_healthy(&node.name).await?;
-            }
-            db.wait_for_single_primary().await?;
-            load.wait_for_acks(WRITES).await?;
-            load.finish().await
+            self.recover().await?;
+            self.load.finish_clean(&self.db.namespace).await
         })
     }
 

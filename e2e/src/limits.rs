@@ -79,3 +79,9 @@ pub const WATCH_SETTLE: Duration = Duration::from_secs(15);
 pub const CHECKER_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one run of the history checker.
 pub const CHECKER_TIMEOUT: Duration = Duration::from_mins(4);
+
+/// Timeout for the caches of ZEO clients to show the last commit. A client that a lagging replica
+/// has turned away waits 10 s before it reconnects.
+pub const CACHE_SETTLE: Duration = Duration::from_secs(30);
+/// Timeout for Zope to start, and for one browser session.
+pub const ZOPE_TIMEOUT: Duration = Duration::from_mins(2);

@@ -2,14 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// `~/.cache/standby`, the cache that all clones share.
-pub fn cache_directory() -> PathBuf {
-    let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_else(|| "/root".into()));
-    let caches = std::env::var_os("XDG_CACHE_HOME");
-    caches
-        .map_or_else(|| home().join(".cache"), PathBuf::from)
-        .join("standby")
-}
+pub use standby_venv::cache_directory;
 
 /// The root of this clone.
 ///

@@ -18,6 +18,8 @@ pub const BINARY: &str = "kubectl-standby";
 pub struct Plugin {
     binary: PathBuf,
     kubeconfig: PathBuf,
+    /// The directory with `kubectl`, which `import` and `export` run.
+    tools: PathBuf,
 }
 
 /// The result of a plugin command.
@@ -45,6 +47,7 @@ impl Plugin {
         Ok(Self {
             binary,
             kubeconfig: cluster.layout.kubeconfig(),
+            tools: cluster.layout.bin(),
         })
     }
 
@@ -88,6 +91,7 @@ impl Plugin {
         command
             .args(arguments)
             .env("KUBECONFIG", &self.kubeconfig)
+            .env("PATH", &self.tools)
             // Bypass any proxy configured on this machine.
             .env_remove("HTTPS_PROXY")
             .env_remove("https_proxy");

@@ -12,8 +12,9 @@ use serde::Serialize;
 
 use crate::bench::save;
 use crate::cargo::Profile;
-use crate::checked_load::Verdict;
+use crate::checked_workload::Outcome;
 use crate::cluster::Cluster;
+use crate::database::manifest;
 use crate::error::{Error, Result, ensure};
 use crate::faults;
 use crate::faults::catalog::{ALL, FaultKind};
@@ -21,7 +22,6 @@ use crate::fixture::Fixture;
 use crate::limits::{CLUSTER_READY_TIMEOUT, SOAK_ROUND_TIMEOUT};
 use crate::operator;
 use crate::progress::Progress;
-use crate::workload::Load;
 
 /// Options of `soak`.
 pub struct Options {
@@ -121,7 +121,7 @@ async fn round(
     random: &mut StdRng,
     results: &mut Results,
 ) -> Result<()> {
-    let mut fixture = Fixture::start(cluster, name).await?;
+    let mut fixture = Fixture::start(cluster, name, &manifest("db")).await?;
     let mut guards = Vec::new();
     for number in 0..FAULTS_PER_ROUND {
         let kind = *ALL.choose(random).expect("the catalog is not empty");
@@ -154,11 +154,10 @@ async fn round(
         }
     }
     results.failovers += fixture.db.status().await?.failovers.len();
-    let namespace = fixture.db.namespace.clone();
-    let record = fixture.finish_unchecked().await?;
-    let verdict = crate::checked_load::check_history(&record, &namespace).await?;
-    eprintln!("       {verdict}");
-    add(results, name, verdict);
+    fixture.recover().await?;
+    let outcome = fixture.load.check(name).await?;
+    eprintln!("       {}", outcome.summary);
+    add(results, name, &outcome);
     Ok(())
 }
 
@@ -169,14 +168,14 @@ fn record_gap(fixture: &Fixture<'_>, kind: FaultKind, results: &mut Results) {
     *longest = longest.max(gap_ms);
 }
 
-fn add(results: &mut Results, name: &str, verdict: Verdict) {
-    results.acknowledged += verdict.acknowledged;
-    results.in_doubt += verdict.in_doubt;
-    results.reads += verdict.reads;
-    results.watch_events += verdict.watch_events;
-    if !verdict.clean {
+fn add(results: &mut Results, name: &str, outcome: &Outcome) {
+    results.acknowledged += outcome.acknowledged;
+    results.in_doubt += outcome.in_doubt;
+    results.reads += outcome.reads;
+    results.watch_events += outcome.watch_events;
+    if !outcome.problems.is_empty() {
         results.violations += 1;
-        let problems = verdict.problems.unwrap_or_default().join("; ");
+        let problems = outcome.problems.join("; ");
         results.problems.push(format!("{name}: {problems}"));
     }
 }

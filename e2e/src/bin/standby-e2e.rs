@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
+use standby_e2e::interface::Interface;
 use standby_e2e::progress::Progress;
 use standby_e2e::{bench, demo, go_binaries, images, paths, soak};
 
@@ -33,6 +34,9 @@ enum Task {
     /// Install Standby, write to it, kill the primary and then its host, and verify that no write
     /// was lost.
     Demo {
+        /// The protocol to serve, and the kind of client to run.
+        #[arg(long, value_enum, default_value_t = Interface::Etcd)]
+        interface: Interface,
         /// Write the results to this file as JSON.
         #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
@@ -157,9 +161,15 @@ async fn run(arguments: Arguments) -> Result<()> {
             ));
         }
         Task::Down => Cluster::down(number).await?,
-        Task::Demo { json, keep, rounds } => {
+        Task::Demo {
+            interface,
+            json,
+            keep,
+            rounds,
+        } => {
             demo::run(&demo::Options {
                 number,
+                interface,
                 json,
                 keep,
                 rounds,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use super::record::Record;
+use crate::checked_workload::Outcome;
 use crate::command;
 use crate::error::{Error, Result, ensure};
 use crate::go_binaries;
@@ -69,6 +70,23 @@ impl Verdict {
         ensure(self.clean, || {
             format!("the history is not clean: {:?}", self.problems)
         })
+    }
+}
+
+impl From<Verdict> for Outcome {
+    fn from(verdict: Verdict) -> Self {
+        Self {
+            acknowledged: verdict.acknowledged,
+            in_doubt: verdict.in_doubt,
+            reads: verdict.reads,
+            watch_events: verdict.watch_events,
+            summary: verdict.to_string(),
+            // `check_history` adds at least one problem to a verdict that is not clean.
+            problems: verdict
+                .problems
+                .filter(|_| !verdict.clean)
+                .unwrap_or_default(),
+        }
     }
 }
 

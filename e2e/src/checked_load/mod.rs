@@ -13,6 +13,7 @@ mod watcher;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
@@ -23,6 +24,7 @@ pub use self::record::{Answer, Event, Kind, NodeLog, Operation, Pair, Record, Re
 use self::client::{Nodes, Request, Sender};
 use self::record::Recorder;
 use self::watcher::Endpoint;
+use crate::checked_workload::{CheckedWorkload, Outcome};
 use crate::command::poll_until;
 use crate::database::Database;
 use crate::error::Result;
@@ -30,7 +32,7 @@ use crate::limits::{
     CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, FAILOVER_TIMEOUT, LOOKUP_INTERVAL, PUT_TIMEOUT,
     WATCH_SETTLE,
 };
-use crate::workload::{Gap, Load, Target};
+use crate::workload::{Gap, Load, Target, local_revision};
 
 /// A running checked load.
 pub struct CheckedLoad {
@@ -124,7 +126,7 @@ impl CheckedLoad {
 
     /// Like [`CheckedLoad::finish`], for a cluster that has been recreated: the final reads go to
     /// the new cluster.
-    pub async fn finish_at(mut self, db: &Database<'_>) -> Result<Record> {
+    async fn finish_at(mut self, db: &Database<'_>) -> Result<Record> {
         self.lookup.shutdown().await;
         self.service = db.target().await?;
         let (_, nodes) = signal::channel(db.targets_of_pods().await?);
@@ -174,14 +176,6 @@ impl CheckedLoad {
         record.must_catch_up = must_catch_up;
         Ok(record)
     }
-
-    /// Stops the load and checks its history. Any violation is an error.
-    pub async fn finish_clean(self, name: &str) -> Result<Verdict> {
-        let verdict = check_history(&Box::pin(self.finish()).await?, name).await?;
-        eprintln!("       {verdict}");
-        verdict.must_be_clean()?;
-        Ok(verdict)
-    }
 }
 
 impl Load for CheckedLoad {
@@ -195,6 +189,23 @@ impl Load for CheckedLoad {
 
     fn longest_gap(&self, since_us: i64) -> Option<Gap> {
         self.recorder.longest_gap(since_us)
+    }
+}
+
+impl CheckedWorkload for CheckedLoad {
+    fn position<'a>(&'a self, target: &'a Target) -> LocalBoxFuture<'a, Result<i64>> {
+        Box::pin(local_revision(target))
+    }
+
+    fn check(self: Box<Self>, name: &str) -> LocalBoxFuture<'_, Result<Outcome>> {
+        Box::pin(async move { Ok(check_history(&self.finish().await?, name).await?.into()) })
+    }
+
+    fn check_at<'a>(self: Box<Self>, db: &'a Database<'_>) -> LocalBoxFuture<'a, Result<Outcome>> {
+        Box::pin(async move {
+            let record = self.finish_at(db).await?;
+            Ok(check_history(&record, &db.namespace).await?.into())
+        })
     }
 }
 

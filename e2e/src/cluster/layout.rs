@@ -99,6 +99,12 @@ impl Layout {
         format!("k{}-switch", self.number)
     }
 
+    /// The network namespace of ZEO clients. Like a pod's, it has its own TCP settings, but it is
+    /// independent of any host.
+    pub fn clients(self) -> String {
+        format!("k{}-clients", self.number)
+    }
+
     /// The switch's end of a host's veth pair.
     pub fn port(self, host: HostName) -> String {
         format!("port-{host}")
@@ -126,6 +132,11 @@ impl Layout {
     /// The switch's own address.
     pub fn switch_address(self) -> String {
         format!("{}.0.10", self.base())
+    }
+
+    /// The address of [`Layout::clients`].
+    pub fn clients_address(self) -> String {
+        format!("{}.0.20", self.base())
     }
 
     /// The address of a host.

@@ -1,5 +1,5 @@
 //! The network of a local cluster: a bridge in its own namespace (the switch), with a veth pair to
-//! each host and one to the test machine. It has no external connectivity.
+//! each host, to the ZEO clients and to the test machine. It has no external connectivity.
 
 use super::layout::{HOSTS, HostName, Layout};
 use crate::command::{line, run};
@@ -7,6 +7,10 @@ use crate::error::Result;
 
 /// The pod bridge on each host, created by the CNI plugin.
 pub const POD_BRIDGE: &str = "cni0";
+
+/// The TCP settings of a pod with ZEO clients, which have no timeouts of their own: a silent peer
+/// is given up after about 3 s, and a connection attempt after about 7 s.
+pub const CLIENT_SYSCTLS: [&str; 2] = ["net.ipv4.tcp_retries2=3", "net.ipv4.tcp_syn_retries=1"];
 
 /// Creates the switch, the hosts' namespaces, and all links and routes.
 pub async fn create(layout: Layout) -> Result<()> {
@@ -51,7 +55,10 @@ pub async fn create(layout: Layout) -> Result<()> {
         line(&format!("ip route add {pods} via {via}")).await?;
         line(&format!("ip -n {switch} route add {pods} via {via}")).await?;
     }
-    Ok(())
+    let clients = layout.clients();
+    attach(layout, &clients, "clients", &layout.clients_address()).await?;
+    routes(layout, &clients, None).await?;
+    sysctl(&clients, &CLIENT_SYSCTLS).await
 }
 
 /// Creates the network of a control plane without hosts. Its address and those of the simulated
@@ -71,8 +78,9 @@ pub async fn create_standalone(layout: Layout) -> Result<()> {
         .map(drop)
 }
 
-async fn create_host(layout: Layout, host: HostName) -> Result<()> {
-    let (name, switch, port) = (layout.node_name(host), layout.switch(), layout.port(host));
+/// Creates the namespace `name` and connects it to a port of the switch.
+async fn attach(layout: Layout, name: &str, port: &str, address: &str) -> Result<()> {
+    let switch = layout.switch();
     line(&format!("ip netns add {name}")).await?;
     line(&format!("ip -n {name} link set lo up")).await?;
     line(&format!(
@@ -80,22 +88,30 @@ async fn create_host(layout: Layout, host: HostName) -> Result<()> {
     ))
     .await?;
     line(&format!("ip -n {switch} link set {port} master br0 up")).await?;
-    line(&format!(
-        "ip -n {name} addr add {}/24 dev eth0",
-        layout.host_address(host)
-    ))
-    .await?;
+    line(&format!("ip -n {name} addr add {address}/24 dev eth0")).await?;
     line(&format!("ip -n {name} link set eth0 up")).await?;
-    routes(layout, host).await?;
+    Ok(())
+}
+
+async fn create_host(layout: Layout, host: HostName) -> Result<()> {
+    let name = layout.node_name(host);
+    attach(
+        layout,
+        &name,
+        &layout.port(host),
+        &layout.host_address(host),
+    )
+    .await?;
+    routes(layout, &name, Some(host)).await?;
     sysctl(&name, &["net.ipv4.ip_forward=1"]).await?;
     // Otherwise replies from a pod on the same host cross the bridge without NAT.
     let _ = sysctl(&name, &["net.bridge.bridge-nf-call-iptables=1"]).await;
     Ok(())
 }
 
-/// Adds a host's routes. They are lost when its link goes down, so this runs whenever it comes up.
-async fn routes(layout: Layout, host: HostName) -> Result<()> {
-    let name = layout.node_name(host);
+/// Adds the routes to Services and to the pods of all hosts but `own`. They are lost when the link
+/// goes down, so this runs whenever it comes up.
+async fn routes(layout: Layout, name: &str, own: Option<HostName>) -> Result<()> {
     // A connection to a Service IP needs a route before kube-proxy can translate it.
     let services = layout.service_subnet();
     line(&format!(
@@ -103,7 +119,7 @@ async fn routes(layout: Layout, host: HostName) -> Result<()> {
         layout.switch_address()
     ))
     .await?;
-    for other in HOSTS.into_iter().filter(|other| *other != host) {
+    for other in HOSTS.into_iter().filter(|other| Some(*other) != own) {
         let (pods, via) = (layout.pod_subnet(other), layout.host_address(other));
         line(&format!("ip -n {name} route replace {pods} via {via}")).await?;
     }
@@ -121,7 +137,7 @@ pub async fn set_link(layout: Layout, host: HostName, up: bool) -> Result<()> {
     let (switch, port) = (layout.switch(), layout.port(host));
     line(&format!("ip -n {switch} link set {port} {state}")).await?;
     if up {
-        routes(layout, host).await?;
+        routes(layout, &layout.node_name(host), Some(host)).await?;
     }
     Ok(())
 }
@@ -143,7 +159,7 @@ pub async fn clear_kernel_state(layout: Layout, host: HostName) -> Result<()> {
 pub async fn remove(layout: Layout) -> Result<()> {
     let present = line("ip netns list").await?;
     let names = HOSTS.map(|host| layout.node_name(host));
-    for name in names.into_iter().chain([layout.switch()]) {
+    for name in names.into_iter().chain([layout.clients(), layout.switch()]) {
         if present
             .lines()
             .any(|line| line.split(' ').next() == Some(&name))

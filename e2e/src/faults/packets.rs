@@ -11,7 +11,6 @@ use crate::cluster::Cluster;
 use crate::cluster::host::Host;
 use crate::cluster::layout::HostName;
 use crate::command::{line, run};
-use crate::database::CLIENT_PORT;
 use crate::error::{Error, Result};
 use crate::kubernetes::pod_address;
 
@@ -73,9 +72,9 @@ pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec
 }
 
 /// Drops packets from other hosts to a node's client port.
-pub async fn partition_clients(cluster: &Cluster, node: &Pod) -> Result<FaultGuard> {
+pub async fn partition_clients(cluster: &Cluster, node: &Pod, port: u16) -> Result<FaultGuard> {
     let (host, address) = (host_of(cluster, node)?, pod_address(node)?);
-    let rule = format!("iifname eth0 ip daddr {address} tcp dport {CLIENT_PORT} drop");
+    let rule = format!("iifname eth0 ip daddr {address} tcp dport {port} drop");
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 

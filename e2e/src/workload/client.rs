@@ -1,6 +1,6 @@
 //! Creates etcd clients. Each has its own connection.
 
-use etcd_client::{Certificate, Client, ConnectOptions, Identity, TlsOptions};
+use etcd_client::{Certificate, Client, ConnectOptions, GetOptions, Identity, TlsOptions};
 use serde::{Deserialize, Serialize};
 
 use crate::command::poll_until;
@@ -13,7 +13,7 @@ use crate::limits::{
 /// The endpoints and credentials of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
-    /// The client URLs.
+    /// The client URLs: `https://` or `http://` for etcd, `zeo://` for ZEO.
     pub endpoints: Vec<String>,
     /// The TLS settings, or `None` for plain text.
     pub tls: Option<Tls>,
@@ -99,4 +99,14 @@ pub async fn revision(target: &Target) -> Result<i64> {
             .map_or(0, etcd_client::ResponseHeader::revision))
     })
     .await
+}
+
+/// The revision that one serializable read on a new connection returns.
+pub async fn local_revision(target: &Target) -> Result<i64> {
+    let options = GetOptions::new().with_serializable();
+    let mut client = target.quick_client().await?;
+    let answer = client.get("any", Some(options)).await?;
+    Ok(answer
+        .header()
+        .map_or(0, etcd_client::ResponseHeader::revision))
 }

@@ -5,19 +5,19 @@ mod check;
 mod client;
 mod history;
 mod plan;
-pub mod reader;
 mod remote;
 mod watch;
 mod writer;
 
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use tokio::sync::watch as signal;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::check::{Stored, Verdict, compare, read_back, read_back_locally};
-pub use self::client::{Target, Tls};
+pub use self::client::{Target, Tls, local_revision};
 pub use self::history::{Gap, History, Put, WatchEvent, now_us};
 pub use self::plan::Plan;
 pub use self::remote::{Message, RemoteWorkload};
@@ -38,18 +38,30 @@ pub trait Load {
     /// The longest write gap that ends after `since_us`.
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
 
+    /// Text to append to the report of a write gap.
+    fn gap_details(&self, _since_us: i64) -> String {
+        String::new()
+    }
+
+    /// Waits until every client has had a write acknowledged since `since_us`. Needed only for
+    /// clients without a request timeout, where one can hang while the others continue.
+    fn wait_for_all_clients(&self, _since_us: i64) -> LocalBoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Prints the longest write gap that ends after `since_us`, and returns it in milliseconds.
     fn report_gap(&self, title: &str, since_us: i64) -> Result<f64> {
         let gap = self.longest_gap(since_us);
         let gap = gap.ok_or_else(|| Error::Unexpected("nothing was written".to_owned()))?;
-        eprintln!("       {title}: writes paused for {:.0} ms", gap.millis());
-        Ok(gap.millis())
+        let (millis, details) = (gap.millis(), self.gap_details(since_us));
+        eprintln!("       {title}: writes paused for {millis:.0} ms{details}");
+        Ok(millis)
     }
 
-    /// Waits for `count` more acknowledged writes.
-    fn wait_for_acks(&self, count: usize) -> impl Future<Output = Result<()>> {
-        let wanted = self.acknowledged() + count;
-        async move {
+    /// Waits for `count` more acknowledged writes, and for [`Load::wait_for_all_clients`].
+    fn wait_for_acks(&self, count: usize) -> LocalBoxFuture<'_, Result<()>> {
+        let (wanted, since_us) = (self.acknowledged() + count, now_us());
+        Box::pin(async move {
             poll_until(
                 &format!("{count} more acknowledged writes"),
                 FAILOVER_TIMEOUT,
@@ -58,8 +70,9 @@ pub trait Load {
                     fewer => Err(format!("{} of {count}", count - (wanted - fewer))),
                 },
             )
-            .await
-        }
+            .await?;
+            self.wait_for_all_clients(since_us).await
+        })
     }
 }
 

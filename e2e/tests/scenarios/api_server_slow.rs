@@ -8,7 +8,6 @@ use standby_e2e::command::poll_until;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_e2e::operator::OPERATOR_NAMESPACE;
 
@@ -20,7 +19,7 @@ const LEASE_SECONDS: i32 = 3;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let namespaces = [OPERATOR_NAMESPACE, &env.namespace];
     let slow = faults::delay_api_writes(cluster, &namespaces, WRITE_SECONDS).await?;
     wait_for_lease_duration(cluster, |seconds| seconds > LEASE_SECONDS).await?;

@@ -5,15 +5,13 @@
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let backup = faults::back_up_store(cluster).await?;
     fixture.reset_baseline().await?;
     faults::kill_container(cluster, &fixture.primary, NODE_CONTAINER)?;

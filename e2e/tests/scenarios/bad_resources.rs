@@ -72,7 +72,7 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
 }
 
 /// Applies the spec and returns the API server's error message.
-async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
+pub async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
     let document = json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",

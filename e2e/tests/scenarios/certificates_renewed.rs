@@ -15,7 +15,7 @@ use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let (api, namespace) = (&cluster.api, env.namespace.as_str());
     let nodes: Vec<_> = fixture
         .before
@@ -62,10 +62,11 @@ async fn serves_current_certificate(fixture: &Fixture<'_>, node: &str) -> Result
         .unwrap_or_default();
     let wanted = String::from_utf8_lossy(&data["tls.crt"].0);
     let pod = db.pod(node).await?;
-    let address = pod_address(&pod)?;
+    let (address, port) = (pod_address(&pod)?, db.interface.read_only_port());
     // The handshake fails for lack of a client certificate, but only after the node has sent its
     // own.
-    let connect = format!("openssl s_client -showcerts -connect {address}:2379 </dev/null || true");
+    let connect =
+        format!("openssl s_client -showcerts -connect {address}:{port} </dev/null || true");
     let served = command::run("bash", &["-c", &connect]).await?;
     ensure(served.contains(wanted.trim()), || {
         format!("{node} serves a different certificate")

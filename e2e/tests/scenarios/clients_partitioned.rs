@@ -3,15 +3,16 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::fixture::STALL_US;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.mark_fault();
-    let partition = faults::partition_clients(cluster, &fixture.primary).await?;
+    let port = env.interface.read_write_port();
+    let partition = faults::partition_clients(cluster, &fixture.primary, port).await?;
     fixture.wait_for_write_stall(STALL_US).await?;
     partition.undo();
     fixture

@@ -17,7 +17,7 @@ const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let leader = operator_leader(cluster).await?;
     let jumps = [
         faults::jump_clock(cluster, &fixture.primary, NODE_CONTAINER, 5 * HOURS)?,

@@ -9,14 +9,14 @@ use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use standby_api::StandbyView;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::manifest;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::limits::NAMESPACE_GONE_TIMEOUT;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    Database::create(&env.cluster, &env.namespace, "goes").await?;
+    env.database("goes").await?;
     remove(env, "goes").await?;
     let pvcs = names::<PersistentVolumeClaim>(env)
         .await
@@ -38,7 +38,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     .await?;
 
     let text = manifest("stays") + "    deletionPolicy: Retain\n";
-    Database::apply(&env.cluster, &env.namespace, &text).await?;
+    env.database_with(&text).await?;
     let before = names::<PersistentVolumeClaim>(env)
         .await
         .map_err(Error::Unexpected)?;

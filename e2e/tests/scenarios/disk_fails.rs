@@ -3,13 +3,12 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let pvc = fixture.db.pvc(&fixture.primary).await?;
     fixture.mark_fault();
     faults::fail_disk(cluster, &fixture.primary, &pvc).await?;

@@ -4,7 +4,6 @@
 use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
@@ -13,7 +12,7 @@ const STALL_US: i64 = 2_000_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let text = manifest("db");
-    let mut fixture = Fixture::start_with(&env.cluster, &env.namespace, &text).await?;
+    let mut fixture = env.fixture_with(&text).await?;
     let pvc = fixture.db.pvc(&fixture.primary).await?;
     fixture.mark_fault();
     let full = faults::fill_disk(&env.cluster, &fixture.primary, &pvc)?;

@@ -4,7 +4,6 @@
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
@@ -13,7 +12,7 @@ const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.primary.name_any();
     let node = host_of(&env.cluster, &fixture.primary)?.node();
     fixture.mark_fault();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::database::manifest;
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
@@ -26,7 +25,7 @@ async fn drain_one_of(env: &TestEnv, hosts: usize) -> Result<()> {
         cluster.api.kubectl(&["cordon", &host]).await?;
     }
     let text = manifest(&format!("on-{hosts}"));
-    let fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let fixture = env.fixture_with(&text).await?;
     let rows = fixture.before.nodes.iter();
     let mut used: Vec<&str> = rows.filter_map(|row| row.host.as_deref()).collect();
     used.sort_unstable();

@@ -7,14 +7,13 @@ use standby_api::reasons::ConditionReason;
 use standby_e2e::command::poll_until;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let replica = fixture.db.replica().await?;
     // The local volume keeps the pod from being scheduled elsewhere.
     let host = host_of(cluster, &replica)?.node();

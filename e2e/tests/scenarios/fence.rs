@@ -10,7 +10,7 @@ use standby_e2e::fixture::{Fixture, STALL_US};
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fence_one(&fixture, fixture.primary_name(), "primary fenced").await?;
     fixture.reset_baseline().await?;
     fence_one(&fixture, fixture.standby.name_any(), "standby fenced").await?;

@@ -6,7 +6,6 @@ use standby_api::reasons::Phase;
 use standby_e2e::database::{NODE_CONTAINER, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
@@ -16,8 +15,8 @@ const TOLERATED_PAUSE_US: i64 = 2_000_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture =
-        Fixture::start_with(cluster, &env.namespace, &(manifest("db") + SETTINGS)).await?;
+    let mut fixture = env.fixture_with(&(manifest("db") + SETTINGS)).await?;
+    fixture.load.tolerate_stopped_server().await?;
     let stopped = faults::stop_container(cluster, &fixture.primary, NODE_CONTAINER)?;
     fixture.wait_for_write_stall(TOLERATED_PAUSE_US).await?;
     stopped.undo();

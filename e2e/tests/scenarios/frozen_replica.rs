@@ -5,26 +5,24 @@ use standby_api::reasons::ConditionReason;
 use standby_e2e::command::poll_until;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::workload::reader;
 
 use crate::runner::TestEnv;
 
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let db = &fixture.db;
     let (replica, readers) = (db.replica().await?, db.target_of("ro").await?);
     let frozen = faults::freeze(&env.cluster, &replica, &db.pvc(&replica).await?).await?;
     db.wait_for_condition("Ready", ConditionReason::NodesNotHealthy)
         .await?;
-    let newest = reader::revision(&db.target().await?).await?;
+    let newest = fixture.load.position(&db.target().await?).await?;
     poll_until(
         "reads to return the latest revision",
         FAILOVER_TIMEOUT,
-        async || match reader::revision(&readers).await {
+        async || match fixture.load.position(&readers).await {
             Ok(revision) if revision >= newest => Ok(()),
             other => Err(format!("{other:?}")),
         },

@@ -5,12 +5,11 @@ use standby_e2e::cluster::control_plane::ALL;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.mark_fault();
     for name in HOSTS {
         env.cluster.host(name).power_off().await?;

@@ -6,13 +6,12 @@ use kube::api::{Api, ListParams};
 use serde_json::json;
 use standby_e2e::command::poll_until;
 use standby_e2e::error::Result;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.mark_fault();
     fixture.db.patch_spec(&json!({"hibernated": true})).await?;
     let pods: Api<Pod> = env.cluster.api.objects(&env.namespace);

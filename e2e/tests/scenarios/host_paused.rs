@@ -4,8 +4,6 @@
 use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -15,7 +13,8 @@ const WRITES_AFTER: usize = 300;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let text = manifest("db") + "  reads: Confirmed\n";
-    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let mut fixture = env.fixture_with(&text).await?;
+    fixture.load.tolerate_stopped_server().await?;
     fixture.mark_fault();
     let paused = faults::stop_host(host_of(cluster, &fixture.primary)?);
     fixture.wait_for_failover().await?;

@@ -6,13 +6,12 @@ use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::NODE_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.standby.name_any();
     let pvc = fixture.db.pvc(&fixture.standby).await?;
     fixture.mark_fault();

@@ -2,7 +2,6 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
@@ -11,7 +10,7 @@ const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let host = host_of(&env.cluster, &fixture.primary)?.node();
     api.kubectl(&["taint", "node", &host, TAINT]).await?;
     let left = fixture

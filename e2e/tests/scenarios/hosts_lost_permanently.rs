@@ -3,14 +3,14 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::fixture::STALL_US;
 use standby_e2e::operator::pin_operator_to;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     pin_operator_to(cluster, host_of(cluster, &fixture.primary)?.name).await?;
     fixture.reset_baseline().await?;
     let lost = [fixture.db.replica().await?, fixture.standby.clone()];

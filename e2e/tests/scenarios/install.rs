@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 
 use crate::runner::TestEnv;
@@ -15,7 +14,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
     api.kubectl(&["label", "namespace", &env.namespace, restricted])
         .await?;
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let db = env.database("db").await?;
 
     let resource = "standbycluster/db";
     let wait = [

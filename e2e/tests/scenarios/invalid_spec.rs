@@ -5,7 +5,6 @@ use kube::ResourceExt;
 use serde_json::json;
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::scale_operator;
 
 use crate::runner::TestEnv;
@@ -15,7 +14,7 @@ const STATUS_WRITES_MAX: u64 = 10;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let windows =
         json!([{"schedule": "0 3 * * *", "timeZone": "Mars/Olympus", "durationMinutes": 60}]);
     let invalid = json!({ "maintenance": { "windows": windows } });

@@ -6,8 +6,6 @@ use std::time::Duration;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, Delay, host_of};
-use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -23,7 +21,7 @@ const JITTER_GAP_MAX_MS: f64 = 15_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let host = host_of(cluster, &fixture.primary)?;
     let delay = Delay {
         min: Duration::ZERO,

@@ -6,14 +6,13 @@ use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::kubernetes::is_ready;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     Program::Controllers.kill(cluster.layout).await?;
     let mut stopped = Vec::new();
     for name in HOSTS {

@@ -1,22 +1,21 @@
 //! The host that runs both the primary and the operator leader loses power. The other operator
 //! becomes leader and performs the failover.
 
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
+use standby_e2e::fixture::start_workload;
 use standby_e2e::operator::operator_leader;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
-    let workload = CheckedLoad::start(&db).await?;
+    let db = env.database("db").await?;
+    let workload = start_workload(&db).await?;
     let fault = Fault::LeaderAndPrimaryGone;
     failover::arrange(&db, fault).await?;
 
     let leader = operator_leader(&env.cluster).await?;
-    let (measurement, _) = failover::measure(&db, &workload, fault).await?;
+    let (measurement, _) = failover::measure(&db, &*workload, fault).await?;
     eprintln!("{}", failover::timeline(&measurement));
     let now = operator_leader(&env.cluster).await?;
     ensure(now.metadata.name != leader.metadata.name, || {

@@ -6,14 +6,13 @@ use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::{operator_leader, operator_pods};
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     failover::arrange(&fixture.db, Fault::LeaderAndPrimaryGone).await?;
     fixture.reset_baseline().await?;
     let leader = operator_leader(cluster).await?;

@@ -4,14 +4,14 @@
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::{OPERATOR_NAMESPACE, operator_leader};
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
+    fixture.load.tolerate_stopped_server().await?;
     let delete = [
         "-n",
         OPERATOR_NAMESPACE,

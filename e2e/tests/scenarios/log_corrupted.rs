@@ -5,14 +5,13 @@ use kube::ResourceExt;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.standby.name_any();
     let pvc = fixture.db.pvc(&fixture.standby).await?;
     fixture.mark_fault();

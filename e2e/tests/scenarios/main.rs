@@ -1,5 +1,6 @@
 //! The end-to-end tests. Each is a module with a `run` function, listed below in execution order.
 
+mod forced_promotion;
 mod runner;
 
 use std::process::ExitCode;
@@ -20,15 +21,15 @@ macro_rules! scenarios {
 
 scenarios! {
     // Tests of the harness itself, which run before the operator is installed.
-    workload_checker: Core.without_operator(),
-    history_checker: Core.without_operator(),
-    local_kubernetes: Core.without_operator(),
+    workload_checker: Core.without_operator().etcd_only(),
+    history_checker: Core.without_operator().etcd_only(),
+    local_kubernetes: Core.without_operator().etcd_only(),
 
     // From the least to the most disruptive.
     install: Core,
-    bad_resources: Core,
+    bad_resources: Core.etcd_only(),
     unsafe_view: Core,
-    writes_from_everywhere: Core,
+    writes_from_everywhere: Core.etcd_only(),
     primary_killed: Core,
     standby_killed: Core,
     unacknowledged_tail: Core,
@@ -45,6 +46,17 @@ scenarios! {
     primary_host_gone: Core,
     leader_and_primary_gone: Core,
     delete: Core,
+    zeo_failover: Core,
+
+    zeo_checker: AllFailures.without_operator(),
+    zeo_bad_resources: AllFailures,
+    zeo_readers: AllFailures,
+    zeo_scheduled_pack: AllFailures,
+    zeo_import_export: AllFailures,
+    zeo_zope: AllFailures.timeout(zeo_zope::TIMEOUT),
+    zeo_partition: AllFailures,
+    zeo_host_lost: AllFailures,
+    zeo_forced_promotion: AllFailures.timeout(zeo_forced_promotion::TIMEOUT),
 
     disk_fails: AllFailures,
     host_paused: AllFailures,
@@ -105,11 +117,11 @@ scenarios! {
     pause: AllFailures,
     manual_mode: AllFailures,
     hosts_lost_permanently: AllFailures,
-    promote_with_loss: AllFailures,
+    promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     api_store_restored: AllFailures.after_previous_cleanup(),
 
-    upgrade_from_release: Full.timeout(upgrade_from_release::TIMEOUT),
+    upgrade_from_release: Full.etcd_only().timeout(upgrade_from_release::TIMEOUT),
 }
 
 fn main() -> ExitCode {

@@ -14,7 +14,7 @@ use crate::runner::TestEnv;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let text = manifest("db") + "  failover:\n    mode: Manual\n";
-    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let mut fixture = env.fixture_with(&text).await?;
     let pvc = fixture.db.pvc(&fixture.primary).await?;
     let frozen = faults::freeze(cluster, &fixture.primary, &pvc).await?;
     expect_manual_intervention(&fixture).await?;

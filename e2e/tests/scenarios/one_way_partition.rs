@@ -3,12 +3,11 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, Direction, host_of};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     for (title, direction) in [
         ("outgoing packets dropped", Direction::Outgoing),
         ("incoming packets dropped", Direction::Incoming),

@@ -1,12 +1,11 @@
 //! Writes continue while no operator is running. When the operator returns, it leaves the view
 //! unchanged.
 
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::fixture::start_workload;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::operator::scale_operator;
-use standby_e2e::workload::{Load, now_us};
+use standby_e2e::workload::now_us;
 
 use crate::runner::TestEnv;
 
@@ -16,9 +15,9 @@ const OUTAGE_US: i64 = 20_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
+    let db = env.database("db").await?;
     let epoch = db.status().await?.epoch;
-    let workload = CheckedLoad::start(&db).await?;
+    let workload = start_workload(&db).await?;
     workload.wait_for_acks(200).await?;
 
     let at_us = now_us();

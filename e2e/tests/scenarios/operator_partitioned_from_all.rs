@@ -6,9 +6,7 @@ use std::time::Duration;
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::operator_pods;
-use standby_e2e::workload::reader;
 
 use crate::runner::TestEnv;
 
@@ -20,7 +18,7 @@ const READ_GAP_MAX: Duration = Duration::from_secs(3);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let readers = fixture.db.target_of("ro").await?;
     let operators = operator_pods(cluster).await?;
     let mut partitions = Vec::new();
@@ -40,7 +38,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         DURATION_US,
         GAP_MAX_MS,
     );
-    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    fixture.read_during(&readers, READ_GAP_MAX, writes).await?;
     drop(partitions);
     fixture.expect_same_primary().await?;
     fixture.finish().await.map(drop)

@@ -4,7 +4,6 @@
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::operator_pods;
 
 use crate::runner::TestEnv;
@@ -16,7 +15,7 @@ const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let operators = operator_pods(cluster).await?;
     let mut partitions = faults::isolate(cluster, &fixture.primary, &operators).await?;
     partitions.extend(faults::isolate(cluster, &fixture.standby, &operators).await?);

@@ -4,7 +4,6 @@
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::operator_pods;
 
 use crate::runner::TestEnv;
@@ -14,7 +13,7 @@ const DURATION_US: i64 = 15_000_000;
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let operators = operator_pods(&env.cluster).await?;
     let partitions = faults::isolate(&env.cluster, &fixture.primary, &operators).await?;
     fixture.mark_fault();

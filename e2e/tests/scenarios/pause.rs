@@ -5,12 +5,11 @@ use standby_api::names::ANNOTATION_PAUSED;
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.db.annotate(ANNOTATION_PAUSED, "true").await?;
     fixture
         .db

@@ -3,14 +3,13 @@
 
 use serde_json::Value;
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::plugin::{Output, Plugin};
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let plugin = Plugin::of(&env.cluster)?;
     let namespace_args = ["-n", env.namespace.as_str()];
     let in_namespace = |args: &[&'static str]| [args, &namespace_args].concat();

@@ -3,13 +3,12 @@
 
 use kube::ResourceExt;
 use standby_e2e::error::Result;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.primary.name_any();
     fixture.mark_fault();
     let delete = ["delete", "pod", &name, "-n", &env.namespace, "--wait=false"];

@@ -3,10 +3,9 @@
 
 use kube::ResourceExt;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::fixture::Fixture;
 use standby_e2e::kubernetes::pod_address;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
@@ -14,8 +13,8 @@ use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
-    let other = Database::apply(cluster, &env.namespace, &manifest("other")).await?;
+    let mut fixture = env.fixture().await?;
+    let other = env.database("other").await?;
     let host = host_of(cluster, &fixture.primary)?;
     let address = pod_address(&fixture.primary)?.to_owned();
     let neighbor = neighbor(&other, &host.node()).await?;

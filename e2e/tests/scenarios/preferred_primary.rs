@@ -4,7 +4,6 @@
 use kube::ResourceExt;
 use serde_json::json;
 use standby_e2e::error::Result;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
@@ -15,8 +14,7 @@ const SETTLED_US: i64 = 65_000_000;
 const GAP_MAX_MS: f64 = 2_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.db.replica().await?.name_any();
     let leap_day = json!({"schedule": "0 3 29 2 *", "timeZone": "UTC", "durationMinutes": 10});
     let preference = json!({

@@ -5,15 +5,13 @@
 use kube::ResourceExt as _;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::operator::pin_operator_to;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let third = host_of(&env.cluster, &fixture.db.replica().await?)?;
     pin_operator_to(&env.cluster, third.name).await?;
     fixture.reset_baseline().await?;

@@ -1,11 +1,9 @@
 //! The primary's host loses power without closing any connection. The standby takes over, and the
 //! old primary rejoins as a follower when its host returns.
 
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
-use standby_e2e::workload::Load;
+use standby_e2e::fixture::start_workload;
 
 use crate::runner::TestEnv;
 
@@ -15,11 +13,11 @@ const WRITES_MEANWHILE: usize = 600;
 const STATUS_WRITES_MAX: u64 = 12;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
-    let workload = CheckedLoad::start(&db).await?;
+    let db = env.database("db").await?;
+    let workload = start_workload(&db).await?;
 
     failover::arrange(&db, Fault::PrimaryHostGone).await?;
-    let (measurement, _) = failover::measure(&db, &workload, Fault::PrimaryHostGone).await?;
+    let (measurement, _) = failover::measure(&db, &*workload, Fault::PrimaryHostGone).await?;
     eprintln!("{}", failover::timeline(&measurement));
     ensure(measurement.from != measurement.to, || {
         format!("{} is still primary", measurement.from)

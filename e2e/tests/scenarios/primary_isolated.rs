@@ -4,9 +4,7 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::operator::operator_pods;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -15,7 +13,7 @@ const WRITES_MEANWHILE: usize = 1_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let mut others = operator_pods(cluster).await?;
     others.push(fixture.standby.clone());
     others.push(fixture.db.replica().await?);

@@ -3,18 +3,17 @@
 
 use standby_api::NodeRole;
 use standby_api::reasons::EventReason;
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
+use standby_e2e::fixture::start_workload;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
-    let workload = CheckedLoad::start(&db).await?;
+    let db = env.database("db").await?;
+    let workload = start_workload(&db).await?;
 
-    let (measurement, _) = failover::measure(&db, &workload, Fault::PrimaryKilled).await?;
+    let (measurement, _) = failover::measure(&db, &*workload, Fault::PrimaryKilled).await?;
     eprintln!("{}", failover::timeline(&measurement));
     ensure(measurement.from != measurement.to, || {
         format!("{} is still primary", measurement.from)

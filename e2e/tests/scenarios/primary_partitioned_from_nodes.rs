@@ -3,14 +3,12 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let others = [fixture.standby.clone(), fixture.db.replica().await?];
     fixture.mark_fault();
     let partitions = faults::isolate(cluster, &fixture.primary, &others).await?;

@@ -5,8 +5,6 @@
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -14,7 +12,8 @@ use crate::runner::TestEnv;
 const WRITES_MEANWHILE: usize = 300;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
+    fixture.load.tolerate_stopped_server().await?;
     fixture.mark_fault();
     let stopped = faults::stop_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;
     fixture.wait_for_writes("primary stopped").await?;

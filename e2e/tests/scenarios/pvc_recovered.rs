@@ -1,11 +1,11 @@
 //! The only node's PVC is deleted, and then its pod terminates. The status refers to the
 //! troubleshooting guide, whose commands, run verbatim, recover the node with all its data.
 
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
+use standby_e2e::fixture::start_workload;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::workload::{Load, now_us};
+use standby_e2e::workload::now_us;
 
 use crate::runner::TestEnv;
 
@@ -23,8 +23,8 @@ const RESTORE_RECLAIM_POLICY: &str =
 pub async fn run(env: &TestEnv) -> Result<()> {
     let (api, namespace) = (&env.cluster.api, &env.namespace);
     let text = manifest("db").replace("instances: 3", "instances: 1\n  durability: Available");
-    let db = Database::apply(&env.cluster, namespace, &text).await?;
-    let load = CheckedLoad::start(&db).await?;
+    let db = env.database_with(&text).await?;
+    let load = start_workload(&db).await?;
     load.wait_for_acks(WRITES).await?;
     let fault_us = now_us();
     api.shell(namespace, DELETE_PVC_AND_POD).await?;

@@ -3,14 +3,13 @@
 
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let replica = fixture.db.replica().await?;
     let delete = [
         "-n",

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
@@ -14,7 +13,7 @@ use crate::runner::TestEnv;
 const KILLS: usize = 8;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let mut led = BTreeSet::from([fixture.primary_name()]);
     for _ in 0..KILLS {
         faults::kill_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;

@@ -7,7 +7,6 @@ use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::reader;
 
 use crate::runner::TestEnv;
 
@@ -17,14 +16,14 @@ const READ_GAP_MAX: Duration = Duration::from_secs(9);
 const GAP_MAX_MS: f64 = 1_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let readers = fixture.db.target_of("ro").await?;
     let replica = fixture.db.replica().await?;
     fixture.mark_fault();
     faults::kill_container(&env.cluster, &replica, NODE_CONTAINER)?;
     let title = "replica killed";
     let writes = fixture.expect_steady_writes(title, DURATION_US, GAP_MAX_MS);
-    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    fixture.read_during(&readers, READ_GAP_MAX, writes).await?;
     let volumes = |fixture: &Fixture<'_>| -> Vec<_> {
         fixture
             .before
@@ -43,7 +42,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     host_of(&env.cluster, &replica)?.power_off().await?;
     let title = "replica's host down";
     let writes = fixture.expect_steady_writes(title, DURATION_US, GAP_MAX_MS);
-    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    fixture.read_during(&readers, READ_GAP_MAX, writes).await?;
     fixture.expect_same_primary().await?;
     fixture.finish().await.map(drop)
 }

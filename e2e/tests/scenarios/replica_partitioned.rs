@@ -6,9 +6,7 @@ use std::time::Duration;
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
-use standby_e2e::workload::reader;
 
 use crate::runner::TestEnv;
 
@@ -17,16 +15,16 @@ const GAP_MAX_MS: f64 = 1_000.0;
 const READ_GAP_MAX: Duration = Duration::from_secs(2);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let db = &fixture.db;
     let (replica, readers) = (db.replica().await?, db.target_of("ro").await?);
     let others = [fixture.primary.clone(), fixture.standby.clone()];
     let partition = faults::isolate(&env.cluster, &replica, &others).await?;
     let writes = fixture.expect_steady_writes("replica partitioned", DURATION_US, GAP_MAX_MS);
-    reader::read_during(&readers, READ_GAP_MAX, writes).await?;
+    fixture.read_during(&readers, READ_GAP_MAX, writes).await?;
 
-    let newest = reader::revision(&db.target().await?).await?;
-    let behind = newest - reader::revision(&readers).await?;
+    let newest = fixture.load.position(&db.target().await?).await?;
+    let behind = newest - fixture.load.position(&readers).await?;
     ensure(behind > 0, || "reads do not reach the replica".to_owned())?;
     db.wait_for_status("the status to report the lag", FAILOVER_TIMEOUT, |now| {
         let row = now.nodes.iter().find(|row| row.name == replica.name_any());

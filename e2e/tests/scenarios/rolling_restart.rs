@@ -3,7 +3,6 @@
 
 use serde_json::json;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
@@ -12,7 +11,7 @@ use crate::runner::TestEnv;
 const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let replica = fixture.db.replica().await?;
     fixture.mark_fault();
     let memory = json!({"resources": {"requests": {"memory": "65Mi"}}});

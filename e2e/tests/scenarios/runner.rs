@@ -1,7 +1,8 @@
 //! Runs the e2e tests serially on one shared local Kubernetes, each in its own namespace.
 //!
 //! `STANDBY_E2E_TIER` selects the [`Tier`], and `STANDBY_E2E_FAIL_FAST=1` stops after the first
-//! failure. A name filter is a comma-separated list and selects from all tiers.
+//! failure. A name filter is a comma-separated list and selects from all tiers. Only a filter that
+//! contains `zeo` selects ZEO tests.
 
 use std::panic::AssertUnwindSafe;
 use std::process::ExitCode;
@@ -15,16 +16,22 @@ use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
+use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::Fixture;
+use standby_e2e::interface::Interface;
 use standby_e2e::kubernetes::TestNamespace;
 use standby_e2e::limits::TEST_TIMEOUT;
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE};
 use standby_e2e::progress::Progress;
+use standby_e2e::zeo::{BankLoad, ServerSync};
 use tokio::runtime::Runtime;
 
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
 const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
+/// The name prefix of every test that runs against ZEO.
+const ZEO: &str = "zeo";
 /// The number of operator replicas at the start of every test.
 pub const OPERATORS: u8 = 2;
 
@@ -34,6 +41,39 @@ pub struct TestEnv {
     pub cluster: Cluster,
     /// The namespace created for this test.
     pub namespace: String,
+    /// The interface of the clusters that the methods create.
+    pub interface: Interface,
+}
+
+impl TestEnv {
+    /// Creates a three-node cluster and waits until it is Ready.
+    pub async fn database(&self, name: &str) -> Result<Database<'_>> {
+        self.database_with(&manifest(name)).await
+    }
+
+    /// Creates a cluster from a manifest without `interface`, and waits until it is Ready.
+    pub async fn database_with(&self, manifest: &str) -> Result<Database<'_>> {
+        let manifest = self.interface.select_in(manifest);
+        Database::apply(&self.cluster, &self.namespace, &manifest).await
+    }
+
+    /// Creates a three-node cluster under checked load.
+    pub async fn fixture(&self) -> Result<Fixture<'_>> {
+        self.fixture_with(&manifest("db")).await
+    }
+
+    /// Creates a cluster under checked load from a manifest without `interface`.
+    pub async fn fixture_with(&self, manifest: &str) -> Result<Fixture<'_>> {
+        let manifest = self.interface.select_in(manifest);
+        Fixture::start(&self.cluster, &self.namespace, &manifest).await
+    }
+
+    /// Like [`TestEnv::fixture`], for tests that are specific to ZEO.
+    pub async fn bank(&self, sync: ServerSync) -> Result<Fixture<'_, BankLoad>> {
+        let db = self.database("db").await?;
+        let load = BankLoad::start(&db, sync).await?;
+        Fixture::with_load(db, Box::new(load)).await
+    }
 }
 
 /// A set of tests. Each tier includes the ones before it.
@@ -65,9 +105,11 @@ impl Tier {
 
 type TestFn = for<'a> fn(&'a TestEnv) -> LocalBoxFuture<'a, Result<()>>;
 
-/// One e2e test.
+/// One e2e test. It runs against ZEO if its name starts with `zeo`. Otherwise it runs against etcd,
+/// and in the full tier also against ZEO, as `zeo_NAME`.
 pub struct Scenario {
     name: &'static str,
+    etcd_only: bool,
     tier: Tier,
     run: TestFn,
     timeout: Duration,
@@ -80,12 +122,19 @@ impl Scenario {
     pub const fn new(name: &'static str, tier: Tier, run: TestFn) -> Self {
         Self {
             name,
+            etcd_only: false,
             tier,
             run,
             timeout: TEST_TIMEOUT,
             needs_operator: true,
             after_previous_cleanup: false,
         }
+    }
+
+    /// Does not repeat this test against ZEO.
+    pub const fn etcd_only(mut self) -> Self {
+        self.etcd_only = true;
+        self
     }
 
     /// Does not install the operator for this test. One that an earlier test needed keeps running.
@@ -117,6 +166,38 @@ impl Scenario {
     }
 }
 
+/// A scenario with one interface.
+struct Test {
+    name: String,
+    tier: Tier,
+    interface: Interface,
+    scenario: &'static Scenario,
+}
+
+/// All tests in execution order.
+fn tests(scenarios: &'static [Scenario]) -> impl Iterator<Item = Test> {
+    let own = scenarios.iter().map(|scenario| Test {
+        name: scenario.name.to_owned(),
+        tier: scenario.tier,
+        interface: if scenario.name.starts_with(ZEO) {
+            Interface::Zeo
+        } else {
+            Interface::Etcd
+        },
+        scenario,
+    });
+    let repeated = scenarios
+        .iter()
+        .filter(|scenario| !scenario.etcd_only && !scenario.name.starts_with(ZEO))
+        .map(|scenario| Test {
+            name: format!("{ZEO}_{}", scenario.name),
+            tier: Tier::Full,
+            interface: Interface::Zeo,
+            scenario,
+        });
+    own.chain(repeated)
+}
+
 /// Runs the e2e tests on a local Kubernetes.
 #[derive(Parser)]
 struct Options {
@@ -145,15 +226,15 @@ fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<Exit
     let has_filter = options.libtest.filter.is_some();
     let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
     let suite = Arc::new(Mutex::new(Suite::new(options)));
-    let trials: Vec<Trial> = scenarios
-        .iter()
-        .map(|scenario| {
+    let trials: Vec<Trial> = tests(scenarios)
+        .map(|test| {
             let (runtime, suite) = (runtime.handle().clone(), suite.clone());
-            Trial::ignorable_test(scenario.name, move || {
+            let ignored = !has_filter && test.tier > tier;
+            Trial::ignorable_test(test.name.clone(), move || {
                 let mut suite = suite.lock().unwrap_or_else(PoisonError::into_inner);
-                runtime.block_on(suite.run_test(scenario))
+                runtime.block_on(suite.run_test(&test))
             })
-            .with_ignored_flag(!has_filter && scenario.tier > tier)
+            .with_ignored_flag(ignored)
         })
         .collect();
     let arguments = libtest_arguments(&options.libtest, &trials)?;
@@ -178,7 +259,10 @@ fn libtest_arguments(given: &Arguments, trials: &[Trial]) -> anyhow::Result<Argu
     for filter in filters.split(',') {
         let mut single = given.clone();
         single.filter = Some(filter.to_owned());
-        let matches = |trial: &Trial| !single.is_filtered_out(trial);
+        let matches = |trial: &Trial| {
+            !single.is_filtered_out(trial)
+                && (filter.contains(ZEO) || !trial.name().starts_with(ZEO))
+        };
         ensure!(trials.iter().any(matches), "no test matches {filter:?}");
         unmatched.retain(|trial| !matches(trial));
     }
@@ -228,7 +312,7 @@ impl Suite {
         }
     }
 
-    async fn run_test(&mut self, scenario: &Scenario) -> std::result::Result<Completion, Failed> {
+    async fn run_test(&mut self, test: &Test) -> std::result::Result<Completion, Failed> {
         if self.state == State::Stopped {
             return Ok(Completion::ignored_with("an earlier test failed"));
         }
@@ -237,7 +321,7 @@ impl Suite {
         // A setup or cleanup failure leaves the shared cluster unusable, so it always stops the
         // run.
         self.state = State::Stopped;
-        let outcome = Box::pin(self.run_with_cleanup(scenario))
+        let outcome = Box::pin(self.run_with_cleanup(test))
             .await
             .map_err(|error| format!("setup or cleanup failed: {error}"))?;
         let failed = outcome.is_err() || !self.harness_errors.is_empty();
@@ -248,15 +332,12 @@ impl Suite {
     }
 
     /// The outer error is a failure of setup or cleanup, the inner one a failure of the test.
-    async fn run_with_cleanup(
-        &mut self,
-        scenario: &Scenario,
-    ) -> Result<std::result::Result<(), Failed>> {
-        let name = scenario.name;
+    async fn run_with_cleanup(&mut self, test: &Test) -> Result<std::result::Result<(), Failed>> {
+        let Test { name, scenario, .. } = test;
         if scenario.after_previous_cleanup {
             self.wait_for_previous_namespace().await;
         }
-        let env = self.set_up(scenario).await?;
+        let env = self.set_up(test).await?;
         let start = Instant::now();
         let namespace = env.cluster.api.namespace(&env.namespace).await?;
         let outcome = scenario.execute(&env).await;
@@ -277,18 +358,22 @@ impl Suite {
     }
 
     /// Starts the local Kubernetes and installs the operator, each when it is first needed.
-    async fn set_up(&mut self, scenario: &Scenario) -> Result<TestEnv> {
+    async fn set_up(&mut self, test: &Test) -> Result<TestEnv> {
         let cluster = match self.cluster.take() {
             Some(cluster) => cluster,
             None if self.keep => Cluster::attach_or_up(self.number, &self.progress).await?,
             None => Cluster::up(self.number, &self.progress).await?,
         };
-        if scenario.needs_operator && !self.operator_installed {
+        if test.scenario.needs_operator && !self.operator_installed {
             operator::install(&cluster, OPERATORS, Profile::Fast, &self.progress).await?;
             self.operator_installed = true;
         }
-        let namespace = format!("e2e-{}", scenario.name.replace('_', "-"));
-        Ok(TestEnv { cluster, namespace })
+        let namespace = format!("e2e-{}", test.name.replace('_', "-"));
+        Ok(TestEnv {
+            cluster,
+            namespace,
+            interface: test.interface,
+        })
     }
 
     /// Reverts the test's faults and starts deleting its namespace.

@@ -5,7 +5,6 @@ use serde_json::json;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
@@ -13,7 +12,7 @@ use crate::runner::TestEnv;
 const GAP_MAX_MS: f64 = 5_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     for (instances, dies) in [
         (4_usize, false),
         (2, false),

@@ -2,12 +2,12 @@
 //! with all its data (V3). No disruption budget blocks a drain of its host.
 
 use standby_api::reasons::ConditionReason;
-use standby_e2e::checked_load::CheckedLoad;
-use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
+use standby_e2e::database::{NODE_CONTAINER, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::fixture::start_workload;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use standby_e2e::workload::{Load, now_us};
+use standby_e2e::workload::now_us;
 
 use crate::runner::TestEnv;
 
@@ -16,8 +16,8 @@ const WRITES: usize = 200;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let text = manifest("db").replace("instances: 3", "instances: 1\n  durability: Available");
-    let db = Database::apply(cluster, &env.namespace, &text).await?;
-    let load = CheckedLoad::start(&db).await?;
+    let db = env.database_with(&text).await?;
+    let load = start_workload(&db).await?;
     load.wait_for_acks(WRITES).await?;
     db.wait_for_condition("Safe", ConditionReason::Degraded)
         .await?;

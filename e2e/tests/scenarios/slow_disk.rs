@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, FaultGuard};
-use standby_e2e::fixture::Fixture;
+use standby_e2e::interface::Interface;
 
 use crate::runner::TestEnv;
 
@@ -25,7 +25,7 @@ const THROTTLED_PROBE_MIN: Duration =
     Duration::from_millis(PROBE_PUTS * PROBE_VALUE_BYTES * 1_000 / BYTES_PER_SECOND / 2);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     for role in ["standby", "primary"] {
         let slow = throttle(&fixture.db, &pod_with_role(&fixture.db, role).await?).await?;
         let title = format!("{role}'s disk throttled");
@@ -39,8 +39,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     // The probe runs last, because the history checker allows no other writers.
     let db = fixture.db.clone();
     fixture.finish().await?;
-    for role in ["standby", "primary"] {
-        expect_throttle_limits_writes(&db, role).await?;
+    // It tests the fault itself, for which one interface is enough.
+    if env.interface == Interface::Etcd {
+        for role in ["standby", "primary"] {
+            expect_throttle_limits_writes(&db, role).await?;
+        }
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ use standby_e2e::command::poll_until;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_e2e::operator::{OPERATOR_CONTAINER, operator_leader};
 
@@ -15,7 +14,7 @@ use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let leader = operator_leader(cluster).await?;
     let stopped = faults::stop_container(cluster, &leader, OPERATOR_CONTAINER)?;
     poll_until(

@@ -4,12 +4,11 @@
 use kube::ResourceExt;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let pvc = fixture.db.pvc(&fixture.standby).await?;
     let full = faults::fill_disk(&env.cluster, &fixture.standby, &pvc)?;
     fixture

@@ -2,12 +2,11 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.mark_fault();
     host_of(&env.cluster, &fixture.standby)?.power_off().await?;
     fixture.wait_for_writes("standby's host down").await?;

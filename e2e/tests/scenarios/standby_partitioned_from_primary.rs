@@ -3,13 +3,12 @@
 
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
 
     let both = faults::partition_pods(cluster, &fixture.primary, &fixture.standby).await?;
     fixture

@@ -3,13 +3,12 @@
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, VolumeFile};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let damaged = fixture.standby.clone();
     let pvc = fixture.db.pvc(&damaged).await?;
     fixture.mark_fault();

@@ -4,8 +4,6 @@
 use kube::ResourceExt;
 use standby_api::names::SWITCHOVER_ANY;
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::fixture::Fixture;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -13,7 +11,7 @@ use crate::runner::TestEnv;
 const GAP_MAX_MS: f64 = 2_000.0;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let first = fixture.epoch();
     fixture.mark_fault();
     fixture.db.request_switchover(SWITCHOVER_ANY, first).await?;

@@ -4,13 +4,13 @@
 use kube::ResourceExt;
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::error::Result;
-use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::fixture::STALL_US;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     fixture.mark_fault();
     let slow = fixture.begin_switchover().await?;
     Program::ApiServer.kill(cluster.layout).await?;

@@ -5,13 +5,13 @@ use standby_api::reasons::ConditionReason;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
+    fixture.load.tolerate_stopped_server().await?;
     let replica = fixture.db.replica().await?;
     // Without a candidate for synchronous standby, the failover stops halfway.
     let held = faults::stop_container(cluster, &replica, NODE_CONTAINER)?;

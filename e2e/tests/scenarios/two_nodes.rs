@@ -5,14 +5,14 @@
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
-use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::fixture::STALL_US;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let text = two("strict", "Strict");
-    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let mut fixture = env.fixture_with(&text).await?;
     fixture.mark_fault();
     host_of(cluster, &fixture.standby)?.power_off().await?;
     fixture.wait_for_write_stall(STALL_US).await?;
@@ -27,7 +27,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.finish().await?;
 
     let text = two("available", "Available");
-    let mut fixture = Fixture::start_with(cluster, &env.namespace, &text).await?;
+    let mut fixture = env.fixture_with(&text).await?;
     fixture.mark_fault();
     host_of(cluster, &fixture.standby)?.power_off().await?;
     fixture

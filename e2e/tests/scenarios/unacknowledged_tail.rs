@@ -1,14 +1,13 @@
 //! The primary is partitioned from the standby, so its log has an unacknowledged tail when its host
 //! fails. The standby takes over, and the old primary truncates the tail when it rejoins.
 
-use standby_e2e::checked_load::CheckedLoad;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};
+use standby_e2e::fixture::start_workload;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::operator::{OPERATOR_NAMESPACE, operator_deployment, scale_operator};
-use standby_e2e::workload::{Load, now_us};
+use standby_e2e::workload::now_us;
 
 use crate::runner::TestEnv;
 
@@ -16,8 +15,8 @@ use crate::runner::TestEnv;
 const STALL_US: i64 = 1_000_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = Database::create(&env.cluster, &env.namespace, "db").await?;
-    let workload = CheckedLoad::start(&db).await?;
+    let db = env.database("db").await?;
+    let workload = start_workload(&db).await?;
     workload.wait_for_acks(200).await?;
 
     // Stop the operators, so that the standby is not replaced.

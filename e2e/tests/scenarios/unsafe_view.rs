@@ -5,12 +5,11 @@ use kube::api::Api;
 use serde_json::{Value, json};
 use standby_api::{NodeStatus, StandbyView};
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let db = &fixture.db;
     let views: Api<StandbyView> = env.cluster.api.objects(&env.namespace);
     let view = views.get("db").await?.spec;

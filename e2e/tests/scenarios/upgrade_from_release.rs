@@ -25,7 +25,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let release = released::build(&Progress::new()).await?;
     cluster.load(&release.images).await?;
     operator::deploy(cluster, &release.chart, released::COMMIT, OPERATORS).await?;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     wait_until_all_run(&fixture.db, released::COMMIT).await?;
 
     operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await?;

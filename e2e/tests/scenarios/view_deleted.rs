@@ -3,13 +3,12 @@
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let view = ["standbyview", "db", "-n", &env.namespace];
     api.kubectl(&[&["delete"], &view[..], &["--wait=false"]].concat())
         .await?;

@@ -5,9 +5,7 @@ use kube::ResourceExt;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
@@ -15,7 +13,7 @@ const WRITES_BETWEEN: usize = 200;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let mut fixture = Fixture::start(cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let replica = fixture.db.replica().await?;
     let name = replica.name_any();
     let from = fixture.db.pvc(&fixture.standby).await?;

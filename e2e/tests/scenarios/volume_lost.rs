@@ -3,12 +3,11 @@
 use kube::ResourceExt;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.standby.name_any();
     let pvc = fixture.db.pvc(&fixture.standby).await?;
     fixture.mark_fault();

@@ -5,16 +5,14 @@ use kube::ResourceExt;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
-use standby_e2e::workload::Load;
 
 use crate::runner::TestEnv;
 
 const WRITES_BETWEEN: usize = 200;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = Fixture::start(&env.cluster, &env.namespace).await?;
+    let mut fixture = env.fixture().await?;
     let name = fixture.standby.name_any();
     let pvc = fixture.db.pvc(&fixture.standby).await?;
     let copy = faults::snapshot_volume(&env.cluster, &fixture.standby, &pvc).await?;

@@ -7,7 +7,7 @@ use serde_json::json;
 use standby_api::reasons::ConditionReason;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
-use standby_e2e::fixture::{Fixture, STALL_US};
+use standby_e2e::fixture::STALL_US;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 
 use crate::runner::TestEnv;
@@ -17,7 +17,7 @@ const SIZE_IN_BYTES: &str = "2147483648";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let fixture = Fixture::start(cluster, &env.namespace).await?;
+    let fixture = env.fixture().await?;
     let db = &fixture.db;
     let pods = [&fixture.primary, &fixture.standby, &db.replica().await?];
     let mut fillers = Vec::new();

@@ -1,5 +1,8 @@
 //! The demo: installs Standby, writes continuously, kills the primary, then its host, and shows
-//! that no write was lost. It uses only what a user has: the chart, `kubectl` and an etcd client.
+//! that no write was lost. It uses only what a user has: the chart, `kubectl` and a stock client.
+
+mod etcd;
+mod zeo;
 
 use std::path::PathBuf;
 
@@ -12,11 +15,12 @@ use crate::cluster::host::Host;
 use crate::database::{self, Database};
 use crate::error::{Error, Result, ensure};
 use crate::failover::{self, Fault, Measurement};
+use crate::interface::Interface;
 use crate::kubernetes::Kubernetes;
 use crate::limits::CLUSTER_READY_TIMEOUT;
 use crate::operator::{self, operator_leader};
 use crate::progress::Progress;
-use crate::workload::{Load, Plan, Verdict, Workload};
+use crate::workload::Load;
 use crate::{faults, plugin};
 
 /// Options of the demo.
@@ -24,6 +28,8 @@ use crate::{faults, plugin};
 pub struct Options {
     /// The number of the local Kubernetes.
     pub number: u8,
+    /// The interface to demonstrate.
+    pub interface: Interface,
     /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
     /// Whether to reuse a running local Kubernetes.
@@ -32,26 +38,9 @@ pub struct Options {
     pub rounds: u32,
 }
 
-/// The demo's JSON output.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Report {
-    failovers: Vec<Measurement>,
-    acknowledged_writes: usize,
-    lost_writes: usize,
-    watch_events_missed: usize,
-    watch_events_doubled: usize,
-    watch_events_untrue: usize,
-    writes_in_doubt: usize,
-    watch_reopened: u64,
-}
-
-const NAME: &str = "demo";
 const NAMESPACE: &str = "default";
-/// Writes to acknowledge before the first fault, so that there is data to lose.
-const FIRST_WRITES: usize = 1_000;
 
-/// Runs the demo. Fails if a write was lost, or a watch event was missed or duplicated.
+/// Runs the demo. Fails if a write was lost or a client saw something that it should not have.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = if options.keep {
@@ -61,53 +50,68 @@ pub async fn run(options: &Options) -> Result<()> {
     };
     operator::install(&cluster, 2, Profile::Fast, &progress).await?;
 
-    let manifest = manifest(options);
+    let (name, manifest) = (name(options.interface), manifest(options));
     progress.println(&format!("$ kubectl apply -f - <<YAML\n{manifest}YAML"));
-    let step = progress.step("kubectl wait --for=condition=Ready standbycluster/demo");
+    let step = progress.step(&format!(
+        "kubectl wait --for=condition=Ready standbycluster/{name}"
+    ));
     let db = Database::apply(&cluster, NAMESPACE, &manifest).await?;
-    wait_by_kubectl(&cluster.api).await?;
+    wait_by_kubectl(&cluster.api, name).await?;
     step.done();
     show(&cluster, &progress).await?;
 
-    progress.println("4 clients are writing through the Service, and 1 is watching");
-    let run = format!("demo-{}", crate::workload::now_us());
-    let workload = Workload::start(Plan::new(db.target().await?, &run)).await?;
-    workload.wait_for_acks(FIRST_WRITES).await?;
+    let problems = match options.interface {
+        Interface::Etcd => Box::pin(etcd::run(&db, options, &progress)).await?,
+        Interface::Zeo => Box::pin(zeo::run(&db, options, &progress)).await?,
+    };
+    print_next_steps(&cluster, name, &progress);
+    ensure(problems.is_empty(), || {
+        format!("the consistency check failed: {}", problems.join("; "))
+    })
+}
+
+/// The cluster's name. It depends on the interface, so that both demos can share a Kubernetes.
+fn name(interface: Interface) -> &'static str {
+    match interface {
+        Interface::Etcd => "demo",
+        Interface::Zeo => "demo-zeo",
+    }
+}
+
+/// Injects both faults in every round.
+async fn inject_faults(
+    db: &Database<'_>,
+    workload: &dyn Load,
+    options: &Options,
+    progress: &Progress,
+) -> Result<Vec<Measurement>> {
     let mut failovers = Vec::new();
     for round in 0..options.rounds {
         if options.rounds > 1 {
             progress.println(&format!("round {} of {}", round + 1, options.rounds));
         }
         for fault in [Fault::PrimaryKilled, Fault::PrimaryHostGone] {
-            failovers.push(inject_and_recover(&db, &workload, fault, &progress).await?);
+            failovers.push(inject_and_recover(db, workload, fault, progress).await?);
         }
     }
-    let step = progress.step("reading back every acknowledged write");
-    let (_, verdict) = workload.finish().await?;
-    step.done();
-    report(options, failovers, &verdict, &progress)?;
-    print_next_steps(&cluster, &progress);
-    ensure(verdict.is_clean(), || {
-        format!(
-            "the consistency check failed: {}",
-            verdict.examples.join("; ")
-        )
-    })
+    Ok(failovers)
 }
 
 /// The manifest to apply. With several rounds or a reused Kubernetes, earlier failovers must not
 /// throttle the next one.
 fn manifest(options: &Options) -> String {
-    if options.keep || options.rounds > 1 {
-        database::unthrottled_manifest(NAME)
+    let name = name(options.interface);
+    let text = if options.keep || options.rounds > 1 {
+        database::unthrottled_manifest(name)
     } else {
-        database::manifest(NAME)
-    }
+        database::manifest(name)
+    };
+    options.interface.select_in(&text)
 }
 
-async fn wait_by_kubectl(api: &Kubernetes) -> Result<()> {
+async fn wait_by_kubectl(api: &Kubernetes, name: &str) -> Result<()> {
     let limit = format!("--timeout={}s", CLUSTER_READY_TIMEOUT.as_secs());
-    let resource = format!("standbycluster/{NAME}");
+    let resource = format!("standbycluster/{name}");
     api.kubectl(&[
         "wait",
         "--for=condition=Ready",
@@ -135,7 +139,7 @@ async fn show(cluster: &Cluster, progress: &Progress) -> Result<()> {
 /// Injects one fault, prints the failover timeline, and waits for the failed node to rejoin.
 async fn inject_and_recover(
     db: &Database<'_>,
-    workload: &Workload,
+    workload: &dyn Load,
     fault: Fault,
     progress: &Progress,
 ) -> Result<Measurement> {
@@ -184,43 +188,21 @@ async fn runs_operator_leader(cluster: &Cluster, host: Host) -> bool {
         .is_ok_and(|found| found.name == host.name)
 }
 
-fn report(
-    options: &Options,
-    failovers: Vec<Measurement>,
-    verdict: &Verdict,
-    progress: &Progress,
-) -> Result<()> {
-    progress.println(&format!(
-        "acknowledged writes {}, lost {}; watch events missed {}, duplicated {}",
-        verdict.acknowledged_writes,
-        verdict.lost_writes,
-        verdict.watch_events_missed,
-        verdict.watch_events_doubled,
-    ));
-    let report = Report {
-        failovers,
-        acknowledged_writes: verdict.acknowledged_writes,
-        lost_writes: verdict.lost_writes,
-        watch_events_missed: verdict.watch_events_missed,
-        watch_events_doubled: verdict.watch_events_doubled,
-        watch_events_untrue: verdict.watch_events_untrue,
-        writes_in_doubt: verdict.writes_in_doubt,
-        watch_reopened: verdict.watch_reopened,
-    };
+fn save(report: &impl Serialize, options: &Options) -> Result<()> {
     if let Some(file) = &options.json {
-        let text = serde_json::to_string_pretty(&report)?;
+        let text = serde_json::to_string_pretty(report)?;
         std::fs::write(file, text + "\n").map_err(Error::file("write", file))?;
     }
     Ok(())
 }
 
-fn print_next_steps(cluster: &Cluster, progress: &Progress) {
+fn print_next_steps(cluster: &Cluster, name: &str, progress: &Progress) {
     progress.println(&format!(
         "\nThe local Kubernetes is still running. To explore it:\n\
          \x20 export KUBECONFIG={} PATH={}:$PATH\n\
          \x20 kubectl get standbyclusters,pods -o wide\n\
-         \x20 kubectl describe standbycluster {NAME}\n\
-         \x20 {} status {NAME}   # the plugin for kubectl\n\
+         \x20 kubectl describe standbycluster {name}\n\
+         \x20 {} status {name}   # the plugin for kubectl\n\
          To remove everything: cargo xtask down",
         cluster.layout.kubeconfig().display(),
         cluster.layout.bin().display(),

@@ -1,0 +1,75 @@
+//! The demo's ZODB application: a bank on unmodified ZEO clients.
+
+use serde::Serialize;
+
+use super::{Options, inject_faults, save};
+use crate::cluster::network::CLIENT_SYSCTLS;
+use crate::database::Database;
+use crate::error::Result;
+use crate::failover::Measurement;
+use crate::progress::Progress;
+use crate::workload::Load;
+use crate::zeo::{BankLoad, ServerSync, Violation, check};
+
+/// Commits to acknowledge before the first fault, so that there is data to lose.
+const FIRST_WRITES: usize = 100;
+
+/// The demo's JSON output.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    failovers: Vec<Measurement>,
+    acknowledged_writes: usize,
+    lost_writes: usize,
+    writes_in_doubt: usize,
+    reads: usize,
+    stale_reads: usize,
+    violations: usize,
+}
+
+/// Runs the clients through the faults, and returns descriptions of the violations.
+pub(super) async fn run(
+    db: &Database<'_>,
+    options: &Options,
+    progress: &Progress,
+) -> Result<Vec<String>> {
+    progress.println(&format!(
+        "3 ZEO clients are committing bank transfers, a shared counter and blobs, and 3 more are \
+         reading\nthey run with server-sync and {}, to notice a silent host",
+        CLIENT_SYSCTLS.join(", ")
+    ));
+    let load = BankLoad::start(db, ServerSync::All).await?;
+    load.wait_for_acks(FIRST_WRITES).await?;
+    let failovers = inject_faults(db, &load, options, progress).await?;
+    let step = progress.step("auditing the bank on every node and in every cache");
+    let history = load.finish().await?;
+    let verdict = check(&history);
+    step.done();
+    let report = Report {
+        failovers,
+        acknowledged_writes: verdict.acknowledged,
+        lost_writes: verdict.count(Violation::LostCommit),
+        writes_in_doubt: verdict.in_doubt,
+        reads: verdict.reads,
+        stale_reads: [
+            Violation::InconsistentRead,
+            Violation::StaleRead,
+            Violation::StaleCache,
+        ]
+        .map(|kind| verdict.count(kind))
+        .iter()
+        .sum(),
+        violations: verdict.violations.values().sum(),
+    };
+    progress.println(&format!(
+        "acknowledged commits {}, lost {}, in doubt {}; reads {}, stale {}; sum of all balances {}",
+        report.acknowledged_writes,
+        report.lost_writes,
+        report.writes_in_doubt,
+        report.reads,
+        report.stale_reads,
+        history.ledger.state.balances.iter().sum::<i64>(),
+    ));
+    save(&report, options)?;
+    Ok(verdict.examples)
+}

@@ -1,0 +1,15 @@
+//! The ZEO side of the harness: unmodified Python clients that run a bank, the checker of their
+//! history, and a Zope site.
+
+mod check;
+mod history;
+mod load;
+mod plan;
+mod process;
+pub mod python;
+pub mod zope;
+
+pub use self::check::{Verdict, Violation, check};
+pub use self::history::{Commit, CommitOutcome, History, Ledger, Observation, State};
+pub use self::load::{BankLoad, outcome};
+pub use self::plan::{Role, ServerSync};

@@ -1,0 +1,47 @@
+//! The API server rejects mistakes in the settings of a ZEO cluster, settings of the other
+//! interface, and a change of interface. `INSTA_UPDATE=always` updates the snapshot.
+
+use serde_json::{Value, json};
+use standby_e2e::error::Result;
+
+use crate::bad_resources::rejection;
+use crate::runner::TestEnv;
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let mut texts = Vec::new();
+    for (title, spec) in mistakes() {
+        let text = rejection(env, "db", &spec).await?;
+        texts.push(format!("# {title}\n{text}\n"));
+    }
+    env.database("db").await?;
+    let etcd = json!({"interface": "Etcd", "storage": {"size": "1Gi"}});
+    let text = rejection(env, "db", &etcd).await?;
+    texts.push(format!("# interface changed\n{text}\n"));
+    insta::assert_snapshot!("rejections", texts.join("\n"));
+    Ok(())
+}
+
+fn mistakes() -> Vec<(&'static str, Value)> {
+    let spec = |interface: &str, section: &str, settings: Value| json!({"interface": interface, "storage": {"size": "1Gi"}, section: settings});
+    let zeo = |settings| spec("Zeo", "zeo", settings);
+    vec![
+        (
+            "etcd's quota on a ZEO cluster",
+            spec("Zeo", "etcd", json!({"quotaBackendBytes": 100_000_000})),
+        ),
+        (
+            "ZEO's settings on an etcd cluster",
+            spec("Etcd", "zeo", json!({"encoding": "Msgpack"})),
+        ),
+        ("unknown encoding", zeo(json!({"encoding": "M5"}))),
+        ("unknown recovery", zeo(json!({"recovery": "fast"}))),
+        (
+            "timeout is not a duration",
+            zeo(json!({"transactionTimeout": "five minutes"})),
+        ),
+        (
+            "negative days of history",
+            zeo(json!({"pack": {"schedule": "0 3 * * *", "keepDays": -1}})),
+        ),
+    ]
+}
