@@ -61,8 +61,8 @@ pub async fn run(options: &Options) -> Result<()> {
     show(&cluster, &progress).await?;
 
     let problems = match options.interface {
-        Interface::Etcd => Box::pin(etcd::run(&db, options, &progress)).await?,
-        Interface::Zeo => Box::pin(zeo::run(&db, options, &progress)).await?,
+        Interface::Etcd => etcd::run(&db, options, &progress).await?,
+        Interface::Zeo => zeo::run(&db, options, &progress).await?,
     };
     print_next_steps(&cluster, name, &progress);
     ensure(problems.is_empty(), || {

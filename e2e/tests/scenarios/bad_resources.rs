@@ -71,17 +71,22 @@ fn mistakes() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-/// Applies the spec and returns the API server's error message.
-pub async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
+/// Applies a `StandbyCluster` without waiting for it.
+pub async fn apply(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
     let document = json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",
         "metadata": {"name": name, "namespace": env.namespace},
         "spec": spec,
     });
-    match env.cluster.api.apply_text(&document.to_string()).await {
+    env.cluster.api.apply_text(&document.to_string()).await
+}
+
+/// Applies the spec and returns the API server's error message.
+pub async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String> {
+    match apply(env, name, spec).await {
         Ok(_) => Err(Error::Unexpected(format!(
-            "the API server accepted {document}"
+            "the API server accepted {name}: {spec}"
         ))),
         Err(Error::Failed { stderr, .. }) => Ok(stderr.trim().to_owned()),
         Err(other) => Err(other),

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use standby_e2e::error::Result;
 
-use crate::bad_resources::rejection;
+use crate::bad_resources::{apply, rejection};
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
@@ -13,25 +13,27 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         let text = rejection(env, "db", &spec).await?;
         texts.push(format!("# {title}\n{text}\n"));
     }
-    env.database("db").await?;
-    let etcd = json!({"interface": "Etcd", "storage": {"size": "1Gi"}});
-    let text = rejection(env, "db", &etcd).await?;
+    apply(env, "db", &spec("Zeo", "zeo", &json!({}))).await?;
+    let text = rejection(env, "db", &spec("Etcd", "etcd", &json!({}))).await?;
     texts.push(format!("# interface changed\n{text}\n"));
     insta::assert_snapshot!("rejections", texts.join("\n"));
     Ok(())
 }
 
+fn spec(interface: &str, section: &str, settings: &Value) -> Value {
+    json!({"interface": interface, "storage": {"size": "1Gi"}, section: settings})
+}
+
 fn mistakes() -> Vec<(&'static str, Value)> {
-    let spec = |interface: &str, section: &str, settings: Value| json!({"interface": interface, "storage": {"size": "1Gi"}, section: settings});
-    let zeo = |settings| spec("Zeo", "zeo", settings);
+    let zeo = |settings: Value| spec("Zeo", "zeo", &settings);
     vec![
         (
             "etcd's quota on a ZEO cluster",
-            spec("Zeo", "etcd", json!({"quotaBackendBytes": 100_000_000})),
+            spec("Zeo", "etcd", &json!({"quotaBackendBytes": 100_000_000})),
         ),
         (
             "ZEO's settings on an etcd cluster",
-            spec("Etcd", "zeo", json!({"encoding": "Msgpack"})),
+            spec("Etcd", "zeo", &json!({"encoding": "Msgpack"})),
         ),
         ("unknown encoding", zeo(json!({"encoding": "M5"}))),
         ("unknown recovery", zeo(json!({"recovery": "fast"}))),

@@ -39,7 +39,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     kill(server).await?;
     std::fs::write(&file, backup).map_err(Error::file("write", &file))?;
     let _server = start_server(&python, &directory)?;
-    // Clients refuse a server that is behind their caches.
+    // Clients refuse a server that is behind their caches, so it needs a newer transaction.
     load.create_garbage().await?;
     let verdict = zeo::check(&load.abandon().await?);
     eprintln!("       after a rollback: {:?}", verdict.violations);
