@@ -33,3 +33,11 @@ fn lost_node_is_removed_unless_the_operator_has_lost_all_nodes() {
     observation.annotate(standby_api::names::ANNOTATION_FENCE, "db-3");
     assert!(!may_read(&observation, "db-3"));
 }
+
+#[test]
+fn resyncing_follower_gets_no_reads_although_it_has_an_old_state() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.report_of(1).peers[1].in_snapshot = true;
+    assert!(may_read(&observation, "db-2"));
+    assert!(!may_read(&observation, "db-3"));
+}

@@ -113,6 +113,16 @@ fn refused_command_makes_its_node_unhealthy() {
 }
 
 #[test]
+fn resyncing_node_is_not_healthy_and_stalls_nothing() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.report_of(1).peers[1].in_snapshot = true;
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(conditions(&status)[0], "Ready=False NodesNotHealthy");
+    assert_eq!(conditions(&status)[4], "Stalled=False Progressing");
+    assert_eq!(status.nodes[2].reason, "it is resyncing from a snapshot");
+}
+
+#[test]
 fn holes_are_reported_but_leave_the_cluster_ready_and_safe() {
     let mut observation = observed_zeo(Some(healthy_view()));
     observation.report_of(2).has_holes = true;

@@ -20,16 +20,13 @@ pub(crate) fn primary_reaches(observation: &Observation, name: &str) -> bool {
         .is_some_and(|primary| primary.peers.iter().any(is_reached))
 }
 
-/// Whether the primary is sending the node `name` a snapshot or a backlog. That can take hours.
-/// Silence proves nothing while a node installs a snapshot.
-pub(crate) fn is_catching_up(observation: &Observation, name: &str) -> bool {
-    observation.live_primary().is_some_and(|primary| {
-        let peers = primary.peers.iter();
-        peers.filter(|peer| peer.node.name == name).any(|peer| {
-            (peer.connected && peer.in_snapshot)
-                || (peer_alive(observation, peer) && primary.excessive_lag(peer).is_some())
-        })
-    })
+/// Whether the primary is sending the node `name` a snapshot, which can take hours. The node may be
+/// silent meanwhile.
+pub(crate) fn is_resyncing(observation: &Observation, name: &str) -> bool {
+    let is_receiver = |peer: &Peer| peer.node.name == name && peer.connected && peer.in_snapshot;
+    observation
+        .live_primary()
+        .is_some_and(|primary| primary.peers.iter().any(is_receiver))
 }
 
 /// A follower that reaches the primary of `view`. If there is one, the primary is alive even if the

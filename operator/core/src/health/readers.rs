@@ -2,6 +2,7 @@
 
 use standby_core::Index;
 
+use super::connectivity::is_resyncing;
 use super::disk;
 use crate::model::{LinkState, NodeReport, NodeRole, Observation, Stream};
 
@@ -18,8 +19,10 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
         return false;
     };
     if let Some(report) = facts.live() {
-        // A follower with a hung disk would serve ever staler data. The primary cannot be stale.
-        let is_stale = report.role == NodeRole::Follower && disk::is_hung(observation, report);
+        // A follower with a hung disk would serve ever staler data, and one that resyncs may serve
+        // its old state for hours. The primary cannot be stale.
+        let is_stale = report.role == NodeRole::Follower
+            && (disk::is_hung(observation, report) || is_resyncing(observation, name));
         return serves_reads(report) && !is_stale;
     }
     let reaches_others = observation.live_reports().next().is_some();
@@ -30,8 +33,8 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
 fn serves_reads(report: &NodeReport) -> bool {
     match report.role {
         NodeRole::Primary => report.serving,
-        // A follower that has lost its primary still serves serializable reads. One that is new or
-        // resyncing has applied nothing and serves none.
+        // A follower that has lost its primary still serves serializable reads. A new one has
+        // applied nothing and serves none.
         NodeRole::Follower => {
             !report.refuses()
                 && report.applied > Index(0)

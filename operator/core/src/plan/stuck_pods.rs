@@ -6,7 +6,7 @@ use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::health::compatibility::Mismatch;
-use crate::health::connectivity::{is_catching_up, primary_reaches};
+use crate::health::connectivity::{is_resyncing, primary_reaches};
 use crate::limits;
 use crate::model::{
     Action, HostFacts, LinkState, NodeFacts, NodeRole, Observation, PodFacts, Recorded,
@@ -49,9 +49,6 @@ fn broken_since(
     facts: &NodeFacts,
     pod: &PodFacts,
 ) -> Option<(Micros, &'static str)> {
-    if is_catching_up(ctx.observation, name) {
-        return None;
-    }
     if let Some(since) = crash_looping_since(ctx.observation, facts, pod) {
         return Some((
             since,
@@ -118,7 +115,10 @@ fn silent_since(facts: &NodeFacts, pod: &PodFacts) -> Micros {
 fn disconnected_since(observation: &Observation, name: &str, pod: &PodFacts) -> Option<Micros> {
     let report = observation.live_by_name(name)?;
     let primary = observation.live_primary()?;
-    if primary.role != NodeRole::Primary || primary_reaches(observation, name) {
+    if primary.role != NodeRole::Primary
+        || primary_reaches(observation, name)
+        || is_resyncing(observation, name)
+    {
         return None;
     }
     let link = report.link.filter(|link| link.state != LinkState::Up)?;

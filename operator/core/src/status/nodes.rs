@@ -6,6 +6,7 @@ use standby_api::NodeStatus;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;
+use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
 use crate::model::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
 
@@ -114,6 +115,7 @@ fn check_health(
         NodeRole::Restarted => "it restarted and waits for a new view",
         NodeRole::Unassigned if observation.view().is_none() => "it waits for the first view",
         NodeRole::Unassigned => "it has not adopted a view",
+        NodeRole::Follower if is_resyncing(observation, name) => "it is resyncing from a snapshot",
         NodeRole::Follower => match report.link.map(|link| link.state) {
             Some(LinkState::Up) => return Ok("it follows the primary"),
             Some(LinkState::Refused) => "the primary refuses its connection",

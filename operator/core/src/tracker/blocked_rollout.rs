@@ -2,7 +2,6 @@
 
 use standby_core::{Micros, NodeId};
 
-use crate::health::connectivity::is_catching_up;
 use crate::model::Observation;
 
 /// The node that a rolling update is waiting for.
@@ -53,7 +52,8 @@ impl Remaining {
     fn of(observation: &Observation, name: &str) -> Option<Self> {
         let (primary, report) = (observation.live_primary()?, observation.live_by_name(name)?);
         let peer = primary.peer(&report.node)?;
-        is_catching_up(observation, name).then(|| Self {
+        let is_catching_up = peer.connected && primary.excessive_lag(peer).is_some();
+        is_catching_up.then(|| Self {
             volume: report.node.clone(),
             figures: [primary.lag_of(peer), peer.lag_bytes, report.disk_free_bytes],
         })

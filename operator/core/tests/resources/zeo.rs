@@ -84,6 +84,7 @@ fn pods_restart_only_for_a_setting_that_changes_their_flags() {
         json!({ "recovery": "Fast" }),
         json!({ "pack": { "garbageCollection": false } }),
         json!({ "pack": { "schedule": "@weekly" } }),
+        json!({ "pack": { "schedule": "0 3 29 2 *" } }),
         json!({ "pack": { "schedule": "@weekly", "keepDays": 1 } }),
     ] {
         assert!(seen.insert(hash(&changed)), "{changed} restarts no pod");
@@ -126,6 +127,11 @@ fn validation_names_the_field_and_its_value() {
             json!({ "pack": { "schedule": "@reboot" } }),
             "pack.schedule",
             "\"@reboot\"",
+        ),
+        (
+            json!({ "pack": { "schedule": "0 3 30 2 *" } }),
+            "pack.schedule",
+            "\"0 3 30 2 *\"",
         ),
         (json!({ "pack": { "keepDays": -1 } }), "pack.keepDays", "-1"),
     ] {

@@ -36,6 +36,9 @@ const LIMIT: Duration = Duration::from_secs(20);
 const HEARTBEAT: Micros = Micros::from_millis(50);
 const QUEUE: usize = 1_024;
 
+/// The epoch in which the fake node refuses to step down.
+const REFUSED_EPOCH: u64 = 13;
+
 /// A node that forwards each command to the test and replies with a report.
 struct FakeNode {
     commands: mpsc::Sender<v1::Order>,
@@ -50,8 +53,13 @@ impl FakeNode {
                 name: "db-1".into(),
                 volume: self.volume.clone(),
             };
+            let refused = match &order.order {
+                Some(v1::order::Order::StepDown(step)) if step.epoch == REFUSED_EPOCH => "no",
+                _ => "",
+            };
             let report = v1::Report {
                 answers: order.sequence,
+                refused: refused.into(),
                 node: Some(node),
                 cluster_id: "c".into(),
                 run: "r".into(),
@@ -252,6 +260,28 @@ async fn report_wakes_the_actor_and_changed_commands_are_sent() {
         ),
         "{received:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_command_is_reported_and_sent_again() {
+    let authority = authority();
+    let mut node = node(&authority, "db-1").await;
+    let operator = dial(&authority, "db-1", node.address);
+    operator.stream.set_commands(Commands {
+        push: Some(push()),
+        step_down: Some(Epoch(REFUSED_EPOCH)),
+    });
+    let two_attempts = async {
+        for _ in 0..2 {
+            while !matches!(node.next().await, v1::order::Order::StepDown(_)) {}
+        }
+    };
+    timeout(LIMIT, two_attempts).await.expect("in time");
+    let (_, report) = operator
+        .stream
+        .state(operator.clock.now(), &Thresholds::default());
+    let refused = report.and_then(|report| report.refused_command);
+    assert_eq!(refused.as_deref(), Some("no"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
