@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use standby_zeo_transfer::{ExportOptions, ImportOptions};
 
 use crate::limits;
+use crate::transfer::TransferArgs;
 
 /// The exit codes, as shown by `--help`.
 pub const EXIT_CODES: &str = "\
@@ -103,6 +105,10 @@ pub enum Verb {
     Wake(ClusterOnly),
     /// Collect a support bundle as a zip file. Secrets are not read.
     Report(Report),
+    /// Copy a local Data.fs and its blobs into an empty ZEO cluster, or resume that copy.
+    Import(TransferArgs<ImportOptions>),
+    /// Copy a ZEO cluster's database into a new local Data.fs and blob directory.
+    Export(TransferArgs<ExportOptions>),
     /// Print a shell completion script.
     Completion {
         /// The shell.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
+use standby_zeo_transfer::TransferError;
 
 use crate::limits;
 
@@ -118,6 +119,9 @@ pub enum Error {
     /// The report's archive could not be created.
     #[error("cannot create the report archive: {0}")]
     Pack(#[from] zip::result::ZipError),
+    /// An import or export failed.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
     /// Standard output is closed.
     #[error("cannot write to standard output: {0}")]
     Output(#[from] std::io::Error),
@@ -157,7 +161,7 @@ impl Error {
         match self {
             Self::Usage(_) => 2,
             Self::Cluster { .. } | Self::Node { .. } | Self::Deleted(_) => 3,
-            Self::Refused { .. } => 4,
+            Self::Refused { .. } | Self::Transfer(TransferError::OtherHistory(_)) => 4,
             Self::WaitTimeout { .. } => 5,
             Self::Forbidden { .. } | Self::Unauthorized(_) => 6,
             Self::NotInstalled(_) => 7,
@@ -170,6 +174,7 @@ impl Error {
             | Self::File { .. }
             | Self::Pack(_)
             | Self::Output(_)
+            | Self::Transfer(_)
             | Self::Document(_) => 1,
         }
     }
@@ -217,6 +222,7 @@ impl Error {
             | Self::Deleted(_)
             | Self::Pack(_)
             | Self::Output(_)
+            | Self::Transfer(_)
             | Self::Document(_) => return None,
         };
         Some(hint)

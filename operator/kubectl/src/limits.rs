@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const API_CALL_MS: u64 = 15_000;
 /// Timeout for fetching one container log.
 pub const LOG_CALL_MS: u64 = 60_000;
+/// Timeout for `kubectl port-forward` to listen.
+pub const PORT_FORWARD_MS: u64 = 30_000;
 /// Polling interval of `--wait`.
 pub const WAIT_POLL_MS: u64 = 250;
 /// How long `--wait` ignores an identical outcome that predates the request. After that, the

@@ -15,6 +15,7 @@ use crate::error::Result;
 use crate::output::Output;
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
+use crate::transfer;
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -43,6 +44,12 @@ pub async fn execute<W: Write>(
         Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
         Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
         Verb::Report(args) => write_report(client, &args, output).await,
+        Verb::Import(args) => output
+            .document(&transfer::import(client, &args).await?)
+            .map(|()| 0),
+        Verb::Export(args) => output
+            .document(&transfer::export(client, &args).await?)
+            .map(|()| 0),
         // Handled earlier, because it needs no API server.
         Verb::Completion { .. } => Ok(0),
         change => {
@@ -128,8 +135,10 @@ async fn parse_request(
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Report(_)
+        | Verb::Import(_)
+        | Verb::Export(_)
         | Verb::Completion { .. } => {
-            unreachable!("read-only verbs are handled by the caller")
+            unreachable!("verbs that submit no request are handled by the caller")
         }
     })
 }

@@ -7,6 +7,7 @@ use super::ApiClient;
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits;
+use crate::transfer::Kubectl;
 
 /// Creates a client for the selected context and namespace.
 pub async fn connect(global: &Global) -> Result<ApiClient> {
@@ -35,5 +36,9 @@ pub async fn connect(global: &Global) -> Result<ApiClient> {
         .clone()
         .unwrap_or_else(|| config.default_namespace.clone());
     let kube = Client::try_from(config).map_err(|error| Error::Connect(Box::new(error)))?;
-    Ok(ApiClient { kube, namespace })
+    Ok(ApiClient {
+        kube,
+        namespace,
+        kubectl: Kubectl::new(global),
+    })
 }

@@ -25,6 +25,7 @@ use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::request::PodIdentity;
+use crate::transfer::Kubectl;
 
 /// The field manager of every patch.
 pub const MANAGER: &str = "kubectl-standby";
@@ -117,6 +118,8 @@ pub struct ApiClient {
     pub kube: Client,
     /// The namespace used unless a cluster name includes one.
     pub namespace: String,
+    /// Forwards ports, with the same credentials.
+    pub kubectl: Kubectl,
 }
 
 impl ApiClient {

@@ -6,4 +6,5 @@ mod operator;
 mod output;
 mod report;
 mod server;
+mod transfer;
 mod verbs;

@@ -11,6 +11,7 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 use standby_kubectl::client::ApiClient;
+use standby_kubectl::transfer::Kubectl;
 use tower::service_fn;
 
 pub const CLUSTERS: &str = "/apis/standby.dev/v1alpha1/namespaces/shop/standbyclusters";
@@ -83,6 +84,10 @@ impl Server {
         ApiClient {
             kube: Client::new(service, "shop"),
             namespace: "shop".into(),
+            kubectl: Kubectl {
+                program: "false".into(),
+                flags: Vec::new(),
+            },
         }
     }
 

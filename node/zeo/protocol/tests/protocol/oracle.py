@@ -57,7 +57,7 @@ def exotic(rng: Random) -> Any:
             bytearray(b"12345678"),
             range(3),
             decimal.Decimal("1.5"),
-            datetime.datetime(2020, 1, 2, tzinfo=datetime.timezone.utc),
+            datetime.datetime(2020, 1, 2, tzinfo=datetime.UTC),
         ]
     )
 

@@ -1,0 +1,110 @@
+//! What is checked before a server is contacted.
+
+use std::fs;
+
+use standby_zeo_transfer::{Export, ExportOptions, Import, ImportOptions, TransferError};
+
+use crate::Database;
+
+fn options(database: &Database) -> ImportOptions {
+    let (file, blob_dir) = (database.file(), Some(database.blobs()));
+    ImportOptions {
+        file,
+        blob_dir,
+        quiet: true,
+        ..ImportOptions::default()
+    }
+}
+
+fn refusal(options: &ImportOptions) -> String {
+    Import::check(options)
+        .err()
+        .expect("it is refused")
+        .to_string()
+}
+
+fn edit(database: &Database, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(database.file()).expect("it is readable");
+    change(&mut bytes);
+    fs::write(database.file(), bytes).expect("it is writable");
+}
+
+#[test]
+fn both_layouts_are_recognized_with_and_without_their_marker() {
+    for fixture in ["history", "packed"] {
+        let database = Database::copy(fixture);
+        Import::check(&options(&database)).unwrap();
+        fs::remove_file(database.blobs().join(".layout")).unwrap();
+        Import::check(&options(&database)).unwrap();
+        fs::write(database.blobs().join(".layout"), "hedge").unwrap();
+        assert!(refusal(&options(&database)).contains("unknown blob layout \"hedge\""));
+    }
+}
+
+#[test]
+fn a_missing_blob_is_refused_unless_allowed() {
+    let database = Database::copy("history");
+    fs::remove_dir_all(database.blobs().join("0x02")).unwrap();
+    let error = refusal(&options(&database));
+    assert!(
+        error.contains("at offset") && error.contains("blobs/0x02/0x"),
+        "{error}"
+    );
+    Import::check(&ImportOptions {
+        allow_missing_blobs: true,
+        ..options(&database)
+    })
+    .unwrap();
+    let error = refusal(&ImportOptions {
+        blob_dir: None,
+        ..options(&database)
+    });
+    assert!(error.contains("--blob-dir"), "{error}");
+}
+
+#[test]
+fn a_damaged_pickle_is_refused_unless_allowed() {
+    let database = Database::copy("history");
+    // The first record follows the magic, a header and "initial database creation".
+    edit(&database, |bytes| bytes[52 + 42] = 0xff);
+    let error = refusal(&options(&database));
+    assert!(
+        error.contains("object 0x0000000000000000 at offset 52"),
+        "{error}"
+    );
+    Import::check(&ImportOptions {
+        allow_unreadable_records: true,
+        ..options(&database)
+    })
+    .unwrap();
+}
+
+#[test]
+fn other_files_are_refused_by_name() {
+    let database = Database::copy("history");
+    edit(&database, |bytes| bytes.truncate(100));
+    assert!(refusal(&options(&database)).contains("Data.fs: truncated at offset 4"));
+    edit(&database, Vec::clear);
+    assert!(refusal(&options(&database)).contains("Data.fs: not a FileStorage file"));
+    let directory = ImportOptions {
+        file: database.blobs(),
+        ..options(&database)
+    };
+    assert!(refusal(&directory).contains("blobs: not a regular file"));
+}
+
+#[test]
+fn an_export_never_overwrites() {
+    for taken in ["Data.fs", "Data.fs.index", "Data.fs.blobs/.layout"] {
+        let target = Database::empty();
+        let taken = target.0.path().join(taken);
+        fs::create_dir_all(taken.parent().unwrap()).unwrap();
+        fs::write(&taken, "keep").unwrap();
+        let result = Export::prepare(&ExportOptions {
+            file: target.file(),
+            ..Default::default()
+        });
+        assert!(matches!(result, Err(TransferError::Exists(path)) if path == taken));
+        assert_eq!(target.0.path().read_dir().unwrap().count(), 1);
+    }
+}

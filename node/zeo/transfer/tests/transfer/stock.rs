@@ -1,0 +1,181 @@
+//! The client and the export against ZEO's own server.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use standby_venv::Venv;
+use standby_zeo_protocol::{Encoding, Oid, Tid};
+use standby_zeo_transfer::client::Invalidation;
+use standby_zeo_transfer::{
+    Client, ClientError, ClientOptions, Export, ExportOptions, Summary, TransferError,
+};
+
+use crate::{Database, FIXTURES};
+
+const RECORD: &[u8] = b"\x80\x03cpersistent\nPersistent\n.N.";
+
+struct Runzeo {
+    process: Child,
+    database: Database,
+}
+
+impl Runzeo {
+    fn start(database: Database) -> Self {
+        let directory = database.0.path();
+        let config = format!(
+            "<zeo>\naddress {}/socket\n</zeo>\n\
+             <filestorage>\npath Data.fs\nblob-dir blobs\n</filestorage>\n",
+            directory.display()
+        );
+        fs::write(directory.join("zeo.conf"), config).expect("it is writable");
+        let mut command = Command::new(Venv::zeo().expect("ZEO is installed").bin("runzeo"));
+        command
+            .args(["-C", "zeo.conf"])
+            .current_dir(directory)
+            .stderr(Stdio::null());
+        Self {
+            process: command.spawn().expect("runzeo starts"),
+            database,
+        }
+    }
+
+    async fn connect(&self, encoding: Encoding) -> Client {
+        let options = ClientOptions {
+            encoding: Some(encoding),
+            ..ClientOptions::default()
+        };
+        let started = Instant::now();
+        loop {
+            match Client::connect(self.database.0.path().join("socket").display(), &options).await {
+                Ok(client) => return client,
+                Err(error) => assert!(started.elapsed() < Duration::from_mins(1), "{error}"),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+impl Drop for Runzeo {
+    fn drop(&mut self) {
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+async fn export(client: &mut Client, target: &Database) -> Result<Summary, TransferError> {
+    let (file, blob_dir) = (target.file(), Some(target.blobs()));
+    let options = ExportOptions {
+        file,
+        blob_dir,
+        quiet: true,
+        ..ExportOptions::default()
+    };
+    Export::prepare(&options)?.run(client).await
+}
+
+/// What ZODB reads from a database, after any complaints of `fstest` and `fsrefs`.
+fn describe(database: &Database) -> String {
+    let mut python = Venv::zeo().expect("ZEO is installed").python();
+    python
+        .arg(format!("{FIXTURES}/databases.py"))
+        .arg("describe");
+    let output = python
+        .arg(database.file())
+        .arg(database.blobs())
+        .output()
+        .expect("Python runs");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+#[tokio::test]
+async fn zodb_reads_an_export_as_it_reads_the_original() {
+    for (fixture, encoding) in [("history", Encoding::Pickle), ("packed", Encoding::Msgpack)] {
+        let server = Runzeo::start(Database::copy(fixture));
+        let target = Database::empty();
+        let summary = export(&mut server.connect(encoding).await, &target)
+            .await
+            .unwrap();
+        assert_eq!(summary.blobs, 6);
+        let description = describe(&target);
+        assert_eq!(description, describe(&Database::copy(fixture)));
+        assert!(!description.contains("refers to invalid"), "{description}");
+    }
+}
+
+#[tokio::test]
+async fn an_export_with_a_missing_blob_leaves_nothing() {
+    let server = Runzeo::start(Database::copy("history"));
+    fs::remove_dir_all(server.database.blobs().join("0x03")).unwrap();
+    let target = Database::empty();
+    let result = export(&mut server.connect(Encoding::Pickle).await, &target).await;
+    assert!(
+        matches!(result, Err(TransferError::MissingBlob { oid: Oid(3), .. })),
+        "{result:?}"
+    );
+    assert_eq!(target.0.path().read_dir().unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn clients_commit_conflict_and_invalidate() {
+    let server = Runzeo::start(Database::empty());
+    let mut writer = server.connect(Encoding::Pickle).await;
+    let mut reader = server.connect(Encoding::Msgpack).await;
+    let oid = writer.new_oids(1).await.unwrap()[0];
+    assert_eq!(reader.load(oid).await.unwrap(), None);
+
+    let tid = writer.commit(&[(oid, Tid::ZERO, RECORD)]).await.unwrap();
+    assert_eq!(
+        reader.next_invalidation().await.unwrap(),
+        Invalidation {
+            tid,
+            oids: vec![oid]
+        }
+    );
+    assert_eq!(reader.load(oid).await.unwrap().unwrap().data, RECORD);
+    assert!(
+        reader
+            .commit(&[(oid, Tid(1), RECORD)])
+            .await
+            .unwrap_err()
+            .is("ConflictError")
+    );
+
+    let (id, content) = (reader.begin(), vec![7; 1 << 20]);
+    reader
+        .store_blob(id, (oid, tid, RECORD), &content[..])
+        .await
+        .unwrap();
+    reader.vote(id).await.unwrap();
+    let second = reader.finish(id).await.unwrap();
+    let mut downloaded = Vec::new();
+    writer
+        .load_blob(oid, second, &mut downloaded)
+        .await
+        .unwrap();
+    assert!(downloaded == content);
+    assert_eq!(writer.history(oid, 5).await.unwrap(), [second, tid]);
+}
+
+#[tokio::test]
+async fn a_peer_that_is_silent_or_not_zeo_is_reported() {
+    use tokio::io::AsyncWriteExt;
+    let options = ClientOptions {
+        timeout: Duration::from_millis(20),
+        ..ClientOptions::default()
+    };
+    for (greeting, cause) in [
+        (&b""[..], "did not respond"),
+        (b"HTTP/1.1 400", "another protocol"),
+        (b"\0\0\0\x02Z4", "offers \"Z4\""),
+    ] {
+        let (stream, mut peer) = tokio::io::duplex(100);
+        peer.write_all(greeting).await.unwrap();
+        let error = Client::over(stream, &options).await.err().unwrap();
+        assert!(
+            matches!(&error, ClientError::Greeting(why) if why.contains(cause)),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,192 @@
+//! The `import` and `export` verbs, which speak ZEO to the primary through a port forward.
+
+mod forward;
+
+use std::path::Path;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, ResourceExt};
+use serde::Serialize;
+use standby_api::cluster::Client as ClientTls;
+use standby_api::{Interface, StandbyCluster};
+use standby_zeo_transfer::client::Tls;
+use standby_zeo_transfer::{
+    Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
+    interruptible,
+};
+
+pub use forward::Kubectl;
+
+use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::cluster::full_name;
+use crate::document::Header;
+use crate::error::{Error, Result};
+use crate::limits;
+use crate::render::Render;
+
+/// Arguments of `import` and `export`.
+#[derive(Debug, clap::Args)]
+pub struct TransferArgs<O: clap::Args> {
+    /// The cluster.
+    pub cluster: String,
+    /// The local files.
+    #[command(flatten)]
+    pub options: O,
+}
+
+/// Output of `import` and `export`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TransferDocument {
+    #[serde(flatten)]
+    header: Header,
+    file: String,
+    transactions: u64,
+    already_present: u64,
+    records: u64,
+    blobs: u64,
+    bytes: u64,
+    last_transaction: String,
+    warnings: Vec<String>,
+    #[serde(skip)]
+    text: String,
+}
+
+impl TransferDocument {
+    fn new(kind: &'static str, cluster: &StandbyCluster, file: &Path, summary: Summary) -> Self {
+        Self {
+            header: Header::of(kind, cluster),
+            file: file.display().to_string(),
+            text: format!(
+                "{}: {}ed {summary}\n",
+                full_name(cluster),
+                kind.to_lowercase()
+            ),
+            transactions: summary.transactions,
+            already_present: summary.already_present,
+            records: summary.records,
+            blobs: summary.blobs,
+            bytes: summary.bytes,
+            last_transaction: summary.last.to_string(),
+            warnings: summary.warnings,
+        }
+    }
+}
+
+impl Render for TransferDocument {
+    fn render(&self, _: Timestamp) -> String {
+        self.text.clone()
+    }
+}
+
+pub(crate) async fn import(
+    api: &ApiClient,
+    args: &TransferArgs<ImportOptions>,
+) -> Result<TransferDocument> {
+    // Checking a large file takes minutes, so the cluster is checked before it and again after.
+    Target::find(api, &args.cluster).await?;
+    let import = Import::check(&args.options)?;
+    let target = Target::find(api, &args.cluster).await?;
+    let summary =
+        interruptible(target.session(api, async |client| import.run(client).await)).await?;
+    Ok(TransferDocument::new(
+        "Import",
+        &target.cluster,
+        &args.options.file,
+        summary,
+    ))
+}
+
+pub(crate) async fn export(
+    api: &ApiClient,
+    args: &TransferArgs<ExportOptions>,
+) -> Result<TransferDocument> {
+    let mut target = Target::find(api, &args.cluster).await?;
+    target.options.read_only = true;
+    let export = Export::prepare(&args.options)?;
+    let summary =
+        interruptible(target.session(api, async |client| export.run(client).await)).await?;
+    Ok(TransferDocument::new(
+        "Export",
+        &target.cluster,
+        &args.options.file,
+        summary,
+    ))
+}
+
+/// A cluster's primary, and how to connect to it.
+struct Target {
+    cluster: StandbyCluster,
+    primary: String,
+    options: ClientOptions,
+}
+
+impl Target {
+    async fn find(api: &ApiClient, name: &str) -> Result<Self> {
+        let cluster = api.find(Some(name)).await?;
+        let name = full_name(&cluster);
+        if cluster.spec.interface != Interface::Zeo {
+            let why = format!("{name} does not have interface: Zeo");
+            return Err(Error::Refused {
+                why,
+                suggestion: None,
+            });
+        }
+        let primary = cluster
+            .status
+            .as_ref()
+            .and_then(|status| status.primary.clone());
+        let Some(primary) = primary.filter(|_| !cluster.spec.hibernated) else {
+            return Err(Error::Refused {
+                why: format!("{name} has no running primary"),
+                suggestion: Some("`kubectl standby status` shows why".into()),
+            });
+        };
+        let options = ClientOptions {
+            storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
+            tls: tls(api, &cluster, &primary).await?,
+            ..ClientOptions::default()
+        };
+        Ok(Self {
+            cluster,
+            primary,
+            options,
+        })
+    }
+
+    async fn session(
+        &self,
+        api: &ApiClient,
+        work: impl AsyncFnOnce(&mut Client) -> std::result::Result<Summary, TransferError>,
+    ) -> Result<Summary> {
+        let namespace = self.cluster.namespace().unwrap_or_default();
+        let port = self.cluster.spec.interface.profile().read_write_port;
+        let forward = api.kubectl.forward(&namespace, &self.primary, port).await?;
+        let mut client = Client::connect(forward.address, &self.options)
+            .await
+            .map_err(TransferError::from)?;
+        Ok(work(&mut client).await?)
+    }
+}
+
+/// Reads the client Secret. Its key stays in memory.
+async fn tls(api: &ApiClient, cluster: &StandbyCluster, pod: &str) -> Result<Option<Tls>> {
+    if cluster.spec.tls.client == ClientTls::Disabled {
+        return Ok(None);
+    }
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = format!("{}-client-tls", cluster.name_any());
+    let secrets: Api<Secret> = Api::namespaced(api.kube.clone(), &namespace);
+    let call = ApiCall::new("get", "secrets", Some(&namespace));
+    let secret = with_timeout(limits::API_CALL_MS, call, secrets.get(&name)).await?;
+    let data = secret.data.unwrap_or_default();
+    let item = |key: &str| data.get(key).map_or(&[][..], |value| &value.0);
+    let identity =
+        (cluster.spec.tls.client == ClientTls::Mutual).then(|| (item("tls.crt"), item("tls.key")));
+    let tls = Tls::from_pem(item("ca.crt"), identity, pod).map_err(|error| Error::Api {
+        what: format!("Secret {namespace}/{name}"),
+        message: error.to_string(),
+    })?;
+    Ok(Some(tls))
+}

@@ -1,0 +1,145 @@
+//! Checks `import` and `export` with a script in place of kubectl. The transfers themselves are
+//! tested against a node in `standby-node`.
+
+use std::path::Path;
+
+use bytes::BytesMut;
+use clap::Parser;
+use serde_json::{Value, json};
+use standby_kubectl::cli::Arguments;
+use standby_kubectl::error::Result;
+use standby_kubectl::execute;
+use standby_kubectl::output::Output;
+use standby_kubectl::transfer::Kubectl;
+use standby_zeo_protocol::{Decoder, Encoding, Message, Tid, frame};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use crate::fixtures::healthy;
+use crate::server::Server;
+
+fn zeo(tls: &str) -> Value {
+    let mut cluster = healthy();
+    cluster["spec"]["interface"] = json!("Zeo");
+    cluster["spec"]["zeo"] = json!({"storageName": "main"});
+    cluster["spec"]["tls"] = json!({"client": tls});
+    cluster
+}
+
+/// Runs a verb on `file`. kubectl is the shell script `kubectl`, which gets kubectl's arguments.
+async fn run(server: &Server, verb: &str, file: &Path, kubectl: &str) -> Result<Value> {
+    let file = file.to_str().expect("text");
+    let line = [
+        "kubectl-standby",
+        "--context",
+        "a b",
+        "-o",
+        "json",
+        verb,
+        "db",
+        file,
+    ];
+    let arguments = Arguments::try_parse_from(line).expect("the command line is valid");
+    let mut client = server.client();
+    client.kubectl = Kubectl::new(&arguments.global);
+    client.kubectl.program = "sh".into();
+    client
+        .kubectl
+        .flags
+        .splice(..0, ["-c", kubectl, "kubectl"].map(Into::into));
+    let mut printed = Vec::new();
+    execute(
+        &client,
+        arguments.verb,
+        &mut Output::to(arguments.global.output, &mut printed),
+    )
+    .await?;
+    Ok(serde_json::from_slice(&printed).expect("JSON"))
+}
+
+/// Answers every request of one client with `last`, and returns the calls.
+async fn serve_last_transaction(listener: &TcpListener, last: Tid) -> Vec<String> {
+    let (mut stream, _) = listener.accept().await.expect("a client");
+    let (mut input, mut output, mut calls) = (BytesMut::new(), BytesMut::new(), Vec::new());
+    frame::write(&mut output, b"Z5");
+    loop {
+        stream
+            .write_all_buf(&mut output)
+            .await
+            .expect("the client reads");
+        if stream
+            .read_buf(&mut input)
+            .await
+            .expect("the client writes")
+            == 0
+        {
+            return calls;
+        }
+        while let Some(frame) = frame::split(&mut input, 1000).expect("a short message") {
+            if let Ok(Message::Call(call)) = Decoder::new(Encoding::Pickle).decode(&frame) {
+                Encoding::Pickle.reply(&mut output, &call.id, last);
+                calls.push(standby_zeo_protocol::Value::Tuple(call.args).to_string());
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_import_reaches_the_primary_through_kubectl() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("Data.fs");
+    std::fs::write(&file, "FS30").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let kubectl = format!(
+        r#"[ "$2" = "a b" ] && shift 2 &&
+           [ "$*" = "port-forward --address=127.0.0.1 --namespace shop pod/db-2 :8100" ] &&
+           echo "Forwarding from {} -> 8100" && exec sleep 60"#,
+        listener.local_addr().unwrap()
+    );
+    let server = Server::with(&[zeo("Disabled")]);
+    let import = || run(&server, "import", &file, &kubectl);
+
+    let (document, calls) = tokio::join!(import(), serve_last_transaction(&listener, Tid::ZERO));
+    let document = document.unwrap();
+    assert_eq!(calls[0], "('main', False)");
+    assert_eq!(
+        (&document["kind"], &document["transactions"]),
+        (&json!("Import"), &json!(0))
+    );
+
+    let (refused, _) = tokio::join!(import(), serve_last_transaction(&listener, Tid(7)));
+    assert_eq!(refused.unwrap_err().exit_code(), 4);
+}
+
+#[tokio::test]
+async fn a_failed_export_names_the_cause_and_leaves_no_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut hibernated = zeo("Disabled");
+    hibernated["spec"]["hibernated"] = json!(true);
+    let forbidden = "echo 'pods \"db-2\" is forbidden' >&2";
+    for (cluster, kubectl, code, cause) in [
+        (healthy(), "", 4, "shop/db does not have interface: Zeo"),
+        (hibernated, "", 4, "shop/db has no running primary"),
+        (zeo("Mutual"), "", 1, "get secrets in shop"),
+        (
+            zeo("Disabled"),
+            forbidden,
+            6,
+            "not allowed to create pods/portforward",
+        ),
+        (
+            zeo("Disabled"),
+            "echo 'pod is not running' >&2",
+            1,
+            "shop/db-2: pod is not running",
+        ),
+    ] {
+        let file = directory.path().join("Data.fs");
+        let error = run(&Server::with(&[cluster]), "export", &file, kubectl)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+        assert_eq!(error.exit_code(), code, "{error}");
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+}
