@@ -42,8 +42,18 @@ pub(crate) const IDLE_STACK_MAX: usize = 256;
 /// The most characters of a string, or items of a container, that `Display` shows.
 pub(crate) const DISPLAY_ITEMS_MAX: usize = 80;
 
-/// The largest object record that is read from a `Data.fs`.
+/// The largest object record.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
+
+/// The most objects that one transaction writes or checks. Each takes about 120 bytes in the server.
+pub const TRANSACTION_OBJECTS_MAX: usize = 5_000_000;
+
+/// The highest object ID that a client may store, so that one bad ID cannot exhaust the counter.
+pub const OID_MAX: u64 = u64::MAX - (1 << 48);
+
+/// The highest transaction ID that a client may choose: ZODB reads the newest revision as the one
+/// before 2^63 - 1.
+pub const TID_MAX: u64 = (1 << 63) - (1 << 48);
 
 /// The buffer for reading or writing a `Data.fs`.
 pub(crate) const FILE_BUFFER_BYTES: usize = 64 << 10;

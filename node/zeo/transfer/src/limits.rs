@@ -23,14 +23,11 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
 /// The most imported transactions that await their replies.
 pub(crate) const IMPORT_WINDOW: usize = 1024;
 
-/// The most objects in one imported transaction, which is what the server accepts.
-pub(crate) const TRANSACTION_RECORDS_MAX: u64 = 5_000_000;
-
 /// The transactions that an export reads at once, each with an open iterator on the server.
 pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
 
 /// The most records that an export requests in one round trip.
-pub(crate) const EXPORT_RECORDS: usize = 4096;
+pub(crate) const EXPORT_RECORDS: usize = 512;
 
 /// The record bytes that an export aims to hold at most, judging by the sizes of recent records.
 pub(crate) const EXPORT_BYTES: usize = 16 << 20;

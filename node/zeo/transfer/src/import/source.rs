@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use standby_zeo_protocol::datafs::{FileError, Magic, Reader, Record, Transaction};
+use standby_zeo_protocol::limits::{OID_MAX, TID_MAX, TRANSACTION_OBJECTS_MAX};
 use standby_zeo_protocol::{RecordError, Tid, record};
 
 use super::ImportOptions;
 use crate::TransferError;
 use crate::blobs::{self, Layout};
 use crate::error::AtPath;
-use crate::limits::TRANSACTION_RECORDS_MAX;
 use crate::progress::Progress;
 
 pub(super) struct Source {
@@ -122,21 +122,37 @@ impl Source {
         })
     }
 
+    /// Refuses now what the server would refuse in the middle of the import.
+    fn within(&self, value: u64, limit: u64, what: &str) -> Result<(), TransferError> {
+        if value <= limit {
+            return Ok(());
+        }
+        let problem = format!("{what} exceeds the server's limit of {limit}");
+        Err(FileError::Invalid {
+            offset: self.offset,
+            problem,
+        })
+        .at(&self.path)
+    }
+
     /// Reads everything and rewinds. Returns the size of the file with its blobs, and warnings.
     pub fn check(&mut self, options: &ImportOptions) -> Result<(u64, Vec<String>), TransferError> {
         let mut progress = Progress::start("checking", self.reader.size(), options.quiet);
         let [mut missing, mut unreadable, mut opaque] = <[Tally; 3]>::default();
         let mut blob_bytes = 0;
         while let Some(transaction) = self.next_transaction()? {
+            self.offset = self.reader.offset();
+            self.within(transaction.tid.0, TID_MAX, "a transaction ID")?;
             let mut records = 0;
             while let Some(record) = self.next_record()? {
                 let (offset, oid) = (self.offset, record.oid);
                 records += 1;
-                if records > TRANSACTION_RECORDS_MAX {
-                    let problem =
-                        format!("a transaction has more than {TRANSACTION_RECORDS_MAX} records");
-                    return Err(FileError::Invalid { offset, problem }).at(&self.path);
-                }
+                self.within(
+                    records,
+                    TRANSACTION_OBJECTS_MAX as u64,
+                    "a transaction's record count",
+                )?;
+                self.within(oid.0, OID_MAX, "an object ID")?;
                 // The format has no checksums, so parsing is the only check of the data.
                 match record
                     .data

@@ -80,6 +80,14 @@ fn a_damaged_pickle_is_refused_unless_allowed() {
 }
 
 #[test]
+fn an_object_id_past_the_servers_limit_is_refused() {
+    let database = Database::copy("history");
+    edit(&database, |bytes| bytes[52..60].fill(0xff));
+    let error = refusal(&options(&database));
+    assert!(error.contains("offset 52: an object ID exceeds"), "{error}");
+}
+
+#[test]
 fn other_files_are_refused_by_name() {
     let database = Database::copy("history");
     edit(&database, |bytes| bytes.truncate(100));

@@ -91,10 +91,10 @@ fn describe(database: &Database) -> String {
 
 #[tokio::test]
 async fn zodb_reads_an_export_as_it_reads_the_original() {
-    for (fixture, encoding) in [("history", Encoding::Pickle), ("packed", Encoding::Msgpack)] {
+    for fixture in ["history", "packed"] {
         let server = Runzeo::start(Database::copy(fixture));
         let target = Database::empty();
-        let summary = export(&mut server.connect(encoding).await, &target)
+        let summary = export(&mut server.connect(Encoding::Pickle).await, &target)
             .await
             .unwrap();
         assert_eq!(summary.blobs, 6);
@@ -109,7 +109,7 @@ async fn an_export_with_a_missing_blob_leaves_nothing() {
     let server = Runzeo::start(Database::copy("history"));
     fs::remove_dir_all(server.database.blobs().join("0x03")).unwrap();
     let target = Database::empty();
-    let result = export(&mut server.connect(Encoding::Pickle).await, &target).await;
+    let result = export(&mut server.connect(Encoding::Msgpack).await, &target).await;
     assert!(
         matches!(result, Err(TransferError::MissingBlob { oid: Oid(3), .. })),
         "{result:?}"
