@@ -172,3 +172,6 @@ impl Session {
 fn silent_at() -> Instant {
     Instant::now() + Duration::from_millis(CONTROL_SILENT_MS)
 }
+
+#[cfg(test)]
+mod tests;

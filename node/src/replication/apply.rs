@@ -162,8 +162,8 @@ impl<M: StateMachine> ApplyThread<M> {
                     self.poll_background_work();
                 }
             } else if since_checkpoint >= CHECKPOINT_EVERY_BYTES || (due && since_checkpoint > 0) {
-                self.checkpoint();
-                since_checkpoint = 0;
+                let done = self.checkpoint();
+                since_checkpoint = if done { 0 } else { since_checkpoint };
             }
             if due || (since_checkpoint == 0 && !in_background) {
                 checkpoint_due = Instant::now() + every;
@@ -217,7 +217,7 @@ impl<M: StateMachine> ApplyThread<M> {
             );
             // Another writer may have filled the disk since the last poll.
             refresh_free_space(&self.shared);
-            if !may_apply(&self.shared) && may_checkpoint(&self.shared) {
+            if !may_apply(&self.shared) {
                 // The log is released only up to the checkpoint, and that may be the only space to
                 // gain.
                 self.checkpoint();
@@ -309,10 +309,17 @@ impl<M: StateMachine> ApplyThread<M> {
         }
     }
 
-    pub(crate) fn checkpoint(&mut self) {
+    /// Checkpoints the state, and returns whether it did. On a completely full disk that would be
+    /// fatal, and skipping it loses nothing, because the log is kept up to the last checkpoint.
+    pub(crate) fn checkpoint(&mut self) -> bool {
+        refresh_free_space(&self.shared);
+        if !may_checkpoint(&self.shared) {
+            return false;
+        }
         let position = self.machine.checkpoint();
         let position = position.unwrap_or_else(|error| fatal("checkpointing the state", &error));
         self.publish_checkpoint(position);
+        true
     }
 
     /// Publishes what the state's own threads have done. An unchanged checkpoint is published

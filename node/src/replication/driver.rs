@@ -285,6 +285,9 @@ impl<O: Send + 'static> Driver<O> {
                 let taken = self.parts.replica.begin_snapshot(session);
                 if taken {
                     self.restoring_from = Some(session);
+                } else {
+                    // Its earlier snapshot is complete, so its closing interrupts nothing.
+                    self.restoring_from.take_if(|from| *from == session);
                 }
                 // If the connection has closed, it reports that separately.
                 let _ = reply.send(taken);

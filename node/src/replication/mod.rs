@@ -33,6 +33,8 @@ pub use messages::{Command, Cursor, Notification, PeerLink};
 pub use proposals::{Proposal, Proposals};
 pub use shared::{LogBacklog, LogSpace, Rebuildable, Shared};
 pub use tail::{Tail, TailFrames};
+#[cfg(test)]
+pub(crate) use writer::NodeWriter;
 
 /// An error after which the process must exit, because the state of the disk is unknown.
 #[derive(Debug, thiserror::Error)]

@@ -105,3 +105,6 @@ impl Writer for NodeWriter {
         Box::pin(self.term.closed())
     }
 }
+
+#[cfg(test)]
+mod tests;

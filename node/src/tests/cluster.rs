@@ -21,7 +21,7 @@ use super::machine::{Image, Store};
 use super::network::{DEAD_AFTER_MS, Links, Network, PEER_PORT};
 use super::node::{self, NodeSlot, RunningNode, cluster_id};
 use crate::limits::PRIMARY_SILENT_MS;
-use crate::replication::{Command, FATAL_EXIT, Notification};
+use crate::replication::{Capabilities, Command, FATAL_EXIT, Notification};
 
 /// Simulated time per step.
 const STEP_MS: u64 = 1;
@@ -115,6 +115,7 @@ impl Cluster {
                 store: Arc::new(Mutex::new(Store::default())),
                 network: Network::new(&name, &links, &open),
                 hangs: Arc::default(),
+                capabilities: Mutex::new(Capabilities::own()),
                 live: Mutex::new(None),
                 exits: Mutex::new(Vec::new()),
                 open,
@@ -281,7 +282,7 @@ impl Cluster {
         (0..self.slots.len()).collect()
     }
 
-    fn first(&mut self, at: usize) {
+    pub fn first(&mut self, at: usize) {
         self.step();
         self.view = Some(View::first(cluster_id(), self.id(at)));
         self.push_view(&self.all_nodes(), &BTreeSet::new());
@@ -382,6 +383,11 @@ impl Cluster {
         self.down.remove(&at);
         self.links.set_refusing(&name, false);
         self.sim.bounce(name);
+    }
+
+    /// Sets what the node's next process supports.
+    pub fn install(&self, at: usize, capabilities: Capabilities) {
+        *self.slots[at].capabilities.lock() = capabilities;
     }
 
     fn names(&self, one: usize, other: usize) -> (String, String) {

@@ -10,7 +10,7 @@ use crate::limits::PRIMARY_SILENT_MS;
 /// A number of commands that the log retains for an absent node.
 const KEPT: usize = 80;
 /// A number of commands after which the start of the log has been released.
-const RELEASED_AFTER: usize = 500;
+pub const RELEASED_AFTER: usize = 500;
 
 #[test]
 fn standby_killed_mid_stream_resumes_from_its_log() {
@@ -88,7 +88,7 @@ fn nodes_reconnect_from_stored_addresses_after_a_full_restart() {
 
 /// Three nodes, of which the third needs a snapshot. Its link to the primary has a latency of
 /// `latency_ms`, so the transfer takes a while.
-fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
+pub fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_three(seed, 3);
     cluster.kill(2);
     cluster.write_all(0, RELEASED_AFTER);
@@ -98,7 +98,7 @@ fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
     cluster
 }
 
-fn wait_for_chunks(cluster: &mut Cluster, chunks: usize) {
+pub fn wait_for_chunks(cluster: &mut Cluster, chunks: usize) {
     let store = cluster.store(2);
     cluster.until("snapshot chunks", HEALED_MS, |_| {
         store.lock().chunks >= chunks

@@ -30,17 +30,40 @@ pub struct Store {
     pub chunks: usize,
     /// Total number of snapshots completely restored.
     pub restored: usize,
+    /// Whether restores resume, and keep the old state readable.
+    pub resumable: bool,
+    /// The commands that an unfinished resumable restore has received. They are durable.
+    pub staged: Vec<(Position, Bytes)>,
+    /// Whether the next resumable restore first discards the state, as for another history.
+    pub discards: bool,
+    /// How many of the next cursors cannot be served.
+    pub bad_cursors: usize,
+    /// How many calls apply nothing before each one that applies entries.
+    pub steps: usize,
+    /// Total number of calls that applied nothing.
+    pub steps_taken: usize,
+    /// Total number of blocking checkpoints.
+    pub checkpoints: usize,
+    /// The position of a checkpoint made in the background.
+    pub background: Option<Position>,
 }
 
 /// The state machine for one run of a node.
-pub struct Machine(Arc<Mutex<Store>>);
+pub struct Machine {
+    store: Arc<Mutex<Store>>,
+    /// Calls that applied nothing since the last one that applied entries.
+    steps: usize,
+}
 
 impl Machine {
     /// Resumes from the last checkpoint.
     pub fn open(store: &Arc<Mutex<Store>>) -> Self {
         let mut found = store.lock();
         found.now = found.saved.clone();
-        Self(Arc::clone(store))
+        Self {
+            store: Arc::clone(store),
+            steps: 0,
+        }
     }
 }
 
@@ -75,7 +98,15 @@ impl StateMachine for Machine {
     /// Applies only half of a batch, to exercise partial application.
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<()>, MachineError> {
         let entries = &entries[..entries.len().div_ceil(2)];
-        let now = &mut self.0.lock().now;
+        let mut store = self.store.lock();
+        if self.steps < store.steps {
+            self.steps += 1;
+            store.steps_taken += 1;
+            return Ok(Vec::new());
+        }
+        self.steps = 0;
+        store.staged.clear();
+        let now = &mut store.now;
         for entry in entries {
             assert_eq!(entry.position.index, now.position.index.next(), "in order");
             now.position = entry.position;
@@ -87,38 +118,84 @@ impl StateMachine for Machine {
     }
 
     fn applied(&self) -> Position {
-        self.0.lock().now.position
+        self.store.lock().now.position
     }
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {
-        let mut store = self.0.lock();
+        let mut store = self.store.lock();
+        store.checkpoints += 1;
         store.saved = store.now.clone();
         Ok(store.saved.position)
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
-        let image = self.0.lock().now.clone();
+        let image = self.store.lock().now.clone();
         Ok(Box::new(Chunks { image, next: 0 }))
     }
 
+    fn background_checkpoint(&self) -> Option<Position> {
+        self.store.lock().background
+    }
+
+    /// The number of commands held.
+    fn snapshot_cursor(&self) -> Bytes {
+        let store = self.store.lock();
+        match (store.resumable, store.discards) {
+            (false, _) => Bytes::new(),
+            (true, true) => Bytes::from("0"),
+            (true, false) => (store.now.commands.len() + store.staged.len())
+                .to_string()
+                .into(),
+        }
+    }
+
+    fn snapshot_after(&self, cursor: &[u8]) -> Result<Box<dyn SnapshotSource>, MachineError> {
+        let mut store = self.store.lock();
+        if store.bad_cursors > 0 {
+            store.bad_cursors -= 1;
+            return Err(MachineError::Storage("injected fault".into()));
+        }
+        let next = String::from_utf8_lossy(cursor).parse().expect("a count");
+        let image = store.now.clone();
+        Ok(Box::new(Chunks { image, next }))
+    }
+
+    fn suspend_restore(&mut self) -> Result<bool, MachineError> {
+        Ok(self.store.lock().resumable)
+    }
+
+    fn has_holes(&self) -> bool {
+        let store = self.store.lock();
+        store.resumable && store.restored > 0
+    }
+
     fn begin_restore(&mut self) -> Result<(), MachineError> {
-        self.0.lock().now = Image::default();
+        let mut store = self.store.lock();
+        if !store.resumable || std::mem::take(&mut store.discards) {
+            store.now = Image::default();
+            store.staged.clear();
+        }
+        if store.resumable {
+            store.saved = store.now.clone();
+        }
         Ok(())
     }
 
     fn restore_chunk(&mut self, mut chunk: Bytes) -> Result<(), MachineError> {
-        let mut store = self.0.lock();
+        let mut store = self.store.lock();
         store.chunks += 1;
         while chunk.has_remaining() {
             let position = Position::new(Epoch(chunk.get_u64()), Index(chunk.get_u64()));
             let bytes = usize::try_from(chunk.get_u32()).expect("a small command");
-            store.now.commands.push((position, chunk.split_to(bytes)));
+            store.staged.push((position, chunk.split_to(bytes)));
         }
         Ok(())
     }
 
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError> {
-        let mut store = self.0.lock();
+        let mut store = self.store.lock();
+        let staged = std::mem::take(&mut store.staged);
+        store.now.commands.extend(staged);
         store.now.position = position;
         store.saved = store.now.clone();
         store.restored += 1;

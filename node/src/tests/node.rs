@@ -22,8 +22,8 @@ use super::network::Network;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::recovery;
 use crate::replication::{
-    ApplyJob, ApplyThread, Clock, Command, Driver, DriverParts, FATAL_EXIT, LogJob, LogThread,
-    Proposals, Shared, Snapshots, Tail, jobs,
+    ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, FATAL_EXIT, LogJob,
+    LogThread, Proposals, Shared, Snapshots, Tail, jobs,
 };
 
 /// Simulated duration of a log or state job.
@@ -45,6 +45,8 @@ pub struct NodeSlot {
     pub open: Arc<AtomicUsize>,
     /// Whether the disk hangs.
     pub hangs: Arc<AtomicBool>,
+    /// What the next process's build supports.
+    pub capabilities: Mutex<Capabilities>,
     /// The running process, if any.
     pub live: Mutex<Option<RunningNode>>,
     /// The fatal error messages of earlier processes.
@@ -157,6 +159,7 @@ struct Recovered {
     clock: Clock,
     node: NodeId,
     hangs: Arc<AtomicBool>,
+    shared: Arc<Shared>,
 }
 
 fn open(slot: &NodeSlot) -> turmoil::Result<Recovered> {
@@ -187,6 +190,9 @@ fn open(slot: &NodeSlot) -> turmoil::Result<Recovered> {
         timing: Timing::default(),
     };
     let replica = Replica::new(start, clock.now());
+    let mut shared = Shared::new(machine.applied().index);
+    shared.capabilities = slot.capabilities.lock().clone();
+    shared.set_level(recovery::load_level(&volume, &shared.capabilities)?);
     Ok(Recovered {
         volume,
         stored,
@@ -197,6 +203,7 @@ fn open(slot: &NodeSlot) -> turmoil::Result<Recovered> {
         clock,
         node,
         hangs: Arc::clone(&slot.hangs),
+        shared: Arc::new(shared),
     })
 }
 
@@ -228,7 +235,7 @@ fn start_threads(
     found: Recovered,
     tasks: &mut JoinSet<()>,
 ) -> turmoil::Result<(RunningNode, ForPeers)> {
-    let shared = Arc::new(Shared::new(found.machine.applied().index));
+    let shared = found.shared;
     let tail = Arc::new(Tail::new(found.reader.clone()));
     let proposals = Arc::new(Proposals::default());
     let (driver, inbox) = unbounded_channel();

@@ -304,3 +304,19 @@ fn invalid_options_are_rejected() {
         ));
     }
 }
+
+#[test]
+fn bytes_after_an_index_span_segments_and_skip_released_entries() {
+    let (mut writer, reader, _) = open(&FaultyDisk::default());
+    // One entry per segment.
+    for index in 1..=4 {
+        writer.append(&entries(1, index..=index, 5_000)).unwrap();
+    }
+    writer.sync().unwrap();
+    let frame = standby_store::log::frame_bytes(5_000) as u64;
+    let frames_after = |index| reader.bytes_after(Index(index)) / frame;
+    assert_eq!([0, 1, 3, 4, 9].map(frames_after), [4, 3, 1, 0, 0]);
+    writer.release_excess(Index(3), 0).unwrap();
+    assert_eq!(reader.base().index, Index(2));
+    assert_eq!([0, 2, 3].map(frames_after), [2, 2, 1]);
+}

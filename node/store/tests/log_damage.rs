@@ -5,8 +5,8 @@
 mod support;
 
 use standby_core::{Index, Position};
-use standby_store::log::{FRAME_HEADER_BYTES, FRAMES_START, LogError, frame_bytes};
-use support::{FaultyDisk, Rng, at, entries, entry, open, read_all};
+use standby_store::log::{FRAME_HEADER_BYTES, FRAMES_START, FrameContext, LogError, frame_bytes};
+use support::{FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
 
 #[test]
 fn torn_tail_is_truncated_at_any_offset() {
@@ -262,5 +262,45 @@ fn corruption_never_yields_a_wrong_entry_or_a_silent_loss() {
                 "{name} byte {at}: {recovered:?}"
             );
         }
+    }
+}
+
+/// Gives the frame at `start` the entry kind 9, with a valid checksum.
+fn make_kind_unknown(segment: &mut [u8], start: usize, payload: usize) {
+    let number = |at: usize| u64::from_le_bytes(segment[at..at + 8].try_into().unwrap());
+    let seed = FrameContext::of_segment(number(16), number(24)).seed;
+    let frame = &mut segment[start..start + FRAME_HEADER_BYTES + payload];
+    frame[36] = 9;
+    let crc = crc32c::crc32c_append(crc32c::crc32c_append(seed, &frame[..4]), &frame[8..]);
+    frame[4..8].copy_from_slice(&crc.to_le_bytes());
+}
+
+#[test]
+fn entry_of_a_newer_version_is_neither_damage_nor_a_torn_tail() {
+    let disk = FaultyDisk::default();
+    let (mut writer, ..) = open(&disk);
+    for index in 1..=3 {
+        writer.append(&entries(1, index..=index, 100)).unwrap();
+        writer.sync().unwrap();
+    }
+    drop(writer);
+    let name = disk.newest_segment();
+    let start = |frame: usize| FRAMES_START as usize + frame * frame_bytes(100);
+    // In durable data, at the unmarked end, and behind a torn frame.
+    for (newer, torn) in [(0, None), (2, None), (2, Some(1))] {
+        let disk = disk.copy();
+        disk.edit(&name, |bytes| {
+            make_kind_unknown(bytes, start(newer), 100);
+            if let Some(torn) = torn {
+                bytes[start(torn) + FRAME_HEADER_BYTES] ^= 1;
+            }
+        });
+        let before = (disk.names(), disk.content(&name));
+        let Err(error) = try_open(&disk) else {
+            panic!("the log opened with frame {newer} of a newer version");
+        };
+        assert!(matches!(error, LogError::NewerEntry { kind: 9, .. }));
+        assert!(error.to_string().contains("written by a newer version"));
+        assert_eq!((disk.names(), disk.content(&name)), before);
     }
 }

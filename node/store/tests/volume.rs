@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use standby_core::{ClusterId, Epoch, NodeId, View};
+use standby_core::{ClusterId, Epoch, NodeId, OTHER_INTERFACE_MESSAGE, View};
 use standby_store::volume::{PeerAddress, StoredView, Volume, VolumeError};
 
 fn stored(epoch: u64) -> StoredView {
@@ -240,4 +240,81 @@ fn data_without_an_identity_is_refused() {
     fs::create_dir(dir.path().join("log")).unwrap();
     let error = Volume::open(dir.path(), "db-1").unwrap_err();
     assert!(matches!(&error, VolumeError::IdentityMissing { found, .. } if found == "log"));
+}
+
+/// Every file's name and contents.
+fn files(dir: &Path) -> BTreeSet<(std::ffi::OsString, Vec<u8>)> {
+    let entries = fs::read_dir(dir).unwrap().map(Result::unwrap);
+    entries
+        .map(|entry| (entry.file_name(), fs::read(entry.path()).unwrap()))
+        .collect()
+}
+
+#[test]
+fn etcd_volume_at_the_first_level_keeps_the_oldest_formats() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut volume = Volume::open_for(dir.path(), "db-1", "etcd").unwrap();
+    volume.raise_level(1);
+    volume.store_view(&stored(3)).unwrap();
+    let text = |name| fs::read_to_string(dir.path().join(name)).unwrap();
+    assert!(text("identity").starts_with("standby-identity 1 "));
+    assert!(!text("identity").contains("interface"));
+    assert!(text("state").starts_with("standby-state 2 "));
+    assert!(!text("state").contains("level"));
+}
+
+#[test]
+fn volume_of_another_interface_is_refused_and_unchanged() {
+    for (actual, given) in [("etcd", "zeo"), ("zeo", "etcd")] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut volume = Volume::open_for(dir.path(), "db-1", actual).unwrap();
+        volume.store_view(&stored(3)).unwrap();
+        volume.renew_identity().unwrap();
+        drop(volume);
+        fs::remove_file(dir.path().join("lock")).unwrap();
+        let before = files(dir.path());
+        let error = Volume::open_for(dir.path(), "renamed", given).unwrap_err();
+        let expected = format!("{OTHER_INTERFACE_MESSAGE}: {actual}, not {given}");
+        assert!(error.to_string().contains(&expected), "{error}");
+        assert_eq!(files(dir.path()), before);
+        Volume::open_for(dir.path(), "db-1", actual).unwrap();
+    }
+}
+
+#[test]
+fn identity_of_version_2_is_read_and_written() {
+    let fixture = include_str!("fixtures/identity-2");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("identity");
+    fs::write(&path, fixture).unwrap();
+    // Each rename rewrites the file.
+    for name in ["renamed", "db-1"] {
+        let volume = Volume::open_for(dir.path(), name, "zeo").unwrap();
+        assert_eq!(volume.identity().volume.0, "00000000000000aa");
+    }
+    assert_eq!(fs::read_to_string(&path).unwrap(), fixture);
+}
+
+#[test]
+fn state_of_version_3_is_read_and_written() {
+    let fixture = include_str!("fixtures/state-3");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state");
+    let mut volume = open(dir.path());
+    volume.raise_level(2);
+    volume.store_view(&stored(3)).unwrap();
+    assert_eq!(
+        fs::read_to_string(&path).unwrap().split('\0').next(),
+        Some(fixture)
+    );
+    drop(volume);
+    fs::write(&path, fixture).unwrap();
+    let mut volume = open(dir.path());
+    assert_eq!(volume.load_view().unwrap(), Some(stored(3)));
+    volume.store_view(&stored(4)).unwrap();
+    assert_eq!(
+        volume.load_level().unwrap(),
+        2,
+        "a later view keeps the level"
+    );
 }

@@ -115,3 +115,92 @@ fn entries_with_a_gap_are_rejected() {
 fn empty_input_is_rejected() {
     assert!(decode(Bytes::new()).is_err());
 }
+
+/// An extension only appends fields, which a build without them skips.
+#[test]
+fn extensions_keep_their_encoding() {
+    let epoch = Epoch(3);
+    let hello = Message::Hello(Hello {
+        cluster_id: ClusterId("c".into()),
+        node: NodeId::new("b", "2"),
+        view: None,
+        log: LogOutline::EMPTY,
+        commit: Index(0),
+        damaged: false,
+        attempt: 1,
+    });
+    let supports = Extension::Supports(Capabilities {
+        features: vec!["future".into()],
+        level_max: 2,
+    });
+    let reply = Message::HeartbeatReply {
+        epoch,
+        sequence: 4,
+        durable: Index(9),
+    };
+    let cases: [(_, _, &[u8], &[u8]); 3] = [
+        (
+            hello,
+            supports,
+            b"\x0a\x11\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01",
+            b"\x52\x06future\x58\x02",
+        ),
+        (
+            Message::SnapshotFollows { epoch, attempt: 1 },
+            Extension::WantsCursor,
+            b"\x1a\x04\x08\x03\x18\x01",
+            b"\x20\x01",
+        ),
+        (
+            reply,
+            Extension::Applied(Index(0)),
+            b"\x4a\x06\x08\x03\x10\x04\x18\x09",
+            b"\x28\x00",
+        ),
+    ];
+    for (message, extension, plain, added) in cases {
+        assert_eq!(encode(&message), plain);
+        let extended = encode_extended(&message, extension.clone());
+        assert_eq!(extended[2..], [&plain[2..], added].concat());
+        match decode(extended) {
+            Ok(Packet::Extended(back, with)) => assert_eq!((back, with), (message, extension)),
+            other => panic!("{message:?} decoded as {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn connection_messages_keep_their_encoding() {
+    let cursor = Cursor {
+        attempt: 1,
+        bytes: "ab".into(),
+    };
+    let encoded = encode_cursor(cursor.clone()).expect("a small cursor");
+    assert_eq!(encoded, b"\x62\x06\x08\x01\x12\x02ab"[..]);
+    assert!(matches!(decode(encoded), Ok(Packet::Cursor(back)) if back == cursor));
+    assert_eq!(encode_level(2), b"\x68\x02"[..]);
+    assert!(matches!(decode(encode_level(2)), Ok(Packet::Level(2))));
+    let refusal = encode_refusal("no".into());
+    assert_eq!(refusal, b"\x72\x02no"[..]);
+    assert!(matches!(decode(refusal), Ok(Packet::Refused(reason)) if reason == "no"));
+}
+
+#[test]
+fn oversized_cursor_is_neither_sent_nor_accepted() {
+    let (attempt, bytes) = (1, Bytes::from(vec![0; SNAPSHOT_CURSOR_BYTES + 1]));
+    let cursor = bytes.clone();
+    assert!(decode(finish(WireKind::Cursor(WireCursor { attempt, cursor }))).is_err());
+    assert!(encode_cursor(Cursor { attempt, bytes }).is_err());
+}
+
+#[test]
+fn entry_of_an_unknown_kind_is_newer_not_damaged() {
+    let frame = Bytes::from_static(
+        b"\0\0\0\0\xc9\xfd\xce\x56\x01\0\0\0\0\0\0\0\
+          \x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x09\0\0\0",
+    );
+    let error = decode(encode_append(Epoch(1), Position::START, Index(0), frame));
+    let error = error.expect_err("kind 9 is unknown");
+    assert!(matches!(error, WireError::Newer(_)), "{error}");
+    assert!(error.to_string().contains("written by a newer version"));
+}

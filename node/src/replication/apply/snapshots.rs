@@ -79,6 +79,8 @@ impl<M: StateMachine> ApplyThread<M> {
         let restore = restore.expect("a connection passes on chunks only after the first");
         let bytes = chunk.len() as u64;
         let interrupted = || self.shared.restore_interrupted.load(Ordering::Relaxed);
+        // A state that cannot resume has no use for the backlog, which would delay the exit.
+        restore.truncated |= !restore.readable && interrupted();
         restore.truncated = restore.truncated || !self.wait_for_space(interrupted);
         if !restore.truncated {
             let taken = self.machine.restore_chunk(chunk);

@@ -1,1 +1,135 @@
+//! Tests of the running apply thread, with the test in the driver's place.
 
+use parking_lot::Mutex;
+use standby_core::Epoch;
+use standby_store::log::{Log, LogOptions};
+
+use super::*;
+use crate::replication::jobs;
+use crate::tests::machine::{Machine, Store};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// An apply thread on a log of three entries, which it has been asked to apply.
+struct Running {
+    store: Arc<Mutex<Store>>,
+    shared: Arc<Shared>,
+    jobs: UnboundedSender<ApplyJob<()>>,
+    inbox: Jobs<Command>,
+    _resources: (tempfile::TempDir, tokio::runtime::Runtime),
+}
+
+fn at(index: u64) -> Position {
+    Position::new(Epoch(1), Index(index))
+}
+
+fn start(store: Store) -> Running {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let options = LogOptions {
+        segment_bytes: 16 << 10,
+        preallocate: false,
+        ..LogOptions::default()
+    };
+    let (mut writer, log, _) = Log::open(dir.path(), options).expect("open a new log");
+    let entries = [1, 2, 3].map(|index| Entry::data(at(index), "a".into()));
+    writer.append(&entries).expect("append the entries");
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    let runtime = runtime.expect("create a runtime");
+    let (store, shared) = (Arc::new(Mutex::new(store)), Arc::new(Shared::new(Index(0))));
+    let (driver, inbox) = jobs().expect("create a queue");
+    let (sender, queue) = jobs().expect("create a queue");
+    let thread = ApplyThread {
+        machine: Machine::open(&store),
+        log,
+        jobs: queue,
+        driver,
+        log_jobs: tokio::sync::mpsc::unbounded_channel().0,
+        shared: Arc::clone(&shared),
+        servers: runtime.handle().clone(),
+    };
+    std::thread::spawn(move || thread.run());
+    let running = Running {
+        store,
+        shared,
+        jobs: sender,
+        inbox,
+        _resources: (dir, runtime),
+    };
+    running.send(ApplyJob::Apply {
+        through: Index(3),
+        waiters: Vec::new(),
+        awaited: true,
+    });
+    running
+}
+
+impl Running {
+    fn send(&self, job: ApplyJob<()>) {
+        assert!(self.jobs.send(job).is_ok(), "the thread is running");
+    }
+
+    fn read(&self) -> oneshot::Receiver<Result<(), ReplicationError>> {
+        let (reply, answer) = oneshot::channel();
+        self.send(ApplyJob::Reads(vec![reply]));
+        answer
+    }
+
+    fn next_checkpoint(&mut self) -> Index {
+        match self.inbox.next_within(TIMEOUT) {
+            Ok(Some(Command::Notification(Notification::Checkpoint(index)))) => index,
+            _ => panic!("no checkpoint was published"),
+        }
+    }
+}
+
+#[test]
+fn entry_applied_in_steps_is_passed_again() {
+    let running = start(Store {
+        steps: 5,
+        ..Store::default()
+    });
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+    assert_eq!(running.shared.applied(), Index(3));
+    assert_eq!(running.store.lock().steps_taken, 10, "two batches");
+}
+
+#[test]
+fn shutdown_does_not_wait_for_a_large_entry_but_reads_do() {
+    let running = start(Store {
+        steps: usize::MAX,
+        ..Store::default()
+    });
+    let mut read = running.read();
+    let (done, closed) = crossbeam_channel::bounded(1);
+    running.send(ApplyJob::Close(done));
+    assert_eq!(closed.recv_timeout(TIMEOUT), Ok(()));
+    assert_eq!(running.store.lock().checkpoints, 1);
+    assert!(read.try_recv().is_err(), "the entry is not applied yet");
+    running.store.lock().steps = 0;
+    assert_eq!(read.blocking_recv(), Ok(Ok(())));
+}
+
+#[test]
+fn background_checkpoint_is_published_while_idle() {
+    let mut running = start(Store {
+        background: Some(at(1)),
+        ..Store::default()
+    });
+    assert_eq!(running.next_checkpoint(), Index(1));
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+    running.store.lock().background = Some(at(3));
+    while running.next_checkpoint() != Index(3) {}
+    assert_eq!(running.shared.checkpoint(), Index(3));
+    assert_eq!(running.store.lock().checkpoints, 0);
+}
+
+#[test]
+fn no_checkpoint_is_attempted_on_a_completely_full_disk() {
+    let running = start(Store::default());
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+    running.shared.disk_free.store(0, Ordering::Relaxed);
+    let (done, closed) = crossbeam_channel::bounded(1);
+    running.send(ApplyJob::Close(done));
+    assert_eq!(closed.recv_timeout(TIMEOUT), Ok(()));
+    assert_eq!(running.store.lock().checkpoints, 0);
+}

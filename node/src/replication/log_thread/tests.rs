@@ -285,3 +285,26 @@ fn marking_and_releasing_a_damaged_log_is_not_fatal() {
     thread.release(Index(1), Index(1), 0);
     drop(dir);
 }
+
+#[test]
+fn level_is_published_only_once_it_is_stored_with_a_view() {
+    let Fixture {
+        mut thread, dir, ..
+    } = fixture();
+    thread.take(LogJob::RaiseLevel(2));
+    assert_eq!(thread.shared.level(), 1, "there is no view yet");
+    thread.take(LogJob::StoreView(stored(1)));
+    assert_eq!(thread.shared.level(), 2);
+    thread.take(LogJob::RaiseLevel(3));
+    thread.take(LogJob::RaiseLevel(2));
+    assert_eq!(thread.shared.level(), 3);
+    let build = |level_max| crate::replication::Capabilities {
+        level_max,
+        ..Default::default()
+    };
+    let load = |level_max| crate::recovery::load_level(&thread.volume, &build(level_max));
+    assert_eq!(load(3).ok(), Some(3));
+    let refusal = format!("{:#}", load(2).expect_err("the build is too old"));
+    assert!(refusal.contains("format level 3"), "{refusal}");
+    drop(dir);
+}

@@ -1,0 +1,144 @@
+//! Tests of a session's replies, with a replica that only answers status queries.
+
+use standby_control::features;
+use standby_control::session::OperatorSession;
+use standby_core::replica::{PeerStatus, Replica, Start, Status, Timing};
+use standby_core::{Entry, Index, LogOutline, Micros, Position, View};
+use standby_store::log::{Log, LogOptions, frame_bytes};
+
+use super::*;
+
+fn node() -> NodeId {
+    NodeId::new("a", "1")
+}
+
+/// The status of a primary whose follower has the first entry.
+fn status() -> Status {
+    let start = Start {
+        cluster_id: ClusterId("c".into()),
+        node: node(),
+        run: "run".into(),
+        view: None,
+        log: LogOutline::EMPTY,
+        applied: Index(0),
+        refusal: None,
+        timing: Timing::default(),
+    };
+    let follower = PeerStatus {
+        node: NodeId::new("b", "2"),
+        session: None,
+        durable: Index(1),
+        silent: Micros(0),
+        phi_milli: 0,
+        awaited: false,
+        complete: false,
+        in_snapshot: false,
+        rolled_back: false,
+    };
+    Status {
+        peers: vec![follower],
+        ..Replica::new(start, Micros(0)).status(Micros(0))
+    }
+}
+
+/// Sends `order` to a node that supports level 2 and has two entries of 100 kB. Returns the reply,
+/// and the driver's commands.
+async fn execute(order: Option<v1::order::Order>) -> (v1::Report, Vec<Command>) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let options = LogOptions {
+        segment_bytes: 256 << 10,
+        preallocate: false,
+        ..LogOptions::default()
+    };
+    let (mut writer, log, _) = Log::open(dir.path(), options).expect("open a new log");
+    let entry = |index| {
+        Entry::data(
+            Position::new(Epoch(1), Index(index)),
+            vec![0; 100_000].into(),
+        )
+    };
+    writer.append(&[entry(1), entry(2)]).expect("append");
+    let mut shared = Shared::new(Index(0));
+    shared.capabilities.level_max = 2;
+    let (driver, mut inbox) = mpsc::unbounded_channel();
+    let (_changes, changed) = watch::channel(0);
+    let session = Session {
+        cluster_id: ClusterId("c".into()),
+        node: node(),
+        run: "run".into(),
+        driver,
+        shared: Arc::new(shared),
+        log,
+        clock: Clock::start(),
+        changed,
+        quiesce: Arc::new(|_| Box::pin(async {})),
+    };
+    let (near, far) = tokio::io::duplex(64 << 10);
+    let mut operator = OperatorSession::new(near);
+    operator
+        .send(&v1::Order { sequence: 1, order })
+        .expect("send");
+    let mut commands = Vec::new();
+    let running = session.run(far);
+    tokio::pin!(running);
+    loop {
+        tokio::select! {
+            end = &mut running => panic!("the session closed: {end:?}"),
+            Some(command) = inbox.recv() => match command {
+                Command::Status(reply) => drop(reply.send(status())),
+                other => commands.push(other),
+            },
+            report = operator.recv() => {
+                let report = report.expect("receive").expect("a report");
+                if report.answers == 1 {
+                    return (report, commands);
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn report_lists_capabilities_and_lag() {
+    let (report, _) = execute(Some(v1::order::Order::Ping(v1::Ping {}))).await;
+    let expected = [
+        features::LEVELS,
+        features::RESUMABLE_SNAPSHOT,
+        features::ZEO,
+    ];
+    assert_eq!(report.features, expected);
+    assert_eq!((report.level, report.level_max), (1, 2));
+    assert_eq!(report.peers[0].lag_bytes, frame_bytes(100_000) as u64);
+    assert_eq!(report.refused, "");
+}
+
+#[tokio::test]
+async fn unknown_command_is_refused() {
+    let (report, commands) = execute(None).await;
+    assert!(report.refused.contains("does not know the command"));
+    assert!(commands.is_empty());
+}
+
+#[tokio::test]
+async fn only_a_higher_supported_level_is_stored_and_the_view_is_always_taken() {
+    for (level, raised, refused) in [
+        (0, false, false),
+        (1, false, false),
+        (2, true, false),
+        (3, false, true),
+    ] {
+        let push = v1::PushView {
+            view: Some((&View::first(ClusterId("c".into()), node())).into()),
+            level,
+            ..v1::PushView::default()
+        };
+        let (report, commands) = execute(Some(v1::order::Order::PushView(push))).await;
+        let raises = |it: &_| matches!(it, Command::Notification(Notification::RaiseLevel(_)));
+        assert_eq!(commands.iter().any(raises), raised, "level {level}");
+        assert_eq!(report.refused.contains("format level 3"), refused);
+        assert!(matches!(
+            commands.last(),
+            Some(Command::Input(Input::View { .. }))
+        ));
+    }
+}
