@@ -1,1 +1,43 @@
-//! The replicated ZODB object store.
+//! The replicated ZODB object store: a state machine over the commit log.
+//!
+//! Transactions are appended to record files in tid order, blobs are files of their own, and the
+//! engine holds only an index. Index changes stay in memory until a checkpoint has synced the files
+//! they point to. Readers see nothing above the last published tid, so a large commit or a resync
+//! is written in parts and becomes visible at once.
+
+#![forbid(unsafe_code)]
+
+mod command;
+mod decode;
+mod error;
+mod files;
+mod frame;
+mod index;
+pub mod limits;
+mod maintenance;
+mod meta;
+mod options;
+mod reader;
+mod resync;
+mod scanner;
+mod state;
+mod store;
+#[cfg(test)]
+mod tests;
+mod view;
+mod walk;
+mod writer;
+
+pub use command::{Change, Command, Commit, Metadata, StageId};
+pub use error::StoreError;
+#[cfg(any(test, feature = "memory"))]
+pub use files::MemoryFiles;
+pub use files::{Directory, File, FileName, FileSystem, blob_path};
+pub use frame::{BlobInfo, Record};
+pub use index::{HOT_KEYS_FROM, Revision};
+pub use maintenance::Maintenance;
+pub use options::{DamageHook, StoreOptions};
+pub use reader::{Blob, Load, Reader, Records, Transaction};
+pub use state::{Observer, ZeoState};
+pub use view::Info;
+pub use writer::Committed;

@@ -1,0 +1,69 @@
+//! The store's errors.
+
+use std::io;
+
+use standby_core::Position;
+use standby_interface::MachineError;
+use standby_store::engine::EngineError;
+
+/// A failure of the store.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// A file operation failed.
+    #[error("file: {0}")]
+    Io(#[from] io::Error),
+    /// The index failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// A checksum or a structure is wrong, or a file is missing.
+    #[error("damaged data: {0}")]
+    Damaged(String),
+    /// A newer version wrote the data.
+    #[error("format {found} is newer than this version supports ({known})")]
+    Newer {
+        /// The data's format version.
+        found: u8,
+        /// The newest supported format version.
+        known: u8,
+    },
+    /// A resync was requested by a node that holds later data than this one.
+    #[error("the receiver holds later data than this node has applied")]
+    Behind,
+}
+
+pub(crate) type Result<T> = std::result::Result<T, StoreError>;
+
+impl StoreError {
+    /// Whether stored data is corrupt, so that only a rebuild helps.
+    pub fn is_corruption(&self) -> bool {
+        match self {
+            Self::Damaged(_) => true,
+            Self::Engine(error) => error.is_corruption(),
+            Self::Io(error) => matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound
+            ),
+            Self::Newer { .. } | Self::Behind => false,
+        }
+    }
+
+    pub(crate) fn damaged(what: impl Into<String>) -> Self {
+        Self::Damaged(what.into())
+    }
+
+    /// Converts the error for the node, which quarantines an `Undecodable` state.
+    pub(crate) fn at(self, position: Position) -> MachineError {
+        match self {
+            Self::Newer { found, known } => MachineError::Newer {
+                found: found.into(),
+                known: known.into(),
+            },
+            Self::Engine(error) => MachineError::Storage(Box::new(error)),
+            error if error.is_corruption() => MachineError::Undecodable {
+                position,
+                what: error.to_string(),
+            },
+            error => MachineError::Storage(Box::new(error)),
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The store's files in a real directory: `records/`, `stages/` and `blobs/`.
+
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions, Permissions};
+use std::io;
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{File, FileName, FileSystem, blob_path};
+use crate::limits::SYNC_FILES_MAX;
+
+const RECORDS_SUFFIX: &str = ".records";
+const STAGE_SUFFIX: &str = ".stage";
+/// The file in which ZODB records a blob directory's layout.
+const LAYOUT_MARKER: &str = ".layout";
+const LAYOUT: &str = "bushy";
+
+/// A [`FileSystem`] on disk.
+#[derive(Debug)]
+pub struct Directory {
+    records: PathBuf,
+    stages: PathBuf,
+    blobs: PathBuf,
+    /// Whether the blobs are outside the store, where clients may read them.
+    external_blobs: bool,
+}
+
+impl Directory {
+    /// Opens the store's directories under `root`, creating them if needed. `blob_dir` keeps the
+    /// blobs elsewhere.
+    pub fn open(root: &Path, blob_dir: Option<&Path>) -> io::Result<Self> {
+        let directory = Self {
+            records: root.join("records"),
+            stages: root.join("stages"),
+            blobs: blob_dir.map_or_else(|| root.join("blobs"), Path::to_owned),
+            external_blobs: blob_dir.is_some(),
+        };
+        for path in [&directory.records, &directory.stages, &directory.blobs] {
+            if !path.is_dir() {
+                fs::create_dir_all(path).map_err(at(path))?;
+                let path = fs::canonicalize(path)?;
+                path.ancestors().skip(1).take(2).try_for_each(sync_path)?;
+            }
+        }
+        directory.check_layout()?;
+        Ok(directory)
+    }
+
+    fn check_layout(&self) -> io::Result<()> {
+        let marker = self.blobs.join(LAYOUT_MARKER);
+        let found = ignore_missing(fs::read_to_string(&marker)).map_err(at(&marker))?;
+        match found.as_deref().map(str::trim) {
+            Some(LAYOUT) => Ok(()),
+            // A crash can leave the marker empty.
+            None | Some("") => fs::write(&marker, LAYOUT).map_err(at(&marker)),
+            Some(other) => Err(io::Error::other(format!(
+                "{}: the blob directory has the layout {other:?}, but only {LAYOUT:?} is supported",
+                marker.display()
+            ))),
+        }
+    }
+
+    fn path(&self, name: FileName) -> PathBuf {
+        match name {
+            FileName::Records(id) => self.records.join(format!("{id:010}{RECORDS_SUFFIX}")),
+            FileName::Stage(id) => self.stages.join(format!("{id}{STAGE_SUFFIX}")),
+            FileName::Blob(oid, tid) => self.blobs.join(blob_path(oid, tid)),
+        }
+    }
+
+    /// The directories that hold the name `path`, up to the top one of its kind.
+    fn parents<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+        let inside = |dir: &&Path| {
+            [&self.records, &self.stages, &self.blobs]
+                .iter()
+                .any(|top| dir.starts_with(top))
+        };
+        path.ancestors().skip(1).take_while(inside)
+    }
+
+    fn link_once(&self, from: &Path, to: &Path) -> io::Result<()> {
+        to.parent().map_or(Ok(()), fs::create_dir_all)?;
+        ignore_missing(fs::remove_file(to))?;
+        if !self.external_blobs {
+            return fs::hard_link(from, to);
+        }
+        // The directory may be on another file system, and clients must not change the file.
+        fs::copy(from, to)?;
+        fs::set_permissions(to, Permissions::from_mode(0o444))
+    }
+}
+
+impl FileSystem for Directory {
+    fn create(&self, name: FileName) -> io::Result<Arc<dyn File>> {
+        let path = self.path(name);
+        ignore_missing(fs::remove_file(&path)).map_err(at(&path))?;
+        let mut options = OpenOptions::new();
+        let file = options.read(true).write(true).create_new(true).open(&path);
+        Ok(Arc::new(file.map_err(at(&path))?))
+    }
+
+    fn open(&self, name: FileName) -> io::Result<Arc<dyn File>> {
+        let path = self.path(name);
+        let writable = !matches!(name, FileName::Blob(..));
+        let file = OpenOptions::new().read(true).write(writable).open(&path);
+        Ok(Arc::new(file.map_err(at(&path))?))
+    }
+
+    fn link(&self, from: FileName, to: FileName) -> io::Result<()> {
+        let (from, to) = (self.path(from), self.path(to));
+        match self.link_once(&from, &to) {
+            // A pack removed the object's empty directory in between.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.link_once(&from, &to),
+            linked => linked,
+        }
+        .map_err(at(&to))
+    }
+
+    fn remove(&self, name: FileName) -> io::Result<()> {
+        let path = self.path(name);
+        ignore_missing(fs::remove_file(&path)).map_err(at(&path))?;
+        if let (FileName::Blob(..), Some(object)) = (name, path.parent()) {
+            // Fails unless this was the object's last blob.
+            let _ = fs::remove_dir(object);
+        }
+        Ok(())
+    }
+
+    fn remove_blobs(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.blobs).map_err(at(&self.blobs))? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with("0x") {
+                fs::remove_dir_all(entry.path()).map_err(at(&entry.path()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn list(&self) -> io::Result<Vec<FileName>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.records)?.chain(fs::read_dir(&self.stages)?) {
+            let name = entry?.file_name();
+            let name = name.to_string_lossy();
+            let records = name.strip_suffix(RECORDS_SUFFIX);
+            let stage = name.strip_suffix(STAGE_SUFFIX);
+            names.extend(records.and_then(|id| id.parse().ok().map(FileName::Records)));
+            names.extend(stage.and_then(|id| id.parse().ok().map(FileName::Stage)));
+        }
+        Ok(names)
+    }
+
+    fn sync(&self, names: &[FileName]) -> io::Result<()> {
+        if names.len() > SYNC_FILES_MAX {
+            return [&self.records, &self.blobs]
+                .into_iter()
+                .try_for_each(|dir| sync_file_system(dir));
+        }
+        let paths: Vec<_> = names.iter().map(|name| self.path(*name)).collect();
+        let parents: BTreeSet<_> = paths.iter().flat_map(|path| self.parents(path)).collect();
+        let files = paths.iter().map(PathBuf::as_path);
+        files.chain(parents).try_for_each(sync_path)
+    }
+}
+
+impl File for fs::File {
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(bytes, offset)
+    }
+
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        self.read_exact_at(bytes, offset)
+    }
+
+    fn read_cached_at(&self, bytes: &mut [u8], offset: u64) -> bool {
+        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        let len = bytes.len();
+        let buffers = &mut [io::IoSliceMut::new(bytes)];
+        match preadv2(self, buffers, offset, ReadWriteFlags::NOWAIT) {
+            Ok(read) => read == len,
+            // Such a file system is usually in memory.
+            Err(Errno::OPNOTSUPP) => self.read_exact_at(bytes, offset).is_ok(),
+            Err(_) => false,
+        }
+    }
+
+    fn truncate(&self, len: u64) -> io::Result<()> {
+        self.set_len(len)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+}
+
+fn sync_path(path: &Path) -> io::Result<()> {
+    let file = fs::File::open(path).map_err(at(path))?;
+    file.sync_all().map_err(at(path))
+}
+
+fn sync_file_system(path: &Path) -> io::Result<()> {
+    let dir = fs::File::open(path).map_err(at(path))?;
+    rustix::fs::syncfs(dir).map_err(|error| at(path)(error.into()))
+}
+
+fn ignore_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Adds the path to an error.
+fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}

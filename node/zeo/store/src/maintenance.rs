@@ -1,0 +1,175 @@
+//! Background work: checkpoints, and the compaction that follows a pack.
+
+mod compaction;
+mod prune;
+mod rewrite;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use standby_interface::MachineError;
+
+use compaction::Compaction;
+
+use crate::error::{Result, StoreError};
+use crate::limits::{CHECKPOINT_AGE_MS, CHECKPOINT_QUIET_MS, COMPACTION_RETRY_MS};
+use crate::store::Store;
+
+struct Inner {
+    store: Arc<Store>,
+    compaction: Mutex<Option<Compaction>>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+    stopping: AtomicBool,
+}
+
+/// Runs the store's background work on threads, or step by step.
+#[derive(Clone)]
+pub struct Maintenance(Arc<Inner>);
+
+impl Maintenance {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
+        Self(Arc::new(Inner {
+            store,
+            compaction: Mutex::default(),
+            threads: Mutex::default(),
+            stopping: AtomicBool::new(false),
+        }))
+    }
+
+    /// Makes everything applied so far durable.
+    pub fn checkpoint(&self) -> Result<()> {
+        self.0.store.checkpoint()
+    }
+
+    /// Does a part of the last pack's compaction, and returns whether to call again. Compaction
+    /// pauses while a snapshot is open, because a later pack may remove what it has yet to send.
+    pub fn compact_step(&self) -> Result<bool> {
+        let store = &self.0.store;
+        let mut running = self.0.compaction.lock();
+        let pack = {
+            let view = store.shared.view.read();
+            if !view.info().compacting {
+                return Ok(false);
+            }
+            view.summary.pack
+        };
+        if store.durable.lock().pack != pack {
+            return store.checkpoint().map(|()| true);
+        }
+        if !store.snapshots.lock().is_empty() {
+            return Ok(false);
+        }
+        // A failed step leaves none running, so the next one starts over.
+        let mut compaction = match running.take().filter(|it| it.pack == pack) {
+            Some(compaction) => compaction,
+            None => Compaction::start(store, pack)?,
+        };
+        let more = compaction.step(store, &self.0.stopping)?;
+        *running = more.then_some(compaction);
+        Ok(more)
+    }
+
+    /// Starts the threads. They end when the state is dropped, or after calling `on_error`.
+    pub fn spawn(self, on_error: impl Fn(MachineError) + Send + Sync + 'static) -> io::Result<()> {
+        type Work = fn(&Maintenance) -> Result<()>;
+        let on_error = Arc::new(on_error);
+        let works: [(&str, Work); 2] = [
+            ("checkpoint", Self::run_checkpoints),
+            ("compaction", Self::run_compactions),
+        ];
+        for (name, work) in works {
+            let (this, on_error) = (self.clone(), Arc::clone(&on_error));
+            let thread = thread::Builder::new()
+                .name(name.to_owned())
+                .spawn(move || {
+                    if let Err(error) = work(&this)
+                        && !this.is_stopping()
+                    {
+                        let position = this.0.store.durable.lock().applied;
+                        on_error(error.at(position));
+                    }
+                })?;
+            self.0.threads.lock().push(thread);
+        }
+        Ok(())
+    }
+
+    /// Makes the threads check for work now.
+    pub(crate) fn wake(&self) {
+        for handle in self.0.threads.lock().iter() {
+            handle.thread().unpark();
+        }
+    }
+
+    pub(crate) fn has_threads(&self) -> bool {
+        !self.0.threads.lock().is_empty()
+    }
+
+    pub(crate) fn stop(&self) {
+        self.0.stopping.store(true, Ordering::Relaxed);
+        self.wake();
+        let threads = std::mem::take(&mut *self.0.threads.lock());
+        for handle in threads {
+            // A panic has already been reported.
+            let _ = handle.join();
+        }
+    }
+
+    /// Durably removes all data.
+    pub(crate) fn clear(&self) -> Result<()> {
+        let mut running = self.0.compaction.lock();
+        *running = None;
+        self.0.store.clear()
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.0.stopping.load(Ordering::Relaxed)
+    }
+
+    fn run_checkpoints(&self) -> Result<()> {
+        let (mut seen, mut seen_at, mut last) = (None, Instant::now(), Instant::now());
+        let quiet = Duration::from_millis(CHECKPOINT_QUIET_MS);
+        while !self.is_stopping() {
+            let (backlog, progress) = {
+                let writer = self.0.store.writer.lock();
+                (
+                    writer.backlog(),
+                    Some((writer.meta.applied, writer.unsynced.bytes)),
+                )
+            };
+            if progress != seen {
+                (seen, seen_at) = (progress, Instant::now());
+            }
+            let old = last.elapsed() >= Duration::from_millis(CHECKPOINT_AGE_MS);
+            if backlog > 0 || old || seen_at.elapsed() >= quiet {
+                self.checkpoint()?;
+                last = Instant::now();
+            }
+            if backlog == 0 {
+                thread::park_timeout(quiet);
+            }
+        }
+        Ok(())
+    }
+
+    fn run_compactions(&self) -> Result<()> {
+        let mut retry_at = Instant::now();
+        while !self.is_stopping() {
+            match (Instant::now() >= retry_at).then(|| self.compact_step()) {
+                Some(Ok(true)) => continue,
+                None | Some(Ok(false)) => {}
+                Some(Err(StoreError::Io(error))) if error.kind() == io::ErrorKind::StorageFull => {
+                    tracing::warn!(%error, "the pack is waiting for disk space");
+                    retry_at = Instant::now() + Duration::from_millis(COMPACTION_RETRY_MS);
+                }
+                Some(Err(error)) => return Err(error),
+            }
+            thread::park_timeout(Duration::from_millis(CHECKPOINT_QUIET_MS));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,80 @@
+//! The phases of a compaction. Each can be repeated, so one that is interrupted starts over.
+
+use std::sync::atomic::AtomicBool;
+
+use standby_zeo_protocol::Oid;
+
+use super::prune::Prune;
+use super::rewrite::{self, Group};
+use crate::error::Result;
+use crate::meta::{PackPoint, Summary};
+use crate::store::Store;
+
+enum Phase {
+    /// Remove dead revisions from the index, and their blobs.
+    Prune(Prune),
+    /// Reclaim their space in the record files.
+    Rewrite(Vec<Group>),
+    /// Remove the garbage marks from this oid on.
+    Unmark(Oid),
+}
+
+pub(super) struct Compaction {
+    pub pack: PackPoint,
+    phase: Phase,
+    /// The summary when the compaction started.
+    start: Summary,
+}
+
+impl Compaction {
+    pub fn start(store: &Store, pack: PackPoint) -> Result<Self> {
+        let start = store.shared.view.read().summary;
+        // The scan counts the objects, so it must find all of them in the engine.
+        store.checkpoint()?;
+        Ok(Self {
+            pack,
+            phase: Phase::Prune(Prune::new(pack, start.last)),
+            start,
+        })
+    }
+
+    /// Returns whether there is more to do.
+    pub fn step(&mut self, store: &Store, stopping: &AtomicBool) -> Result<bool> {
+        let pack = self.pack;
+        match &mut self.phase {
+            Phase::Prune(prune) => {
+                if let Some(objects) = prune.step(store)? {
+                    let mut writer = store.writer.lock();
+                    let count = &mut writer.meta.summary.objects;
+                    *count = objects + count.saturating_sub(self.start.objects);
+                    writer.publish()?;
+                    drop(writer);
+                    self.phase = Phase::Rewrite(rewrite::plan(&store.shared, pack.tid));
+                }
+            }
+            Phase::Rewrite(groups) => match groups.pop() {
+                Some(group) => rewrite::rewrite(store, &group, pack.tid, stopping)?,
+                None => self.phase = Phase::Unmark(Oid::ROOT),
+            },
+            Phase::Unmark(from) => {
+                let used = |mark: PackPoint| mark.sequence <= pack.sequence;
+                let checkpoints = store.checkpoints.lock();
+                let next = store.shared.index.remove_garbage_marks(*from, used)?;
+                drop(checkpoints);
+                let Some(next) = next else {
+                    return finish(store, pack).map(|()| false);
+                };
+                *from = next;
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn finish(store: &Store, pack: PackPoint) -> Result<()> {
+    let mut writer = store.writer.lock();
+    writer.meta.compacted = pack;
+    writer.meta.holes.remove_through(pack.tid);
+    tracing::info!(tid = %pack.tid, "removed the packed revisions");
+    writer.publish()
+}

@@ -1,0 +1,70 @@
+//! Reads a blob or a stage in chunks and verifies its checksum.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::error::{Result, StoreError};
+use crate::files::{File, FileName};
+use crate::frame::BlobInfo;
+use crate::view::Shared;
+
+/// An open blob.
+pub struct Blob {
+    shared: Arc<Shared>,
+    name: FileName,
+    file: Arc<dyn File>,
+    expected: BlobInfo,
+    read: BlobInfo,
+}
+
+impl Blob {
+    pub(crate) fn open(shared: &Arc<Shared>, name: FileName, expected: BlobInfo) -> Result<Self> {
+        Ok(Self {
+            shared: Arc::clone(shared),
+            name,
+            file: shared.files.open(name)?,
+            expected,
+            read: BlobInfo::default(),
+        })
+    }
+
+    /// Continues after a prefix that the receiver already has.
+    pub(crate) fn skip(&mut self, prefix: BlobInfo) {
+        if prefix.size <= self.expected.size {
+            self.read = prefix;
+        }
+    }
+
+    pub(crate) fn offset(&self) -> u64 {
+        self.read.size
+    }
+
+    /// The size in bytes.
+    pub fn size(&self) -> u64 {
+        self.expected.size
+    }
+
+    /// The next bytes; `None` at the end. A damaged blob fails instead of returning its last chunk.
+    pub fn next_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
+        let chunk = self.read_chunk(max_bytes);
+        self.shared.options.checked(chunk)
+    }
+
+    fn read_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
+        let rest = usize::try_from(self.expected.size - self.read.size).unwrap_or(usize::MAX);
+        if rest == 0 {
+            return Ok(None);
+        }
+        let mut chunk = vec![0; rest.min(max_bytes.max(1))];
+        self.file.read_at(&mut chunk, self.read.size)?;
+        self.read.extend(&chunk);
+        if self.read.size == self.expected.size && self.read != self.expected {
+            let name = self.name;
+            return Err(StoreError::damaged(format!(
+                "{name:?} has a wrong checksum"
+            )));
+        }
+        Ok(Some(chunk.into()))
+    }
+}

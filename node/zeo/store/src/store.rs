@@ -1,0 +1,283 @@
+//! Opens the store, checkpoints it, and discards records that were never published.
+//!
+//! Locks are taken in this order: `checkpoints`, `writer`, the view.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+use quick_cache::sync::Cache;
+use standby_core::Position;
+use standby_store::engine::Engine;
+use standby_zeo_protocol::{Oid, Tid};
+
+use crate::error::{Result, StoreError};
+use crate::files::{File, FileName, FileSystem};
+use crate::frame::{FILE_HEADER, Frame};
+use crate::index::{Changes, Index};
+use crate::limits::CACHE_ENTRY_BYTES;
+use crate::meta::{Meta, PackPoint};
+use crate::options::StoreOptions;
+use crate::scanner::Scanner;
+use crate::view::{RecordFile, Shared, View};
+use crate::writer::Writer;
+
+/// What the last checkpoint stored.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Durable {
+    pub applied: Position,
+    pub pack: PackPoint,
+}
+
+pub(crate) struct Store {
+    pub shared: Arc<Shared>,
+    pub writer: Mutex<Writer>,
+    /// Held while the stored metadata or file table changes. Guards the released stage files that
+    /// a snapshot still needs.
+    pub checkpoints: Mutex<Vec<u64>>,
+    pub durable: Mutex<Durable>,
+    /// For each open snapshot, a number above the stage files that it may read.
+    pub snapshots: Mutex<Vec<u64>>,
+}
+
+impl Store {
+    pub fn open(
+        engine: Arc<dyn Engine>,
+        files: Arc<dyn FileSystem>,
+        options: StoreOptions,
+    ) -> Result<Self> {
+        let index = Index(engine);
+        let meta = index.meta()?.unwrap_or_default();
+        let mut view = View::default();
+        view.publish(&meta);
+        for (id, info) in index.files()? {
+            let handle = open_truncated(&*files, FileName::Records(id), info.len)?;
+            check_file_header(&*handle, id)?;
+            view.set_file(id, RecordFile { handle, info });
+        }
+        let mut known: BTreeSet<_> = view
+            .files()
+            .keys()
+            .map(|id| FileName::Records(*id))
+            .collect();
+        for stage in meta.stage_files() {
+            open_truncated(&*files, FileName::Stage(stage.file), stage.contents.size)?;
+            known.insert(FileName::Stage(stage.file));
+        }
+        for name in files.list()? {
+            if !known.contains(&name) {
+                files.remove(name)?;
+            }
+        }
+        let heads = usize::try_from(options.cache_bytes / CACHE_ENTRY_BYTES).unwrap_or(usize::MAX);
+        let shared = Arc::new(Shared {
+            index,
+            files,
+            options,
+            view: RwLock::new(view),
+            heads: Cache::new(heads.max(1)),
+        });
+        let store = Self {
+            durable: Mutex::new(Durable::of(&meta)),
+            writer: Mutex::new(Writer::new(&shared, meta)),
+            checkpoints: Mutex::default(),
+            snapshots: Mutex::default(),
+            shared,
+        };
+        store.discard_tail()?;
+        Ok(store)
+    }
+
+    /// Makes everything applied so far durable: first the files, then the index and the metadata
+    /// in one batch. Applying continues meanwhile.
+    pub fn checkpoint(&self) -> Result<()> {
+        let mut released = self.checkpoints.lock();
+        let mut writer = self.writer.lock();
+        let (unsynced, meta) = (std::mem::take(&mut writer.unsynced), writer.meta.clone());
+        if !unsynced.any {
+            return Ok(());
+        }
+        let mut changes = Changes::default();
+        let frozen = self.freeze(&unsynced.files, &mut changes);
+        drop(writer);
+
+        let index = &self.shared.index;
+        self.shared.files.sync(&Vec::from_iter(unsynced.files))?;
+        // Marks have no effect until the stored pack sequence reaches theirs.
+        let mut marks = Changes::default();
+        for (pack, oids) in unsynced.garbage {
+            for oid in oids {
+                marks.put_garbage(oid, pack);
+                index.write_if_full(&mut marks)?;
+            }
+        }
+        index.write(&mut marks)?;
+        for ((oid, _), revision) in &frozen.revisions {
+            changes.put_revision(*oid, revision);
+        }
+        for (tid, extent) in &frozen.transactions {
+            changes.put_transaction(*tid, extent);
+        }
+        changes.put_meta(&meta);
+        index.write_durably(&mut changes)?;
+
+        let mut view = self.shared.view.write();
+        (view.frozen, view.generation) = (Arc::default(), view.generation + 1);
+        drop(view);
+        *self.durable.lock() = Durable::of(&meta);
+        released.extend(unsynced.released_stages);
+        let needed_below = self.snapshots.lock().iter().copied().max().unwrap_or(0);
+        for file in released.extract_if(.., |file| *file >= needed_below) {
+            self.shared.files.remove(FileName::Stage(file))?;
+        }
+        Ok(())
+    }
+
+    fn freeze(
+        &self,
+        files: &BTreeSet<FileName>,
+        changes: &mut Changes,
+    ) -> Arc<crate::view::Overlay> {
+        let mut view = self.shared.view.write();
+        for name in files {
+            if let FileName::Records(id) = name
+                && let Some(file) = view.files().get(id)
+            {
+                changes.put_file(*id, &file.info);
+            }
+        }
+        view.frozen = Arc::new(std::mem::take(&mut view.overlay));
+        Arc::clone(&view.frozen)
+    }
+
+    /// Removes the transactions after [`Meta::last_held`]: a partly applied commit, or what an
+    /// abandoned resync received. The metadata is stored first, so a start finishes the job.
+    pub fn discard_tail(&self) -> Result<()> {
+        let held = {
+            let mut writer = self.writer.lock();
+            writer.abandon_commit();
+            writer.meta.last_held()
+        };
+        self.checkpoint()?;
+        let _checkpoints = self.checkpoints.lock();
+        let mut files: BTreeMap<_, _> = self.shared.view.read().files().clone();
+        files.retain(|_, file| file.info.last > held);
+        for (id, file) in files {
+            self.truncate_file(id, file, held)?;
+        }
+        let mut writer = self.writer.lock();
+        let open = writer.meta.resync.as_ref().and_then(|it| it.transaction);
+        writer.appender.resume(open);
+        Ok(())
+    }
+
+    fn truncate_file(&self, id: u32, mut file: RecordFile, held: Tid) -> Result<()> {
+        let Shared { index, files, .. } = &*self.shared;
+        let kept = index
+            .transaction_until(held)?
+            .filter(|(_, it)| it.file == id);
+        let end = kept.map_or(FILE_HEADER.len() as u64, |(_, it)| it.range().end);
+        let mut scanner = Scanner::new(Arc::clone(&file.handle), end..file.info.len);
+        let (mut changes, mut tid) = (Changes::default(), Tid::ZERO);
+        while let Some(frame) = scanner.next_frame()? {
+            match Frame::decode(frame, tid)? {
+                Frame::Header(header) => {
+                    tid = header.tid;
+                    changes.remove_transaction(tid);
+                }
+                Frame::Record(record) => {
+                    changes.remove_revision(record.oid, tid);
+                    if record.blob.is_some() {
+                        files.remove(FileName::Blob(record.oid, tid))?;
+                    }
+                }
+            }
+            index.write_if_full(&mut changes)?;
+        }
+        if let Some((last, _)) = kept {
+            (file.info.last, file.info.len) = (last, end);
+            changes.put_file(id, &file.info);
+            index.write_durably(&mut changes)?;
+            file.handle.truncate(end)?;
+            self.shared.view.write().set_file(id, file);
+        } else {
+            changes.remove_file(id);
+            index.write_durably(&mut changes)?;
+            self.shared.view.write().remove_file(id);
+            files.remove(FileName::Records(id))?;
+        }
+        Ok(())
+    }
+
+    /// Drops what an unfinished resync has received, because the log continues the state instead.
+    pub fn abandon_resync(&self) -> Result<()> {
+        let own = self.writer.lock().meta.summary.pack.sequence;
+        let mut next = Some(Oid::ROOT);
+        while let Some(from) = next {
+            let received = |mark: PackPoint| mark.sequence > own;
+            next = self.shared.index.remove_garbage_marks(from, received)?;
+        }
+        let mut writer = self.writer.lock();
+        if let Some(blob) = writer.meta.resync.take().and_then(|it| it.blob) {
+            writer.release_stage(blob.stage);
+        }
+        writer.publish()?;
+        drop(writer);
+        self.discard_tail()
+    }
+
+    /// Durably removes everything. No compaction may be running.
+    pub fn clear(&self) -> Result<()> {
+        let (mut released, mut writer) = (self.checkpoints.lock(), self.writer.lock());
+        let mut view = self.shared.view.write();
+        let generation = view.generation + 1;
+        *view = View::default();
+        view.generation = generation;
+        self.shared.heads.clear();
+        drop(view);
+        self.shared.index.clear()?;
+        *writer = Writer::new(&self.shared, Meta::default());
+        *self.durable.lock() = Durable::default();
+        released.clear();
+        for name in self.shared.files.list()? {
+            self.shared.files.remove(name)?;
+        }
+        Ok(self.shared.files.remove_blobs()?)
+    }
+}
+
+impl Durable {
+    fn of(meta: &Meta) -> Self {
+        Self {
+            applied: meta.applied,
+            pack: meta.summary.pack,
+        }
+    }
+}
+
+/// Opens a file and drops what was written after the last checkpoint.
+fn open_truncated(files: &dyn FileSystem, name: FileName, len: u64) -> Result<Arc<dyn File>> {
+    let file = files.open(name)?;
+    let size = file.size()?;
+    if size < len {
+        return Err(StoreError::damaged(format!(
+            "{name:?} has {size} bytes, but the index expects {len}"
+        )));
+    }
+    if size > len {
+        file.truncate(len)?;
+    }
+    Ok(file)
+}
+
+fn check_file_header(file: &dyn File, id: u32) -> Result<()> {
+    let mut header = [0; FILE_HEADER.len()];
+    file.read_at(&mut header, 0)?;
+    // A newer file format comes with a newer metadata version, which was checked first.
+    if header != *FILE_HEADER {
+        return Err(StoreError::damaged(format!(
+            "record file {id} has a wrong header"
+        )));
+    }
+    Ok(())
+}
