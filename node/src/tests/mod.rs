@@ -19,3 +19,21 @@ mod node;
 mod ordered;
 mod partitions;
 mod resume;
+
+use standby_core::replica::{Replica, Start, Timing};
+use standby_core::{ClusterId, Index, LogOutline, Micros, NodeId};
+
+/// The replica of node `a/1` of cluster `c`, on a new volume, started at time zero.
+pub(crate) fn empty_replica() -> Replica {
+    let start = Start {
+        cluster_id: ClusterId("c".into()),
+        node: NodeId::new("a", "1"),
+        run: "run".into(),
+        view: None,
+        log: LogOutline::EMPTY,
+        applied: Index(0),
+        refusal: None,
+        timing: Timing::default(),
+    };
+    Replica::new(start, Micros(0))
+}

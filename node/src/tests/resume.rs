@@ -54,6 +54,7 @@ fn broken_connection_resumes_without_an_exit_or_a_repeated_chunk() {
     cluster.kill(0);
     cluster.pass(500);
     assert_eq!(applied(&cluster), before, "readable after the interruption");
+    assert!(!live.role.borrow().primary_alive, "the primary is gone");
     assert_eq!(cluster.store(2).lock().restored, 0);
     cluster.promote(1, &[1, 2]);
     wait_for_restores(&mut cluster, 1);
@@ -64,6 +65,25 @@ fn broken_connection_resumes_without_an_exit_or_a_repeated_chunk() {
     cluster.start(0);
     cluster.write_all(1, 10);
     cluster.check(1);
+}
+
+#[test]
+fn receiver_stays_ready_through_a_pause_and_a_view_change() {
+    let mut cluster = cluster_with_stale_replica(406);
+    wait_for_chunks(&mut cluster, 20);
+    let role = cluster.live(2).expect("the node is running").role;
+    cluster.hold(0, 2);
+    cluster.pass(1_500);
+    assert!(role.borrow().primary_alive, "during a pause");
+    cluster.promote(0, &[0, 1, 2]);
+    cluster.pair(0, 1);
+    cluster.pass(20);
+    assert!(role.borrow().primary_alive, "in a later epoch");
+    assert_eq!(cluster.store(2).lock().restored, 0);
+    cluster.release(0, 2);
+    wait_for_restores(&mut cluster, 1);
+    assert_eq!(cluster.store(2).lock().chunks, RELEASED_AFTER);
+    cluster.check(0);
 }
 
 #[test]

@@ -2,11 +2,12 @@
 
 use standby_control::features;
 use standby_control::session::OperatorSession;
-use standby_core::replica::{PeerStatus, Replica, Start, Status, Timing};
-use standby_core::{Entry, Index, LogOutline, Micros, Position, View};
+use standby_core::replica::{PeerStatus, Status};
+use standby_core::{Entry, Index, Micros, Position, View};
 use standby_store::log::{Log, LogOptions, frame_bytes};
 
 use super::*;
+use crate::tests::empty_replica;
 
 fn node() -> NodeId {
     NodeId::new("a", "1")
@@ -14,16 +15,6 @@ fn node() -> NodeId {
 
 /// The status of a primary whose follower has the first entry.
 fn status() -> Status {
-    let start = Start {
-        cluster_id: ClusterId("c".into()),
-        node: node(),
-        run: "run".into(),
-        view: None,
-        log: LogOutline::EMPTY,
-        applied: Index(0),
-        refusal: None,
-        timing: Timing::default(),
-    };
     let follower = PeerStatus {
         node: NodeId::new("b", "2"),
         session: None,
@@ -37,7 +28,7 @@ fn status() -> Status {
     };
     Status {
         peers: vec![follower],
-        ..Replica::new(start, Micros(0)).status(Micros(0))
+        ..empty_replica().status(Micros(0))
     }
 }
 

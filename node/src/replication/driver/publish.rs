@@ -3,8 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use standby_core::Micros;
 use standby_core::replica::{LinkState, PeerStatus, RoleKind, Status};
+use standby_core::{Index, Micros};
 use standby_interface::{Role, RoleInfo};
 
 use super::Driver;
@@ -54,7 +54,7 @@ impl<O: Send + 'static> Driver<O> {
     /// the test, because on high-latency links it is never held.
     fn primary_alive(&self, status: &Status, now: Micros) -> bool {
         if let Some(link) = &status.primary_link {
-            return link.state == LinkState::Up;
+            return link.state == LinkState::Up || self.reads_during_restore();
         }
         let within = |at, limit_ms| now.since(at) < Micros::from_millis(limit_ms);
         let reachable = within(self.answered_at, PRIMARY_UNANSWERED_MS)
@@ -63,6 +63,15 @@ impl<O: Send + 'static> Driver<O> {
                 OPERATOR_CONTACT_MS,
             );
         status.serving && reachable
+    }
+
+    /// Whether a snapshot is arriving while the old state serves reads. The link's state says little
+    /// then: after a pause or a view change, only the handshake that follows the restore resets it.
+    fn reads_during_restore(&self) -> bool {
+        let shared = &self.parts.shared;
+        self.parts.replica.is_restoring()
+            && self.restoring_from.is_some()
+            && shared.applied() > Index(0)
     }
 
     /// The role of a replaced primary that has not stored the new view yet.

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use standby_core::replica::{Start, Timing};
 use standby_core::{ClusterId, Epoch};
 use standby_core::{Entry, Hello, LogOutline, Loss, Message, Position, ViewChange};
 use standby_interface::{Role, Writer as _};
@@ -12,6 +11,7 @@ use tokio::sync::mpsc::unbounded_channel;
 use super::*;
 use crate::limits::BULK_APPLY_LAG_BYTES;
 use crate::replication::{NodeWriter, Notification};
+use crate::tests::empty_replica;
 
 /// A driver without worker threads. Its jobs are dropped, and the test supplies the completions.
 fn driver(dir: &std::path::Path) -> Driver<()> {
@@ -21,16 +21,6 @@ fn driver(dir: &std::path::Path) -> Driver<()> {
 
 fn driver_on(reader: LogReader) -> Driver<()> {
     let clock = Clock::start();
-    let start = Start {
-        cluster_id: ClusterId("c".into()),
-        node: NodeId::new("a", "1"),
-        run: "run".into(),
-        view: None,
-        log: LogOutline::EMPTY,
-        applied: Index(0),
-        refusal: None,
-        timing: Timing::default(),
-    };
     let role = RoleInfo {
         role: Role::Unassigned,
         epoch: Epoch(0),
@@ -39,7 +29,7 @@ fn driver_on(reader: LogReader) -> Driver<()> {
     };
     Driver::new(DriverParts {
         // Started long enough ago for any earlier lease to have expired.
-        replica: Replica::new(start, Micros(0)),
+        replica: empty_replica(),
         inbox: unbounded_channel().1,
         proposals: Arc::default(),
         log_jobs: unbounded_channel().0,
