@@ -1,5 +1,20 @@
 //! The ZEO server: connections, transactions and pack, on top of the replicated object store.
 
+mod budget;
+mod clock;
+pub mod commit;
+mod connection;
+mod errors;
+mod event_log;
+mod invalidations;
+pub mod limits;
+mod metrics;
 mod options;
+pub mod pack;
+mod server;
+mod shared;
+mod term;
 
+pub use invalidations::Invalidations;
 pub use options::{ServerOptions, WireEncoding};
+pub use server::{Access, Server, ServerParts, StartError};

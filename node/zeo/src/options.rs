@@ -19,6 +19,7 @@ pub enum WireEncoding {
 
 /// The flags of the ZEO server.
 #[derive(Clone, Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ServerOptions {
     /// Message encoding.
     #[arg(long = "zeo-encoding", env = "STANDBY_ZEO_ENCODING", value_enum, ignore_case = true,

@@ -1,0 +1,206 @@
+//! Orders the commits of one term.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_store::{Command, Commit, Metadata};
+
+use super::lock::{ClientId, CommitLock, Expired, Phase};
+use super::oids::{Allocation, Oids};
+use super::transaction::{Transaction, Writes};
+use super::{Conflict, Refusal};
+use crate::limits::{LOCK_KEPT, TID_MAX};
+
+/// The description of the empty transaction that follows a forced promotion.
+pub const NEW_HISTORY_DESCRIPTION: &[u8] =
+    b"Forced promotion: later transactions may have been lost";
+
+/// About a second. If the clock is behind, lost transactions have the tids right after the last
+/// surviving one, and the new history must not reuse them.
+const NEW_HISTORY_GAP: u64 = 1 << 26;
+
+/// The lock, the commits that are queued but not yet published, and the oid counter.
+///
+/// `now` is a monotonic time, and `unix_now` the wall clock in seconds.
+#[derive(Debug)]
+pub struct Coordinator {
+    lock: CommitLock,
+    timeout: Duration,
+    last: Tid,
+    packed: Tid,
+    queued: VecDeque<(Tid, Writes)>,
+    oids: Oids,
+}
+
+impl Coordinator {
+    /// Starts from a state in which every command of earlier terms is applied. `timeout` bounds the
+    /// time between a vote and its finish.
+    pub fn new(last: Tid, next_oid: Oid, timeout: Duration) -> Self {
+        Self {
+            lock: CommitLock::default(),
+            timeout,
+            last,
+            packed: Tid::ZERO,
+            queued: VecDeque::new(),
+            oids: Oids::new(next_oid),
+        }
+    }
+
+    /// The empty transaction after a forced promotion. It moves the last tid past the lost ones, so
+    /// that clients which cached them can connect and drop their caches.
+    pub fn begin_history(&mut self, unix_now: f64) -> Commit {
+        let previous = self.last;
+        self.last = Tid(previous.0.saturating_add(NEW_HISTORY_GAP)).next_at(unix_now);
+        Commit {
+            previous,
+            tid: self.last,
+            metadata: Metadata {
+                status: b' ',
+                user: Bytes::new(),
+                description: Bytes::from_static(NEW_HISTORY_DESCRIPTION),
+                extension: Bytes::new(),
+            },
+            new_objects: 0,
+            stage: None,
+            changes: Bytes::new(),
+        }
+    }
+
+    /// Takes the lock, or queues the client. A queued client calls again once it is granted the lock.
+    pub fn acquire(&mut self, client: ClientId, now: Duration) -> bool {
+        self.lock.acquire(client, now)
+    }
+
+    /// Releases the lock or leaves its queue. Returns the waiter that is granted the lock.
+    pub fn release(&mut self, client: ClientId, now: Duration) -> Option<ClientId> {
+        self.lock.release(client, now)
+    }
+
+    /// Forgets the queued commits up to `published`, which later lookups find in the state.
+    pub fn prune(&mut self, published: Tid) {
+        let count = self.queued.partition_point(|(tid, _)| *tid <= published);
+        self.queued.drain(..count);
+    }
+
+    /// The last commit after `published` that writes an object whose serial `transaction` checks.
+    /// The vote waits for it: until then its serial is not durable, and a retry would read the same
+    /// stale state.
+    pub fn blocker(&self, transaction: &Transaction, published: Tid) -> Option<Tid> {
+        (self.queued.iter().rev())
+            .take_while(|(tid, _)| *tid > published)
+            .find(|(_, writes)| transaction.checks_any(writes))
+            .map(|(tid, _)| *tid)
+    }
+
+    /// Ends the holder's vote. With `unresolved` conflicts the lock is kept for the next vote, since
+    /// a client that had to queue again would conflict again. After an error the caller releases it.
+    pub fn conclude(
+        &mut self,
+        client: ClientId,
+        transaction: &mut Transaction,
+        unresolved: &[Conflict],
+        now: Duration,
+    ) -> Result<(), Refusal> {
+        let may_vote_again = transaction.count_vote();
+        if let Some(tid) = transaction
+            .tid()
+            .filter(|tid| *tid <= self.last || tid.0 > TID_MAX)
+        {
+            return Err(Refusal::Invalid(format!(
+                "transaction ID {tid} must be later than the last one, {}, and at most {}",
+                self.last,
+                Tid(TID_MAX)
+            )));
+        }
+        if let Some(tid) = transaction
+            .oldest_undone()
+            .filter(|tid| *tid <= self.packed)
+        {
+            return Err(Refusal::Packed(tid));
+        }
+        let phase = match unresolved.first() {
+            None => Phase::Voted {
+                until: now.saturating_add(self.timeout),
+            },
+            Some(_) if may_vote_again => Phase::Kept {
+                until: now + LOCK_KEPT,
+            },
+            Some(conflict) => return Err(Refusal::Conflict(*conflict)),
+        };
+        if self.lock.set_phase(client, phase) {
+            Ok(())
+        } else {
+            Err(Refusal::Invalid("the commit lock is not held".to_owned()))
+        }
+    }
+
+    /// Turns a voted transaction into a commit, and leaves it empty. The caller submits the commit
+    /// and then releases the lock. `None` if the last vote failed or has timed out.
+    pub fn finish(
+        &mut self,
+        client: ClientId,
+        transaction: &mut Transaction,
+        unix_now: f64,
+    ) -> Option<Commit> {
+        if !self.lock.has_voted(client) {
+            return None;
+        }
+        self.lock.set_phase(client, Phase::Busy);
+        let previous = self.last;
+        self.last = (transaction.tid()).unwrap_or_else(|| previous.next_at(unix_now));
+        let is_queued = |oid| {
+            self.queued
+                .iter()
+                .any(|(_, writes)| writes.contains_key(&oid))
+        };
+        let (commit, writes) = transaction.take_commit(previous, self.last, is_queued);
+        if let Some((highest, _)) = writes.last_key_value() {
+            self.oids.skip_past(*highest);
+        }
+        self.queued.push_back((self.last, writes));
+        Some(commit)
+    }
+
+    /// Starts a pack, under the lock. Transactions up to `tid` can no longer be undone.
+    pub fn pack(&mut self, tid: Tid) -> Command {
+        self.packed = self.packed.max(tid);
+        Command::Pack { tid }
+    }
+
+    /// Takes the lock from a holder whose deadline has passed.
+    pub fn expire(&mut self, now: Duration) -> Expired {
+        self.lock.expire(now)
+    }
+
+    /// When [`Coordinator::expire`] next has an effect.
+    pub fn deadline(&self) -> Option<Duration> {
+        self.lock.deadline()
+    }
+
+    /// Hands out `count` oids below `reserved`, the state's next oid.
+    pub fn allocate(&mut self, count: u64, reserved: Oid) -> Allocation {
+        self.oids.allocate(count, reserved)
+    }
+
+    /// Stops granting the lock, before a step-down. The holder may still finish.
+    pub fn pause(&mut self) {
+        self.lock.pause();
+    }
+
+    /// The tid of the last queued commit.
+    pub fn last(&self) -> Tid {
+        self.last
+    }
+
+    /// When the holder got the lock; `None` if it is free.
+    pub fn locked_since(&self) -> Option<Duration> {
+        self.lock.held_since()
+    }
+
+    /// The number of clients in the lock's queue.
+    pub fn waiting(&self) -> usize {
+        self.lock.waiting()
+    }
+}

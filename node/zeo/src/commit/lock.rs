@@ -1,0 +1,121 @@
+//! The commit lock: one holder, a FIFO queue, and the holder's deadline.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::limits::LOCK_KEPT;
+
+/// Identifies a connection or a pack within a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientId(pub u64);
+
+/// The effects of a passed deadline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Expired {
+    /// A client that voted and did not finish in time. It must be disconnected.
+    pub timed_out: Option<ClientId>,
+    /// The waiter that now holds the lock.
+    pub granted: Option<ClientId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Phase {
+    /// Held for a client that is expected to vote: it has just left the queue, or is resolving
+    /// conflicts.
+    Kept { until: Duration },
+    /// The server is working, so there is no deadline.
+    Busy,
+    /// The vote succeeded.
+    Voted { until: Duration },
+}
+
+#[derive(Debug)]
+struct Holder {
+    client: ClientId,
+    since: Duration,
+    phase: Phase,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct CommitLock {
+    holder: Option<Holder>,
+    waiting: VecDeque<ClientId>,
+    paused: bool,
+}
+
+impl CommitLock {
+    pub(super) fn acquire(&mut self, client: ClientId, now: Duration) -> bool {
+        if self.holder.is_none() && !self.paused {
+            self.grant(client, now);
+        }
+        let held = self.set_phase(client, Phase::Busy);
+        if !held && !self.waiting.contains(&client) {
+            self.waiting.push_back(client);
+        }
+        held
+    }
+
+    /// Returns false if `client` does not hold the lock.
+    pub(super) fn set_phase(&mut self, client: ClientId, phase: Phase) -> bool {
+        let holder = self.holder.as_mut().filter(|held| held.client == client);
+        holder.map(|held| held.phase = phase).is_some()
+    }
+
+    pub(super) fn has_voted(&self, client: ClientId) -> bool {
+        (self.holder.as_ref())
+            .is_some_and(|held| held.client == client && matches!(held.phase, Phase::Voted { .. }))
+    }
+
+    pub(super) fn release(&mut self, client: ClientId, now: Duration) -> Option<ClientId> {
+        if self.holder.take_if(|held| held.client == client).is_none() {
+            self.waiting.retain(|waiter| *waiter != client);
+            return None;
+        }
+        if self.paused {
+            return None;
+        }
+        let next = self.waiting.pop_front()?;
+        self.grant(next, now);
+        Some(next)
+    }
+
+    pub(super) fn expire(&mut self, now: Duration) -> Expired {
+        let due = self.deadline().is_some_and(|deadline| deadline <= now);
+        let Some(&Holder { client, .. }) = self.holder.as_ref().filter(|_| due) else {
+            return Expired::default();
+        };
+        Expired {
+            timed_out: self.has_voted(client).then_some(client),
+            granted: self.release(client, now),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        match self.holder.as_ref()?.phase {
+            Phase::Kept { until } | Phase::Voted { until } => Some(until),
+            Phase::Busy => None,
+        }
+    }
+
+    pub(super) fn pause(&mut self) {
+        self.paused = true;
+    }
+
+    pub(super) fn held_since(&self) -> Option<Duration> {
+        self.holder.as_ref().map(|held| held.since)
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    fn grant(&mut self, client: ClientId, now: Duration) {
+        self.holder = Some(Holder {
+            client,
+            since: now,
+            phase: Phase::Kept {
+                until: now + LOCK_KEPT,
+            },
+        });
+    }
+}

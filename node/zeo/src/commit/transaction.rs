@@ -1,0 +1,416 @@
+//! An open transaction: its encoded changes, and the serials that its vote checks.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use standby_zeo_protocol::{Oid, Tid, record};
+use standby_zeo_store::limits::PIECE_BYTES;
+use standby_zeo_store::{Change, Command, Commit, Metadata, Revision, StageId};
+
+use super::{Conflict, Refusal};
+use crate::limits::{
+    CONFLICT_BYTES_MAX, CONFLICTS_MAX, OID_MAX, RECORD_BYTES_MAX, TRANSACTION_OBJECTS_MAX,
+    VOTES_MAX,
+};
+
+/// The newest published revision of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Current {
+    /// Its serial.
+    pub tid: Tid,
+    /// Whether it deletes the object.
+    pub deleted: bool,
+}
+
+impl From<Revision> for Current {
+    fn from(revision: Revision) -> Self {
+        Self {
+            tid: revision.tid,
+            deleted: revision.deleted,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lookup {
+    Pending,
+    Absent,
+    Found(Current),
+}
+
+impl Lookup {
+    fn current(self, oid: Oid) -> Result<Option<Current>, Refusal> {
+        match self {
+            Self::Pending => Err(Refusal::Invalid(format!("object {oid} was not looked up"))),
+            Self::Absent => Ok(None),
+            Self::Found(current) => Ok(Some(current)),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Write {
+    /// The revision that the client read; `None` for a restore, which is not checked.
+    serial: Option<Tid>,
+    lookup: Lookup,
+    data_txn: Option<Tid>,
+    /// Where the data starts in the encoded changes.
+    offset: u64,
+    /// `None` for a deletion.
+    size: Option<u32>,
+}
+
+pub(super) type Writes = BTreeMap<Oid, Write>;
+
+/// The changes of one transaction. Only an index of them and the last piece stay in memory.
+#[derive(Debug)]
+pub struct Transaction {
+    metadata: Metadata,
+    tid: Option<Tid>,
+    stage: StageId,
+    /// The number of encoded bytes that were taken as pieces. `buffer` holds the rest.
+    staged: u64,
+    buffer: BytesMut,
+    writes: Writes,
+    reads: BTreeMap<Oid, (Tid, Lookup)>,
+    blobs: BTreeMap<Oid, StageId>,
+    /// Includes the stages of replaced blobs.
+    blob_stages: Vec<StageId>,
+    oldest_undone: Option<Tid>,
+    votes: u32,
+}
+
+impl Transaction {
+    /// Begins a transaction. `tid` is given when history is copied from another storage.
+    pub fn new(metadata: Metadata, tid: Option<Tid>, stage: StageId) -> Self {
+        Self {
+            metadata,
+            tid,
+            stage,
+            staged: 0,
+            buffer: BytesMut::new(),
+            writes: Writes::new(),
+            reads: BTreeMap::new(),
+            blobs: BTreeMap::new(),
+            blob_stages: Vec::new(),
+            oldest_undone: None,
+            votes: 0,
+        }
+    }
+
+    /// Writes an object that the client read at `serial`. A blob that it already has is kept.
+    pub fn store(&mut self, oid: Oid, serial: Tid, data: Bytes) -> Result<(), Refusal> {
+        let change = Change {
+            oid,
+            data: Some(data),
+            data_txn: None,
+            blob: self.blob(oid),
+        };
+        self.write(&change, Some(serial))
+    }
+
+    /// Writes an object with a staged blob. After a restore of the object, it is a restore too.
+    pub fn store_blob(
+        &mut self,
+        oid: Oid,
+        serial: Tid,
+        data: Bytes,
+        blob: StageId,
+    ) -> Result<(), Refusal> {
+        let restored = self.writes.get(&oid).filter(|write| write.serial.is_none());
+        let change = Change {
+            oid,
+            data: Some(data),
+            data_txn: restored.and_then(|write| write.data_txn),
+            blob: Some(blob),
+        };
+        self.write(&change, restored.is_none().then_some(serial))
+    }
+
+    /// Deletes an object whose newest revision must be `serial`.
+    pub fn delete(&mut self, oid: Oid, serial: Tid) -> Result<(), Refusal> {
+        let change = Change {
+            oid,
+            data: None,
+            data_txn: None,
+            blob: None,
+        };
+        self.write(&change, Some(serial))
+    }
+
+    /// Adds a change, replacing an earlier one of the object. Without `serial` it is not checked.
+    pub fn write(&mut self, change: &Change, serial: Option<Tid>) -> Result<(), Refusal> {
+        let oid = change.oid;
+        let size = (change.data.as_ref()).map(|data| record_size(oid, data));
+        let size = size.transpose()?;
+        if oid.0 > OID_MAX {
+            let problem = format!("object ID {oid} is above the limit of {}", Oid(OID_MAX));
+            return Err(Refusal::Invalid(problem));
+        }
+        let write = Write {
+            serial,
+            lookup: Lookup::Pending,
+            data_txn: change.data_txn,
+            offset: self.size() + Change::HEADER_BYTES as u64,
+            size,
+        };
+        change.encode(&mut self.buffer);
+        self.writes.insert(oid, write);
+        match change.blob {
+            Some(stage) if self.blobs.insert(oid, stage) != Some(stage) => {
+                self.blob_stages.push(stage);
+            }
+            Some(_) => {}
+            None => drop(self.blobs.remove(&oid)),
+        }
+        self.check_count()
+    }
+
+    /// Requires that `serial` is still the object's newest revision at the commit.
+    pub fn check_current(&mut self, oid: Oid, serial: Tid) -> Result<(), Refusal> {
+        // Of two different serials the older one cannot be current.
+        let (read, _) = self.reads.entry(oid).or_insert((serial, Lookup::Pending));
+        *read = serial.min(*read);
+        self.check_count()
+    }
+
+    /// Records that the changes undo `tid`, whose objects must survive until the commit.
+    pub fn note_undo(&mut self, tid: Tid) {
+        self.oldest_undone = Some(self.oldest_undone.map_or(tid, |oldest| oldest.min(tid)));
+    }
+
+    /// The next full piece to submit.
+    pub fn take_piece(&mut self) -> Option<Command> {
+        (self.buffer.len() >= PIECE_BYTES).then(|| {
+            self.staged += PIECE_BYTES as u64;
+            Command::Piece {
+                stage: self.stage,
+                bytes: self.buffer.split_to(PIECE_BYTES).freeze(),
+            }
+        })
+    }
+
+    /// The commands that drop what the transaction has staged.
+    pub fn abort(&mut self) -> Vec<Command> {
+        let own = (mem::take(&mut self.staged) > 0).then_some(self.stage);
+        (own.into_iter().chain(mem::take(&mut self.blob_stages)))
+            .map(|stage| Command::DropStage { stage })
+            .collect()
+    }
+
+    /// The size of the encoded changes, without blobs.
+    pub fn size(&self) -> u64 {
+        self.staged + self.buffer.len() as u64
+    }
+
+    /// The number of bytes that were taken as pieces.
+    pub fn staged(&self) -> u64 {
+        self.staged
+    }
+
+    /// The serial that the object's change was based on; `None` if there is no checked change.
+    pub fn serial(&self, oid: Oid) -> Option<Tid> {
+        self.writes.get(&oid)?.serial
+    }
+
+    /// The stage of the object's new blob.
+    pub fn blob(&self, oid: Oid) -> Option<StageId> {
+        self.blobs.get(&oid).copied()
+    }
+
+    /// Locates an object's new data: a range of the stage, followed by buffered bytes. `None` if the
+    /// object is deleted or not written.
+    pub fn locate(&self, oid: Oid) -> Option<(StageId, Range<u64>, &[u8])> {
+        let write = self.writes.get(&oid)?;
+        let (start, end) = (write.offset, write.offset + u64::from(write.size?));
+        let in_buffer = |at: u64| usize::try_from(at.saturating_sub(self.staged)).ok();
+        let buffered = self.buffer.get(in_buffer(start)?..in_buffer(end)?)?;
+        let staged = start.min(self.staged)..end.min(self.staged);
+        Some((self.stage, staged, buffered))
+    }
+
+    /// The objects whose newest revision must be looked up before [`Transaction::conflicts`].
+    pub fn pending(&self) -> Vec<Oid> {
+        let writes = self.writes.iter().map(|(oid, write)| (*oid, write.lookup));
+        let reads = self.reads.iter().map(|(oid, (_, lookup))| (*oid, *lookup));
+        (writes.chain(reads))
+            .filter_map(|(oid, lookup)| (lookup == Lookup::Pending).then_some(oid))
+            .collect()
+    }
+
+    /// Records the newest published revision of an object.
+    pub fn set_current(&mut self, oid: Oid, current: Option<Current>) {
+        self.set_lookup(oid, current.map_or(Lookup::Absent, Lookup::Found));
+    }
+
+    /// Looks up every pending object.
+    pub fn look_up<E>(
+        &mut self,
+        mut current: impl FnMut(Oid) -> Result<Option<Current>, E>,
+    ) -> Result<(), E> {
+        for oid in self.pending() {
+            self.set_current(oid, current(oid)?);
+        }
+        Ok(())
+    }
+
+    /// Discards the lookups of objects that a published commit has changed.
+    pub fn forget(&mut self, changed: &[Oid]) {
+        for oid in changed {
+            self.set_lookup(*oid, Lookup::Pending);
+        }
+    }
+
+    /// Discards every lookup, for a caller that does not track published commits.
+    pub fn forget_all(&mut self) {
+        let writes = self.writes.values_mut().map(|write| &mut write.lookup);
+        let reads = self.reads.values_mut().map(|(_, lookup)| lookup);
+        writes
+            .chain(reads)
+            .for_each(|lookup| *lookup = Lookup::Pending);
+    }
+
+    /// Compares the serials with the lookups, and returns the conflicts that may be resolvable.
+    pub fn conflicts(&self) -> Result<Vec<Conflict>, Refusal> {
+        for (&oid, &(read, lookup)) in &self.reads {
+            let current = lookup.current(oid)?.filter(|current| !current.deleted);
+            let committed = current.ok_or(Refusal::Missing(oid))?.tid;
+            if committed != read {
+                return Err(Refusal::ReadConflict(Conflict {
+                    oid,
+                    committed,
+                    read,
+                }));
+            }
+        }
+        let (mut conflicts, mut bytes) = (Vec::new(), 0);
+        for (&oid, write) in &self.writes {
+            let Some(read) = write.serial else { continue };
+            let current = match write.lookup.current(oid)? {
+                None if write.size.is_none() => return Err(Refusal::Missing(oid)),
+                Some(current) if current.tid != read => current,
+                _ => continue,
+            };
+            let committed = current.tid;
+            let conflict = Conflict {
+                oid,
+                committed,
+                read,
+            };
+            // A merge needs three states, and would not cover a blob's content.
+            let mergeable = !current.deleted && read != Tid::ZERO && self.blob(oid).is_none();
+            let size = write.size.filter(|_| mergeable);
+            bytes += size.ok_or(Refusal::Conflict(conflict))? as usize;
+            let too_large = bytes > CONFLICT_BYTES_MAX && !conflicts.is_empty();
+            if too_large || conflicts.len() == CONFLICTS_MAX {
+                return Err(Refusal::Conflict(conflict));
+            }
+            conflicts.push(conflict);
+        }
+        Ok(conflicts)
+    }
+
+    /// Resolves a conflict on a `BTrees.Length`, given its three states. Returns false for any other
+    /// record.
+    pub fn resolve_length(
+        &mut self,
+        conflict: &Conflict,
+        old: &[u8],
+        committed: &[u8],
+        new: &[u8],
+    ) -> bool {
+        let (oid, tid) = (conflict.oid, conflict.committed);
+        let resolved = record::resolve_length(old, committed, new)
+            .is_some_and(|merged| self.store(oid, tid, merged).is_ok());
+        if resolved {
+            self.set_current(
+                oid,
+                Some(Current {
+                    tid,
+                    deleted: false,
+                }),
+            );
+        }
+        resolved
+    }
+
+    /// Counts a vote, and returns whether the client would send another one.
+    pub fn count_vote(&mut self) -> bool {
+        self.votes += 1;
+        self.votes < VOTES_MAX
+    }
+
+    pub(super) fn tid(&self) -> Option<Tid> {
+        self.tid
+    }
+
+    pub(super) fn oldest_undone(&self) -> Option<Tid> {
+        self.oldest_undone
+    }
+
+    /// Whether the vote checks the serial of an object in `others`.
+    pub(super) fn checks_any(&self, others: &Writes) -> bool {
+        let checks = |oid: &Oid| self.serial(*oid).is_some() || self.reads.contains_key(oid);
+        if others.len() < self.writes.len() + self.reads.len() {
+            return others.keys().any(checks);
+        }
+        let checked = self
+            .writes
+            .iter()
+            .filter(|(_, write)| write.serial.is_some());
+        (checked.map(|(oid, _)| oid).chain(self.reads.keys())).any(|oid| others.contains_key(oid))
+    }
+
+    pub(super) fn take_commit(
+        &mut self,
+        previous: Tid,
+        tid: Tid,
+        is_queued: impl Fn(Oid) -> bool,
+    ) -> (Commit, Writes) {
+        // Only a restore can write an object that a queued commit creates.
+        let is_new = |(oid, write): &(&Oid, &Write)| {
+            write.lookup == Lookup::Absent && (write.serial.is_some() || !is_queued(**oid))
+        };
+        let commit = Commit {
+            previous,
+            tid,
+            metadata: self.metadata.clone(),
+            new_objects: self.writes.iter().filter(is_new).count() as u64,
+            stage: (mem::take(&mut self.staged) > 0).then_some(self.stage),
+            changes: mem::take(&mut self.buffer).freeze(),
+        };
+        self.blob_stages.clear();
+        (commit, mem::take(&mut self.writes))
+    }
+
+    fn set_lookup(&mut self, oid: Oid, lookup: Lookup) {
+        if let Some(write) = self.writes.get_mut(&oid) {
+            write.lookup = lookup;
+        }
+        if let Some(read) = self.reads.get_mut(&oid) {
+            read.1 = lookup;
+        }
+    }
+
+    fn check_count(&self) -> Result<(), Refusal> {
+        if self.writes.len() + self.reads.len() <= TRANSACTION_OBJECTS_MAX {
+            return Ok(());
+        }
+        Err(Refusal::Invalid(format!(
+            "a transaction may write and check at most {TRANSACTION_OBJECTS_MAX} objects"
+        )))
+    }
+}
+
+fn record_size(oid: Oid, data: &[u8]) -> Result<u32, Refusal> {
+    let size = u32::try_from(data.len()).ok();
+    size.filter(|_| data.len() <= RECORD_BYTES_MAX)
+        .ok_or_else(|| {
+            Refusal::Invalid(format!(
+                "object {oid} has {} bytes, but the limit is {RECORD_BYTES_MAX}; use a blob",
+                data.len()
+            ))
+        })
+}

@@ -1,0 +1,80 @@
+//! Sends blobs. Their chunks alternate with other calls, so that a large download does not delay
+//! the loads and commits of the client's other threads.
+
+use bytes::Bytes;
+use standby_zeo_protocol::{Oid, Tid, Value};
+use standby_zeo_store::Blob;
+
+use super::arguments::Arguments;
+use super::{Connection, Outcome, Reply};
+use crate::errors::missing_object;
+use crate::limits::BATCH_BYTES;
+
+pub(super) struct Download {
+    id: Value,
+    oid: Oid,
+    tid: Tid,
+    blob: Blob,
+    remaining: u64,
+}
+
+impl Download {
+    fn next_chunk(mut self) -> Outcome<(Self, Option<Bytes>)> {
+        let chunk = self.blob.next_chunk(BATCH_BYTES)?;
+        let size = chunk
+            .as_ref()
+            .map_or(self.remaining, |chunk| chunk.len() as u64);
+        self.remaining = self.remaining.saturating_sub(size);
+        Ok((self, chunk))
+    }
+}
+
+impl Connection {
+    pub(super) async fn send_blob(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+        let (id, oid, tid) = (args.id().clone(), args.oid(0)?, args.tid(1)?);
+        let opened = self.shared.read(move |reader| {
+            let blob = reader
+                .open_blob(oid, tid)?
+                .ok_or_else(|| missing_object(oid))?;
+            let remaining = blob.size();
+            Download {
+                id,
+                oid,
+                tid,
+                blob,
+                remaining,
+            }
+            .next_chunk()
+        });
+        let (download, chunk) = opened.await?;
+        self.link.notify("receiveBlobStart", (oid, tid));
+        self.send_chunk(download, chunk);
+        Ok(None)
+    }
+
+    pub(super) async fn continue_download(&mut self) -> Outcome {
+        let Some(download) = self.downloads.pop_front() else {
+            return Ok(());
+        };
+        let id = download.id.clone();
+        match self.shared.read(move |_| download.next_chunk()).await {
+            Ok((download, chunk)) => self.send_chunk(download, chunk),
+            // Without `receiveBlobStop` the client never uses the partial file.
+            Err(failure) => self.answer(&id, Err(failure))?,
+        }
+        Ok(())
+    }
+
+    fn send_chunk(&mut self, download: Download, chunk: Option<Bytes>) {
+        let (oid, tid) = (download.oid, download.tid);
+        if let Some(chunk) = chunk {
+            self.link.notify("receiveBlobChunk", (oid, tid, chunk));
+        }
+        if download.remaining > 0 {
+            self.downloads.push_back(download);
+        } else {
+            self.link.notify("receiveBlobStop", (oid, tid));
+            self.link.reply(&download.id, Value::None);
+        }
+    }
+}

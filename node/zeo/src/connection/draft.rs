@@ -1,0 +1,193 @@
+//! An open transaction's data: stages it through the log, and reads it back.
+
+use std::mem;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_store::limits::PIECE_BYTES;
+use standby_zeo_store::{Command, Metadata, StageId};
+use tokio::io::AsyncReadExt as _;
+
+use super::Outcome;
+use super::undo::Undo;
+use crate::commit::{Refusal, Transaction};
+use crate::errors::{Failure, missing_object, transaction_error};
+use crate::limits::BLOB_BYTES_MAX;
+use crate::shared::Shared;
+use crate::term::Term;
+
+/// A blob that is being staged.
+struct Upload {
+    stage: StageId,
+    buffer: BytesMut,
+    size: u64,
+}
+
+/// Dropping a draft drops its stages.
+pub(super) struct Draft {
+    pub(super) transaction: Transaction,
+    pub(super) undo: Undo,
+    /// Objects whose committed state differs from what the client sent, so it must reload them.
+    pub(super) resolved: Vec<Oid>,
+    /// Conflicts handed to the client or resolved here.
+    pub(super) conflicts: u64,
+    term: Arc<Term>,
+    upload: Option<Upload>,
+    /// The staged bytes that are known to be applied, and so readable.
+    flushed: u64,
+}
+
+impl Draft {
+    pub(super) fn new(term: Arc<Term>, metadata: Metadata, tid: Option<Tid>) -> Self {
+        Self {
+            transaction: Transaction::new(metadata, tid, term.new_stage()),
+            undo: Undo::default(),
+            resolved: Vec::new(),
+            conflicts: 0,
+            term,
+            upload: None,
+            flushed: 0,
+        }
+    }
+
+    /// Submits the full pieces. While this waits, the client's socket is not read.
+    pub(super) async fn stage_pieces(&mut self) -> Outcome {
+        while let Some(piece) = self.transaction.take_piece() {
+            self.term.stage(&piece).await?;
+        }
+        Ok(())
+    }
+
+    /// The object's new data; `None` if the transaction deletes it or does not write it.
+    pub(super) async fn data(&mut self, shared: &Shared, oid: Oid) -> Outcome<Option<Bytes>> {
+        let Some((stage, range, buffered)) = self.transaction.locate(oid) else {
+            return Ok(None);
+        };
+        if range.is_empty() {
+            return Ok(Some(Bytes::copy_from_slice(buffered)));
+        }
+        if self.flushed < range.end {
+            self.term.writer.flush().await?;
+            self.flushed = self.transaction.staged();
+        }
+        let size = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
+        let staged = shared
+            .read(move |reader| Ok(reader.read_stage(stage, range.start, size)?))
+            .await?;
+        Ok(Some([&staged[..], buffered].concat().into()))
+    }
+
+    pub(super) fn is_uploading(&self) -> bool {
+        self.upload.is_some()
+    }
+
+    pub(super) fn start_blob(&mut self) -> Outcome {
+        if self.is_uploading() {
+            return Err(interleaved_blobs());
+        }
+        self.upload = Some(Upload {
+            stage: self.term.new_stage(),
+            buffer: BytesMut::new(),
+            size: 0,
+        });
+        Ok(())
+    }
+
+    pub(super) async fn append_blob(&mut self, chunk: &[u8]) -> Outcome {
+        let upload = self.upload.as_mut().ok_or_else(interleaved_blobs)?;
+        upload.size += chunk.len() as u64;
+        if upload.size > BLOB_BYTES_MAX {
+            return Err(transaction_error(format!(
+                "a blob may have at most {BLOB_BYTES_MAX} bytes"
+            ))
+            .into());
+        }
+        upload.buffer.extend_from_slice(chunk);
+        while upload.buffer.len() >= PIECE_BYTES {
+            let (stage, bytes) = (upload.stage, upload.buffer.split_to(PIECE_BYTES).freeze());
+            self.term.stage(&Command::Piece { stage, bytes }).await?;
+        }
+        Ok(())
+    }
+
+    /// Stages the rest of the blob, and passes its stage to `write`, which adds it to the transaction.
+    pub(super) async fn end_blob(
+        &mut self,
+        write: impl FnOnce(&mut Transaction, StageId) -> Result<(), Refusal>,
+    ) -> Outcome {
+        let upload = self.upload.as_mut().ok_or_else(interleaved_blobs)?;
+        let (stage, bytes) = (upload.stage, mem::take(&mut upload.buffer).freeze());
+        // An empty blob needs one piece to create its stage.
+        if !bytes.is_empty() || upload.size == 0 {
+            self.term.stage(&Command::Piece { stage, bytes }).await?;
+        }
+        write(&mut self.transaction, stage)?;
+        self.upload = None;
+        Ok(())
+    }
+
+    /// Starts a blob with the content of a file in the shared blob directory, and removes the file.
+    pub(super) async fn take_blob_file(&mut self, path: PathBuf) -> Outcome {
+        let unreadable =
+            |error| transaction_error(format!("cannot read {}: {error}", path.display()));
+        // A symbolic link could expose any file of the server to the client.
+        if !tokio::fs::symlink_metadata(&path)
+            .await
+            .map_err(unreadable)?
+            .is_file()
+        {
+            return Err(
+                transaction_error(format!("{} is not a regular file", path.display())).into(),
+            );
+        }
+        let mut file = tokio::fs::File::open(&path).await.map_err(unreadable)?;
+        tokio::fs::remove_file(&path).await.map_err(unreadable)?;
+        self.start_blob()?;
+        let mut chunk = BytesMut::with_capacity(PIECE_BYTES);
+        while file.read_buf(&mut chunk).await.map_err(unreadable)? > 0 {
+            self.append_blob(&chunk).await?;
+            chunk.clear();
+        }
+        Ok(())
+    }
+
+    /// Starts a blob with the content of a committed one.
+    pub(super) async fn copy_blob(&mut self, shared: &Shared, oid: Oid, tid: Tid) -> Outcome {
+        let blob = shared
+            .read(move |reader| Ok(reader.open_blob(oid, tid)?))
+            .await?;
+        let mut blob = blob.ok_or_else(|| missing_object(oid))?;
+        self.start_blob()?;
+        loop {
+            let chunk;
+            (chunk, blob) = shared
+                .read(move |_| Ok((blob.next_chunk(PIECE_BYTES)?, blob)))
+                .await?;
+            match chunk {
+                Some(chunk) => self.append_blob(&chunk).await?,
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        let upload = (self.upload.take()).map(|upload| Command::DropStage {
+            stage: upload.stage,
+        });
+        for command in self.transaction.abort().into_iter().chain(upload) {
+            // If the writer is closed, the next term drops the stages.
+            let _ = self.term.writer.submit(command.encode());
+        }
+    }
+}
+
+/// Blob chunks carry no ID, so interleaved uploads cannot be told apart.
+pub(super) fn interleaved_blobs() -> Failure {
+    Failure::Raise(transaction_error(
+        "blob uploads were interleaved, so nothing was committed; upgrade the client to ZEO 5.3 or later",
+    ))
+}

@@ -1,0 +1,231 @@
+//! The vote: checks a transaction under the commit lock.
+//!
+//! Serials are looked up before the lock is taken. Each commit that the connection delivers discards
+//! the lookups of its objects, so only those are repeated under the lock.
+
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use standby_zeo_protocol::{Tid, Value, record};
+use tokio::time::Instant;
+
+use super::arguments::Arguments;
+use super::draft::{Draft, interleaved_blobs};
+use super::loads::revision_data;
+use super::writes::{Open, Phase};
+use super::{Connection, Outcome, Reply};
+use crate::commit::{Conflict, Current, Refusal};
+use crate::errors::{Failure, refusal_error, serials, transaction_error};
+use crate::limits::BATCH_ITEMS;
+use crate::term::Participant;
+
+impl Connection {
+    pub(super) async fn vote(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+        if !matches!(self.open(args.value(0))?.phase, Phase::Collecting) {
+            return Err(transaction_error("the transaction is already voting").into());
+        }
+        let result = match self.prepare().await {
+            Ok(None) => {
+                self.vote_when_locked(args.id().clone(), Instant::now())
+                    .await
+            }
+            answered => answered,
+        };
+        self.end_if_failed(result)
+    }
+
+    /// Continues a queued vote that has been granted the lock.
+    pub(super) async fn resume_vote(&mut self) -> Outcome {
+        let Some(open) = self.open.as_mut().filter(|open| open.is_waiting()) else {
+            return Ok(());
+        };
+        let Phase::Waiting { id, since } = mem::replace(&mut open.phase, Phase::Collecting) else {
+            return Ok(());
+        };
+        let result = self.vote_when_locked(id.clone(), since).await;
+        let result = self.end_if_failed(result);
+        self.answer(&id, result)
+    }
+
+    fn end_if_failed(&mut self, result: Outcome<Reply>) -> Outcome<Reply> {
+        if result.is_err() {
+            self.take_open();
+        }
+        result
+    }
+
+    /// The work that needs no lock. Returns a reply if the client must first merge an undo.
+    async fn prepare(&mut self) -> Outcome<Reply> {
+        if self.draft()?.is_uploading() {
+            return Err(interleaved_blobs());
+        }
+        let merges = self.apply_undos().await?;
+        if !merges.is_empty() {
+            return Ok(Some(Value::List(merges)));
+        }
+        self.look_up(true).await?;
+        let (term, transaction) = (self.term()?, &self.draft()?.transaction);
+        // Applying the commit copies the staged records, so they need their space once more.
+        let bytes = transaction.size();
+        term.reserve(bytes).await?;
+        Ok(None)
+    }
+
+    async fn vote_when_locked(&mut self, id: Value, since: Instant) -> Outcome<Reply> {
+        if !self.voter()?.0.acquire() {
+            self.set_phase(Phase::Waiting { id, since });
+            return Ok(None);
+        }
+        self.shared
+            .metrics
+            .lock_wait
+            .observe(since.elapsed().as_secs_f64());
+        // The lock has no deadline now, so nothing here may wait for the client.
+        self.await_queued_commits().await?;
+        self.look_up(false).await?;
+        let conflicts = match self.draft()?.transaction.conflicts() {
+            Ok(conflicts) => conflicts,
+            Err(refusal) => return Err(self.refuse(refusal).await),
+        };
+        let (unresolved, requests) = self.resolve(conflicts).await?;
+        let (participant, draft) = self.voter()?;
+        if let Err(refusal) = participant.conclude(&mut draft.transaction, &unresolved) {
+            return Err(self.refuse(refusal).await);
+        }
+        if !unresolved.is_empty() {
+            return Ok(Some(Value::List(requests)));
+        }
+        let mut resolved = mem::take(&mut draft.resolved);
+        resolved.sort_unstable();
+        resolved.dedup();
+        self.set_phase(Phase::Voted);
+        Ok(Some(Value::List(
+            resolved.into_iter().map(Value::from).collect(),
+        )))
+    }
+
+    /// Waits until no queued commit writes an object that the vote checks.
+    async fn await_queued_commits(&mut self) -> Outcome {
+        self.deliver()?;
+        let (delivered, seen) = (self.delivered, self.seen);
+        let (participant, draft) = self.voter()?;
+        if let Some(blocker) = participant.blocker(&draft.transaction, delivered, seen) {
+            while self.seen < blocker {
+                self.mailbox.wake.notified().await;
+                self.deliver()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks up the newest revisions that are not known yet. `before_lock` allows writing to the
+    /// client, so that invalidations do not pile up during a long lookup.
+    async fn look_up(&mut self, before_lock: bool) -> Outcome {
+        let shared = Arc::clone(&self.shared);
+        let pending = self.draft()?.transaction.pending();
+        for (index, batch) in pending.chunks(BATCH_ITEMS).enumerate() {
+            if before_lock && index > 0 {
+                self.keep_alive().await?;
+            }
+            let transaction = &mut self.draft()?.transaction;
+            let mut uncached = Vec::new();
+            for &oid in batch {
+                match shared.reader.cached_revision(oid) {
+                    Some(revision) => transaction.set_current(oid, revision.map(Current::from)),
+                    None => uncached.push(oid),
+                }
+            }
+            if uncached.is_empty() {
+                continue;
+            }
+            let found = shared.read(move |reader| {
+                let newest = |oid| Ok((oid, reader.revision(oid, Tid::MAX)?));
+                uncached
+                    .into_iter()
+                    .map(newest)
+                    .collect::<Outcome<Vec<_>>>()
+            });
+            for (oid, revision) in found.await? {
+                transaction.set_current(oid, revision.map(Current::from));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the published commits in the middle of a long call.
+    pub(super) async fn keep_alive(&mut self) -> Outcome {
+        self.deliver()?;
+        self.flush().await?;
+        tokio::task::coop::consume_budget().await;
+        Ok(())
+    }
+
+    /// Resolves the conflicts on counters. Returns the others, and their form for the client.
+    async fn resolve(&mut self, conflicts: Vec<Conflict>) -> Outcome<(Vec<Conflict>, Vec<Value>)> {
+        let (mut unresolved, mut requests) = (Vec::new(), Vec::new());
+        if conflicts.is_empty() {
+            return Ok((unresolved, requests));
+        }
+        let shared = Arc::clone(&self.shared);
+        let draft = self.draft()?;
+        draft.conflicts += conflicts.len() as u64;
+        for conflict in conflicts {
+            let oid = conflict.oid;
+            let new = draft.data(&shared, oid).await?.unwrap_or_default();
+            if record::is_length(&new)
+                && let Some(old) = revision_data(&shared, oid, conflict.read).await?
+                && let Some(committed) = revision_data(&shared, oid, conflict.committed).await?
+                && draft
+                    .transaction
+                    .resolve_length(&conflict, &old, &committed, &new)
+            {
+                draft.resolved.push(oid);
+                draft.stage_pieces().await?;
+            } else {
+                unresolved.push(conflict);
+                requests.push(merge_request(&conflict, new));
+            }
+        }
+        Ok((unresolved, requests))
+    }
+
+    /// Counts a conflict, and names the object's class in the error.
+    async fn refuse(&mut self, refusal: Refusal) -> Failure {
+        let shared = Arc::clone(&self.shared);
+        if matches!(refusal, Refusal::Conflict(_) | Refusal::ReadConflict(_)) {
+            shared.metrics.conflicts.inc();
+        }
+        let data = match (&refusal, self.draft()) {
+            (Refusal::Conflict(conflict), Ok(draft)) => {
+                draft.data(&shared, conflict.oid).await.ok()
+            }
+            _ => None,
+        };
+        let class_name = data.flatten().and_then(|data| record::class_name(&data));
+        refusal_error(refusal, class_name).into()
+    }
+
+    fn voter(&mut self) -> Outcome<(&Participant, &mut Draft)> {
+        let voter = self
+            .participant
+            .as_ref()
+            .zip(self.open.as_mut().and_then(Open::draft));
+        Ok(voter.ok_or_else(|| transaction_error("no transaction is open"))?)
+    }
+
+    fn set_phase(&mut self, phase: Phase) {
+        if let Some(open) = &mut self.open {
+            open.phase = phase;
+        }
+    }
+}
+
+/// Asks the client to merge `data`, which is based on the read revision, with the committed one.
+pub(super) fn merge_request(conflict: &Conflict, data: Bytes) -> Value {
+    Value::dict([
+        ("oid", conflict.oid.into()),
+        ("serials", serials(conflict)),
+        ("data", data.into()),
+    ])
+}

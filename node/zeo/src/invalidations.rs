@@ -1,0 +1,162 @@
+//! Passes published commits from the apply thread to the connections.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use standby_zeo_store::{Committed, Observer};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::commit::ClientId;
+use crate::limits::{INVALIDATED_OIDS_MAX, INVALIDATIONS_MAX};
+
+/// A flag that one task raises and another one takes.
+#[derive(Debug, Default)]
+pub(crate) struct Flag(AtomicBool);
+
+impl Flag {
+    pub(crate) fn raise(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn take(&self) -> bool {
+        self.0.load(Ordering::SeqCst) && self.0.swap(false, Ordering::SeqCst)
+    }
+}
+
+/// The signals that other tasks send to a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Mailbox {
+    /// Notified after a flag is raised.
+    pub(crate) wake: Notify,
+    /// Commits are queued.
+    commits: Flag,
+    /// The commit lock has been granted.
+    pub(crate) granted: Flag,
+    /// A pack has changed the database's size.
+    pub(crate) resized: Flag,
+    pub(crate) closing: CancellationToken,
+    reason: Mutex<Option<&'static str>>,
+}
+
+impl Mailbox {
+    /// Closes the connection, wherever it is waiting.
+    pub(crate) fn close(&self, reason: &'static str) {
+        self.reason.lock().get_or_insert(reason);
+        self.closing.cancel();
+    }
+
+    pub(crate) fn close_reason(&self) -> &'static str {
+        self.reason.lock().unwrap_or_default()
+    }
+}
+
+struct Queue {
+    mailbox: Arc<Mailbox>,
+    commits: Vec<Committed>,
+    oids: usize,
+}
+
+/// The queues of the registered connections.
+///
+/// One lock covers all of them. So once any connection has taken a commit, every other one finds it
+/// in its queue: no client learns of a commit while another can still be served the state before it.
+#[derive(Default)]
+pub struct Invalidations {
+    queues: Mutex<BTreeMap<ClientId, Queue>>,
+}
+
+impl Invalidations {
+    pub(crate) fn subscribe(
+        self: &Arc<Self>,
+        id: ClientId,
+        mailbox: &Arc<Mailbox>,
+    ) -> Subscription {
+        let queue = Queue {
+            mailbox: Arc::clone(mailbox),
+            commits: Vec::new(),
+            oids: 0,
+        };
+        self.queues.lock().insert(id, queue);
+        Subscription {
+            invalidations: Arc::clone(self),
+            mailbox: Arc::clone(mailbox),
+            id,
+        }
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.queues.lock().len()
+    }
+
+    /// Has every connection send the database's size.
+    pub(crate) fn announce_size(&self) {
+        for queue in self.queues.lock().values() {
+            queue.mailbox.resized.raise();
+            queue.mailbox.wake.notify_one();
+        }
+    }
+}
+
+impl Observer for Invalidations {
+    fn committed(&self, commits: &[Committed]) {
+        let oids: usize = commits.iter().map(|commit| commit.oids.len()).sum();
+        let mut woken = Vec::new();
+        for queue in self.queues.lock().values_mut() {
+            if queue.commits.len() > INVALIDATIONS_MAX || queue.oids > INVALIDATED_OIDS_MAX {
+                // The queue stays full, so the connection never takes a list with a gap.
+                queue
+                    .mailbox
+                    .close("the client is too far behind with invalidations");
+                continue;
+            }
+            queue.commits.extend_from_slice(commits);
+            queue.oids += oids;
+            queue.mailbox.commits.raise();
+            woken.push(Arc::clone(&queue.mailbox));
+        }
+        // Outside the lock, which each woken connection takes first.
+        for mailbox in woken {
+            mailbox.wake.notify_one();
+        }
+    }
+
+    fn resynced(&self) {
+        for queue in self.queues.lock().values() {
+            queue.mailbox.close("the node was resynced from a snapshot");
+        }
+    }
+}
+
+/// A connection's queue of commits.
+pub(crate) struct Subscription {
+    invalidations: Arc<Invalidations>,
+    mailbox: Arc<Mailbox>,
+    id: ClientId,
+}
+
+impl Subscription {
+    /// The commits since the last call, in order. `None` if some may be missing, in which case the
+    /// connection is being closed.
+    pub(crate) fn take(&self) -> Option<Vec<Committed>> {
+        if !self.mailbox.commits.take() {
+            return Some(Vec::new());
+        }
+        let mut queues = self.invalidations.queues.lock();
+        let queue = queues.get_mut(&self.id)?;
+        if self.mailbox.closing.is_cancelled() {
+            return None;
+        }
+        queue.oids = 0;
+        Some(mem::take(&mut queue.commits))
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.invalidations.queues.lock().remove(&self.id);
+    }
+}

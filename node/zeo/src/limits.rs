@@ -1,0 +1,100 @@
+//! Limits and timeouts of the ZEO server.
+
+use std::time::Duration;
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+/// Client connections on all ports together. Further ones are closed at once.
+pub const CONNECTIONS_MAX: usize = 10_000;
+/// The size of one object record.
+pub const RECORD_BYTES_MAX: usize = 256 * MIB;
+/// The size of a client's message: a record and its arguments.
+pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + MIB;
+/// The size of a message before `register` has succeeded.
+pub const UNREGISTERED_MESSAGE_BYTES_MAX: usize = 64 * KIB;
+/// The size of one blob.
+pub const BLOB_BYTES_MAX: u64 = 1 << 40;
+/// The size of each of a transaction's user, description and extension, as in `Data.fs`.
+pub const METADATA_BYTES_MAX: usize = 65_535;
+/// Objects that one transaction writes or checks. Each takes about 120 bytes of memory.
+pub const TRANSACTION_OBJECTS_MAX: usize = 5_000_000;
+/// Transactions that one transaction undoes.
+pub const UNDOS_MAX: usize = 10_000;
+/// The highest oid that a client may store, so that one bad oid cannot exhaust the counter.
+pub const OID_MAX: u64 = u64::MAX - (1 << 48);
+/// The highest tid that a client may choose: ZODB reads the newest revision as the one before
+/// 2^63 - 1.
+pub const TID_MAX: u64 = (1 << 63) - (1 << 48);
+/// Oids returned by one `new_oids` call.
+pub const OIDS_PER_CALL_MAX: u64 = 100;
+/// The length of a client's label in the log.
+pub const LABEL_CHARS_MAX: usize = 200;
+
+/// Votes of one transaction. After this many, a stock client finishes despite its conflicts.
+pub const VOTES_MAX: u32 = 9;
+/// Conflicts that one vote hands to the client; more fail the transaction.
+pub const CONFLICTS_MAX: usize = 10_000;
+/// The size of the records in those conflicts, unless there is only one.
+pub const CONFLICT_BYTES_MAX: usize = 64 * MIB;
+/// How long the commit lock is kept for a client that is expected to vote.
+pub const LOCK_KEPT: Duration = Duration::from_secs(1);
+/// The longest interval between checks of the lock's deadline.
+pub const LOCK_POLL: Duration = Duration::from_millis(250);
+/// Unanswered `tpc_finish` calls of one connection. Its further requests wait.
+pub const FINISHES_MAX: usize = 64;
+
+/// Commits queued for a client that does not read them. Beyond this it is disconnected.
+pub const INVALIDATIONS_MAX: usize = 100_000;
+/// The oids in those commits.
+pub const INVALIDATED_OIDS_MAX: usize = 2 * TRANSACTION_OBJECTS_MAX;
+/// The oids returned to a reconnecting client. Beyond this it drops its cache.
+pub const MISSED_OIDS_MAX: usize = 1_000_000;
+/// Open iterators of one connection. Beyond this, the oldest record iterator is closed.
+pub const ITERATORS_MAX: usize = 1024;
+/// Record bytes that an iterator reads ahead.
+pub const ITERATOR_READ_AHEAD_BYTES: usize = 64 * KIB;
+/// Slow calls (pack, undo log) or blob downloads that one connection runs at once.
+pub const BACKGROUND_CALLS_MAX: usize = 16;
+/// The approximate size of a history or undo log reply.
+pub const LISTING_BYTES_MAX: usize = 64 * MIB;
+
+/// The minimum free space in a connection's input buffer for a read.
+pub const READ_BYTES: usize = 32 * KIB;
+/// Output that is collected before it is written.
+pub const BATCH_BYTES: usize = 256 * KIB;
+/// Loads, index lookups or undo records handled in one call on a blocking thread.
+pub const BATCH_ITEMS: usize = 1024;
+/// A larger request or load reply waits for memory, and its buffer is freed afterward.
+pub const LARGE_MESSAGE_BYTES: usize = MIB;
+
+/// How long a client may take to answer the greeting.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Silence after an M5 greeting that suggests a client without msgpack.
+pub const HANDSHAKE_SILENCE: Duration = Duration::from_secs(5);
+/// How long a client may pause in the middle of a large message, for which others may be waiting.
+pub const LARGE_MESSAGE_PAUSE: Duration = Duration::from_secs(30);
+/// How long the last replies may take before a connection is closed for a protocol error.
+pub const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client may accept no output.
+pub const WRITE_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long a read-write connection waits for a term to begin.
+pub const TERM_WAIT: Duration = Duration::from_secs(5);
+/// The delay before another attempt to begin a term.
+pub const TERM_RETRY: Duration = Duration::from_millis(10);
+/// How long a primary keeps its read-write clients while it cannot confirm its role. Stock clients
+/// would otherwise wait for a reply forever.
+pub const UNCONFIRMED_PRIMARY: Duration = Duration::from_secs(3);
+/// How long votes stay paused for a step-down that does not happen.
+pub const QUIESCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval between checks for the end of a quiesce.
+pub const QUIESCE_POLL: Duration = Duration::from_millis(1);
+
+/// Records that a pack reads between checks for the end of the term.
+pub const PACK_STEPS: usize = 10_000;
+/// Records that a pack reads while it holds the commit lock, at its first attempt.
+pub const PACK_LOCKED_STEPS: usize = 500;
+/// The interval between checks for the end of a pack's compaction.
+pub const PACK_POLL: Duration = Duration::from_millis(10);
+/// The longest sleep of the pack schedule, so that it follows changes of the clock.
+pub const SCHEDULE_POLL: Duration = Duration::from_mins(1);

@@ -1,0 +1,125 @@
+//! The server's Prometheus metrics. `server_status` reports the same counters.
+
+use std::sync::Arc;
+
+use prometheus::core::Collector;
+use prometheus::{
+    Gauge, Histogram, HistogramOpts, IntCounter, IntGauge, PullingGauge, Registry, Result,
+    exponential_buckets,
+};
+use standby_zeo_store::Reader;
+
+use crate::invalidations::Invalidations;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Metrics {
+    pub(crate) loads: IntCounter,
+    pub(crate) stores: IntCounter,
+    pub(crate) commits: IntCounter,
+    pub(crate) aborts: IntCounter,
+    pub(crate) conflicts: IntCounter,
+    pub(crate) conflicts_resolved: IntCounter,
+    pub(crate) transactions: IntGauge,
+    pub(crate) timeouts: IntCounter,
+    pub(crate) lock_wait: Histogram,
+    pub(crate) no_handshake: IntCounter,
+    pub(crate) protocol_errors: IntCounter,
+    pub(crate) refused_connections: IntCounter,
+    pub(crate) last_pack: Gauge,
+    pub(crate) pack_failures: IntCounter,
+}
+
+impl Metrics {
+    pub(crate) fn register(registry: &Registry) -> Result<Self> {
+        let counter = |name: &str, help: &str| add(registry, IntCounter::new(name, help));
+        let lock_wait = HistogramOpts::new(
+            "standby_zeo_lock_wait_seconds",
+            "Time that votes waited for the commit lock.",
+        );
+        let lock_wait = lock_wait.buckets(exponential_buckets(0.0001, 4.0, 10)?);
+        let transactions = IntGauge::new("standby_zeo_open_transactions", "Open transactions.");
+        let last_pack = Gauge::new(
+            "standby_zeo_last_pack_timestamp_seconds",
+            "When this process last completed a pack.",
+        );
+        Ok(Self {
+            loads: counter("standby_zeo_loads_total", "Object loads.")?,
+            stores: counter("standby_zeo_stores_total", "Object stores.")?,
+            commits: counter("standby_zeo_commits_total", "Acknowledged commits.")?,
+            aborts: counter("standby_zeo_aborts_total", "Aborted transactions.")?,
+            conflicts: counter(
+                "standby_zeo_conflicts_total",
+                "Transactions failed by a conflict.",
+            )?,
+            conflicts_resolved: counter(
+                "standby_zeo_conflicts_resolved_total",
+                "Resolved conflicts.",
+            )?,
+            transactions: add(registry, transactions)?,
+            timeouts: counter(
+                "standby_zeo_transaction_timeouts_total",
+                "Timed-out transactions.",
+            )?,
+            lock_wait: add(registry, Histogram::with_opts(lock_wait))?,
+            no_handshake: counter(
+                "standby_zeo_connections_without_handshake_total",
+                "Connections that ended before a handshake.",
+            )?,
+            protocol_errors: counter(
+                "standby_zeo_protocol_errors_total",
+                "Connections closed for an invalid message.",
+            )?,
+            refused_connections: counter(
+                "standby_zeo_connections_refused_total",
+                "Connections closed at the connection limit.",
+            )?,
+            last_pack: add(registry, last_pack)?,
+            pack_failures: counter("standby_zeo_pack_failures_total", "Failed packs.")?,
+        })
+    }
+}
+
+/// Registers the gauges that are computed at scrape time.
+#[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
+pub(crate) fn register_gauges(
+    registry: &Registry,
+    reader: &Reader,
+    invalidations: &Arc<Invalidations>,
+) -> Result<()> {
+    let from_state = |name: &str, help: &str, value: fn(&Reader) -> f64| {
+        let reader = reader.clone();
+        add(
+            registry,
+            PullingGauge::new(name, help, Box::new(move || value(&reader))),
+        )
+    };
+    from_state(
+        "standby_zeo_objects",
+        "Objects in the database.",
+        |reader| reader.info().objects as f64,
+    )?;
+    from_state(
+        "standby_zeo_size_bytes",
+        "Size of the database.",
+        |reader| reader.info().bytes as f64,
+    )?;
+    from_state(
+        "standby_zeo_packed_until_timestamp_seconds",
+        "The time up to which history is packed; 0 if it never was.",
+        |reader| reader.info().packed.to_unix().max(0.0),
+    )?;
+    let invalidations = Arc::clone(invalidations);
+    let connections = Box::new(move || invalidations.connections() as f64);
+    let help = "Registered client connections.";
+    add(
+        registry,
+        PullingGauge::new("standby_zeo_connections", help, connections),
+    )?;
+    Ok(())
+}
+
+fn add<C: Collector + Clone + 'static>(registry: &Registry, metric: Result<C>) -> Result<C> {
+    let metric = metric?;
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}

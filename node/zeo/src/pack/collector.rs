@@ -1,0 +1,167 @@
+//! Incremental mark and sweep over the object store.
+
+use roaring::RoaringTreemap;
+use standby_zeo_protocol::{Oid, Tid, record};
+use standby_zeo_store::limits::GARBAGE_OIDS_MAX;
+use standby_zeo_store::{Command, Reader, Record, Records, StoreError};
+
+/// Why the search for garbage failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PackError {
+    /// The store cannot be read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// A record's references cannot be found, so any object might be reachable.
+    #[error(
+        "cannot read the references of object {oid} in transaction {tid}: {problem}. If records \
+         are encrypted, pack without garbage collection (--zeo-pack-gc false)"
+    )]
+    Unreadable {
+        /// The object.
+        oid: Oid,
+        /// Its revision.
+        tid: Tid,
+        /// What is wrong with the record.
+        problem: String,
+    },
+}
+
+/// Finds the objects that a pack removes entirely.
+///
+/// The roots are the root object at the pack time and every revision after it, including those
+/// committed during the search. Marking follows the revisions that were current at the pack time.
+pub struct Collector {
+    reader: Reader,
+    tid: Tid,
+    /// Whether unreachable objects are garbage. Deleted ones always are.
+    collect: bool,
+    marked: RoaringTreemap,
+    /// Marked objects whose references have not been followed.
+    unvisited: RoaringTreemap,
+    /// The last transaction taken as roots, and its remaining records.
+    scanned: Tid,
+    scanning: Option<Records>,
+    /// The next oid to sweep; `None` after the last.
+    sweep: Option<Oid>,
+    garbage: RoaringTreemap,
+}
+
+impl Collector {
+    /// Prepares a pack to `tid`. Unreachable objects are removed only if `collect` is set.
+    pub fn new(reader: Reader, tid: Tid, collect: bool) -> Result<Self, PackError> {
+        // Without a root, reachability means nothing and everything would be removed.
+        let collect = collect && reader.revision(Oid::ROOT, Tid::MAX)?.is_some();
+        let mut collector = Self {
+            reader,
+            tid,
+            collect,
+            marked: RoaringTreemap::new(),
+            unvisited: RoaringTreemap::new(),
+            scanned: tid,
+            scanning: None,
+            sweep: Some(Oid::ROOT),
+            garbage: RoaringTreemap::new(),
+        };
+        if collect {
+            collector.mark(Oid::ROOT);
+        }
+        Ok(collector)
+    }
+
+    /// Reads up to `steps` records. Returns true once every published commit is accounted for.
+    pub fn advance(&mut self, steps: usize) -> Result<bool, PackError> {
+        for _ in 0..steps {
+            if !(self.visit()? || self.scan()? || self.sweep()?) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The next batch of garbage. It is valid only under the commit lock, with no commit queued and
+    /// after [`Collector::advance`] has returned true: any commit may make garbage reachable.
+    pub fn take_garbage(&mut self) -> Option<Command> {
+        let oids: Vec<Oid> = self
+            .garbage
+            .iter()
+            .take(GARBAGE_OIDS_MAX)
+            .map(Oid)
+            .collect();
+        self.garbage.remove_range(..=oids.last()?.0);
+        Some(Command::Garbage { oids })
+    }
+
+    /// The number of garbage objects that have been found and not taken.
+    pub fn garbage(&self) -> u64 {
+        self.garbage.len()
+    }
+
+    fn mark(&mut self, oid: Oid) {
+        if self.marked.insert(oid.0) {
+            self.unvisited.insert(oid.0);
+            self.garbage.remove(oid.0);
+        }
+    }
+
+    fn mark_record(&mut self, found: Option<Record>) -> Result<(), PackError> {
+        let Some(Record { oid, tid, data, .. }) = found else {
+            return Ok(());
+        };
+        self.mark(oid);
+        let Some(data) = data else { return Ok(()) };
+        record::references(&data, |reference| self.mark(reference)).map_err(|error| {
+            let problem = error.to_string();
+            PackError::Unreadable { oid, tid, problem }
+        })
+    }
+
+    /// Follows the references of one object. Oid order approximates the order on disk.
+    fn visit(&mut self) -> Result<bool, PackError> {
+        let Some(oid) = self.unvisited.min().map(Oid) else {
+            return Ok(false);
+        };
+        self.unvisited.remove(oid.0);
+        if let Some(revision) = self.reader.revision(oid, self.tid)? {
+            self.mark_record(self.reader.record(oid, revision.tid)?)?;
+        }
+        Ok(true)
+    }
+
+    /// Takes one record after the pack time as a root.
+    fn scan(&mut self) -> Result<bool, PackError> {
+        if let Some(record) = self.scanning.as_mut().and_then(Iterator::next) {
+            self.mark_record(Some(record?))?;
+            return Ok(true);
+        }
+        self.scanning = None;
+        if !self.collect || self.scanned >= self.reader.last_tid() {
+            return Ok(false);
+        }
+        let Some(transaction) = self.reader.transaction_from(self.scanned.next())? else {
+            return Ok(false);
+        };
+        self.scanned = transaction.tid;
+        self.scanning = Some(self.reader.records(&transaction));
+        Ok(true)
+    }
+
+    /// Classifies one object.
+    fn sweep(&mut self) -> Result<bool, PackError> {
+        let Some(from) = self.sweep else {
+            return Ok(false);
+        };
+        let next = self.reader.next_object(from, Tid::MAX)?;
+        self.sweep = next.and_then(|(oid, _)| oid.0.checked_add(1).map(Oid));
+        let Some((oid, newest)) = next else {
+            return Ok(true);
+        };
+        let unreachable = self.collect && !self.marked.contains(oid.0);
+        if newest.tid <= self.tid && (unreachable || newest.deleted) {
+            self.garbage.insert(oid.0);
+        } else if unreachable {
+            // Written after the pack time, but not seen by the scan: just now, or in a hole.
+            self.mark_record(self.reader.record(oid, newest.tid)?)?;
+        }
+        Ok(true)
+    }
+}

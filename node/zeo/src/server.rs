@@ -1,0 +1,212 @@
+//! The server: follows the node's role, and serves the connections that it is handed.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use jiff::Timestamp;
+use prometheus::Registry;
+use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo};
+use standby_zeo_store::Reader;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::budget::Budget;
+use crate::event_log::EventLog;
+use crate::invalidations::Invalidations;
+use crate::limits::{CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT, UNCONFIRMED_PRIMARY};
+use crate::metrics::{Metrics, register_gauges};
+use crate::options::ServerOptions;
+use crate::shared::Shared;
+use crate::term::Term;
+use crate::{connection, pack};
+
+/// The port on which a connection arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Served by the primary only, for the length of a term. Reads are linearizable.
+    ReadWrite,
+    /// Served by every node, whatever its role. Reads may lag behind the primary.
+    ReadOnly,
+}
+
+/// What a [`Server`] is built from.
+pub struct ServerParts {
+    /// The flags.
+    pub options: ServerOptions,
+    /// Reads the object store.
+    pub reader: Reader,
+    /// The object store's observer.
+    pub invalidations: Arc<Invalidations>,
+    /// The replicated log.
+    pub replication: Arc<dyn OrderedReplication<()>>,
+    /// The store's blob directory, in which clients with a shared directory leave their uploads.
+    pub blob_dir: PathBuf,
+    /// The memory for large requests and load replies, on all connections together.
+    pub buffer_bytes: u64,
+    /// The registry for the server's metrics.
+    pub registry: Registry,
+}
+
+/// Why a server cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The log file cannot be opened.
+    #[error("cannot open --zeo-log-file {}: {source}", path.display())]
+    LogFile {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The registry already has the server's metrics.
+    #[error("cannot register the ZEO metrics: {0}")]
+    Metrics(#[from] prometheus::Error),
+}
+
+/// A ZEO server. Cheap to clone.
+#[derive(Clone)]
+pub struct Server {
+    shared: Arc<Shared>,
+}
+
+impl Server {
+    /// Creates a server. Read-write connections are served only while [`Server::run`] runs.
+    pub fn new(parts: ServerParts) -> Result<Self, StartError> {
+        let log_file = parts.options.log_file.as_deref();
+        let log = EventLog::open(log_file).map_err(|source| StartError::LogFile {
+            path: log_file.map(PathBuf::from).unwrap_or_default(),
+            source,
+        })?;
+        register_gauges(&parts.registry, &parts.reader, &parts.invalidations)?;
+        let shared = Arc::new(Shared {
+            options: parts.options,
+            reader: parts.reader,
+            invalidations: parts.invalidations,
+            replication: parts.replication,
+            blob_dir: parts.blob_dir,
+            requests: Budget::new(parts.buffer_bytes / 2),
+            replies: Budget::new(parts.buffer_bytes / 2),
+            metrics: Metrics::register(&parts.registry)?,
+            log,
+            term: watch::Sender::new(None),
+            packing: Arc::new(Semaphore::new(1)),
+            connection_slots: Semaphore::new(CONNECTIONS_MAX),
+            stopped: CancellationToken::new(),
+            started: Timestamp::now(),
+            client_ids: AtomicU64::new(0),
+        });
+        Ok(Self { shared })
+    }
+
+    /// Runs terms and scheduled packs until `shutdown`, and then closes all connections.
+    pub async fn run(&self, shutdown: CancellationToken) {
+        tokio::select! {
+            () = shutdown.cancelled() => {}
+            () = self.run_terms() => shutdown.cancelled().await,
+            () = pack::run_schedule(&self.shared) => {}
+        }
+        self.shared.stopped.cancel();
+        self.end_term();
+    }
+
+    /// Serves one client until it disconnects. `peer` names it in the log.
+    pub async fn serve_connection(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        access: Access,
+        peer: String,
+    ) {
+        let shared = &self.shared;
+        let Ok(_slot) = shared.connection_slots.try_acquire() else {
+            shared.metrics.refused_connections.inc();
+            return;
+        };
+        let term = match access {
+            Access::ReadOnly => None,
+            Access::ReadWrite => match self.await_term().await {
+                None => return,
+                term => term,
+            },
+        };
+        Box::pin(connection::serve(
+            Arc::clone(shared),
+            term,
+            Box::new(stream),
+            peer,
+        ))
+        .await;
+    }
+
+    /// Prepares a step-down: stops granting the commit lock, lets its holder finish, and waits until
+    /// every queued commit is answered.
+    pub async fn quiesce(&self) {
+        if let Some(term) = self.shared.current_term() {
+            term.quiesce().await;
+        }
+    }
+
+    async fn await_term(&self) -> Option<Arc<Term>> {
+        let mut term = self.shared.term.subscribe();
+        let begun = timeout(TERM_WAIT, term.wait_for(Option::is_some));
+        let begun = self.shared.stopped.run_until_cancelled(begun).await?;
+        begun.ok()?.ok()?.clone()
+    }
+
+    /// Runs a term whenever this node is the primary. Returns when replication has stopped.
+    async fn run_terms(&self) {
+        let mut role = self.shared.replication.role();
+        while role
+            .wait_for(|info| info.role == Role::Primary)
+            .await
+            .is_ok()
+        {
+            if let Err(error) = self.run_term(&mut role).await {
+                tracing::debug!(%error, "cannot begin a term");
+            }
+            self.end_term();
+            sleep(TERM_RETRY).await;
+        }
+    }
+
+    async fn run_term(&self, role: &mut watch::Receiver<RoleInfo>) -> Result<(), ReplicationError> {
+        let shared = &self.shared;
+        let writer = shared.replication.writer()?;
+        let term = Term::begin(writer, &shared.reader, shared.options.transaction_timeout).await?;
+        let term = Arc::new(term);
+        shared.term.send_replace(Some(Arc::clone(&term)));
+        tracing::info!(last_transaction = %shared.reader.last_tid(), "serving read-write clients");
+        let abandoned_step_down = async {
+            term.quiescing.cancelled().await;
+            sleep(QUIESCE_TIMEOUT).await;
+        };
+        let why = tokio::select! {
+            () = term.writer.closed() => "this node can no longer write to the log",
+            () = unconfirmed(role) => "this node cannot confirm that it is the primary",
+            () = abandoned_step_down => "a step-down did not complete",
+            () = term.enforce_deadlines() => "the lock's timer stopped",
+        };
+        tracing::info!(why, "closing read-write connections");
+        Ok(())
+    }
+
+    fn end_term(&self) {
+        if let Some(term) = self.shared.term.send_replace(None) {
+            term.ended.cancel();
+        }
+    }
+}
+
+/// Resolves once the primary has been unable to serve for a while. It may have been replaced
+/// without knowing.
+async fn unconfirmed(role: &mut watch::Receiver<RoleInfo>) {
+    while role.wait_for(|info| !info.primary_alive).await.is_ok() {
+        let confirmed = role.wait_for(|info| info.primary_alive);
+        if timeout(UNCONFIRMED_PRIMARY, confirmed).await.is_err() {
+            return;
+        }
+    }
+}

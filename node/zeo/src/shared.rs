@@ -1,0 +1,97 @@
+//! The state that the connections, the terms and the packs of one server share.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use jiff::Timestamp;
+use standby_interface::OrderedReplication;
+use standby_zeo_protocol::Value;
+use standby_zeo_store::Reader;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::budget::Budget;
+use crate::clock::unix_now;
+use crate::commit::ClientId;
+use crate::errors::Failure;
+use crate::event_log::EventLog;
+use crate::invalidations::Invalidations;
+use crate::metrics::Metrics;
+use crate::options::ServerOptions;
+use crate::term::Term;
+
+pub(crate) struct Shared {
+    pub(crate) options: ServerOptions,
+    pub(crate) reader: Reader,
+    pub(crate) invalidations: Arc<Invalidations>,
+    pub(crate) replication: Arc<dyn OrderedReplication<()>>,
+    pub(crate) blob_dir: PathBuf,
+    /// Requests and replies have separate budgets, because a connection may hold one while it waits
+    /// for the other.
+    pub(crate) requests: Budget,
+    pub(crate) replies: Budget,
+    pub(crate) metrics: Metrics,
+    pub(crate) log: EventLog,
+    pub(crate) term: watch::Sender<Option<Arc<Term>>>,
+    /// One permit: packs do not overlap.
+    pub(crate) packing: Arc<Semaphore>,
+    pub(crate) connection_slots: Semaphore,
+    pub(crate) stopped: CancellationToken,
+    pub(crate) started: Timestamp,
+    pub(crate) client_ids: AtomicU64,
+}
+
+impl Shared {
+    pub(crate) fn new_client_id(&self) -> ClientId {
+        ClientId(self.client_ids.fetch_add(1, Ordering::Relaxed))
+    }
+
+    pub(crate) fn current_term(&self) -> Option<Arc<Term>> {
+        self.term.borrow().clone()
+    }
+
+    /// Runs a read that may wait for the disk on a blocking thread.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Reader) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let reader = self.reader.clone();
+        let done = tokio::task::spawn_blocking(move || read(&reader)).await;
+        done.map_err(|error| Failure::Closed(error.to_string()))?
+    }
+
+    /// The fields of `server_status` and `ruok`.
+    pub(crate) fn status(&self) -> [(&'static str, Value); 13] {
+        let metrics = &self.metrics;
+        let (held, waiting) = self
+            .current_term()
+            .map_or((None, 0), |term| term.lock_status());
+        let lock_time = held.map(|held| unix_now() - held.as_secs_f64());
+        let start = self.started.strftime("%a %b %e %H:%M:%S %Y").to_string();
+        [
+            ("loads", metrics.loads.get().into()),
+            ("stores", metrics.stores.get().into()),
+            ("commits", metrics.commits.get().into()),
+            ("aborts", metrics.aborts.get().into()),
+            ("conflicts", metrics.conflicts.get().into()),
+            (
+                "conflicts_resolved",
+                metrics.conflicts_resolved.get().into(),
+            ),
+            ("active_txns", metrics.transactions.get().into()),
+            ("connections", self.invalidations.connections().into()),
+            ("waiting", waiting.into()),
+            ("lock_time", lock_time.into()),
+            ("start", start.into()),
+            (
+                "last-transaction",
+                format!("{:016x}", self.reader.last_tid().0).into(),
+            ),
+            (
+                "timeout-thread-is-alive",
+                (!self.stopped.is_cancelled()).into(),
+            ),
+        ]
+    }
+}
