@@ -1,0 +1,10 @@
+//! Tests of the server with the real store and a log that the test controls.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod bad_input;
+mod commits;
+mod harness;
+mod pack;
+mod roles;
+mod undo;

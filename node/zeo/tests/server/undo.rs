@@ -1,0 +1,88 @@
+//! Undo, with and without merges by the client.
+
+use base64::Engine as _;
+use standby_zeo_protocol::{Oid, Tid, Value};
+use standby_zeo_transfer::Client;
+use standby_zeo_transfer::client::TransactionId;
+
+use crate::harness::{Node, conflict_serials, data, record};
+
+const X: Oid = Oid(1);
+
+fn begin_undo(client: &mut Client, tids: &[Tid]) -> TransactionId {
+    let id = client.begin();
+    for tid in tids {
+        let undo_id = base64::engine::general_purpose::STANDARD.encode(tid.to_bytes());
+        client.one_way("undoa", (undo_id.as_bytes(), id));
+    }
+    id
+}
+
+/// Commits four different states of `X`.
+async fn revisions(client: &mut Client, class: &str) -> Vec<(Tid, Vec<u8>)> {
+    let (mut revisions, mut serial) = (Vec::new(), Tid::ZERO);
+    for state in 0..4 {
+        let data = record(class, &[Oid(state)]);
+        serial = client.commit(&[(X, serial, &data)]).await.unwrap();
+        revisions.push((serial, data));
+    }
+    revisions
+}
+
+#[tokio::test]
+async fn undoing_a_blob_change_restores_its_content() {
+    let node = Node::start();
+    let (mut client, mut serial) = (node.client().await, Tid::ZERO);
+    for content in [b"old", b"new"] {
+        let id = client.begin();
+        client
+            .store_blob(id, (X, serial, b"blob"), &content[..])
+            .await
+            .unwrap();
+        client.vote(id).await.unwrap();
+        serial = client.finish(id).await.unwrap();
+    }
+    let id = begin_undo(&mut client, &[serial]);
+    assert_eq!(
+        client.call("vote", (id,)).await.unwrap(),
+        Value::List(vec![X.into()])
+    );
+    let (tid, mut content) = (client.finish(id).await.unwrap(), Vec::new());
+    client.load_blob(X, tid, &mut content).await.unwrap();
+    assert_eq!(content, b"old");
+}
+
+#[tokio::test]
+async fn a_second_undo_of_an_object_merges_with_the_result_of_the_first() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let history = revisions(&mut client, "app\nCounter").await;
+    let id = begin_undo(&mut client, &[history[2].0, history[1].0]);
+    let serials = conflict_serials(&client.call("vote", (id,)).await.unwrap());
+    assert_eq!(serials, (history[3].0, history[2].0));
+    client.store(id, (X, serials.0, b"first merge"));
+
+    let (pending, read) = conflict_serials(&client.call("vote", (id,)).await.unwrap());
+    assert_eq!(read, history[1].0);
+    let loaded = client.call("loadSerial", (X, pending)).await.unwrap();
+    assert_eq!(loaded.as_bytes().unwrap(), &b"first merge"[..]);
+    client.store(id, (X, pending, b"second merge"));
+    client.vote(id).await.unwrap();
+    client.finish(id).await.unwrap();
+    assert_eq!(data(&mut client, X).await.unwrap(), &b"second merge"[..]);
+}
+
+#[tokio::test]
+async fn an_impossible_undo_raises_an_undo_error() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let history = revisions(&mut client, "persistent.mapping\nPersistentMapping").await;
+    for tid in [history[0].0, history[2].0, Tid(12345)] {
+        let id = begin_undo(&mut client, &[tid]);
+        assert!(
+            client.vote(id).await.unwrap_err().is("MultipleUndoErrors"),
+            "{tid}"
+        );
+    }
+    assert_eq!(data(&mut client, X).await.unwrap(), history[3].1);
+}
