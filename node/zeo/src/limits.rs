@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+pub use standby_zeo_protocol::limits::{
+    OID_MAX, RECORD_BYTES_MAX, TID_MAX, TRANSACTION_OBJECTS_MAX,
+};
+
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// Client connections on all ports together. Further ones are closed at once.
 pub const CONNECTIONS_MAX: usize = 10_000;
-/// The size of one object record.
-pub const RECORD_BYTES_MAX: usize = 256 * MIB;
 /// The size of a client's message: a record and its arguments.
 pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + MIB;
 /// The size of a message before `register` has succeeded.
@@ -17,15 +19,8 @@ pub const UNREGISTERED_MESSAGE_BYTES_MAX: usize = 64 * KIB;
 pub const BLOB_BYTES_MAX: u64 = 1 << 40;
 /// The size of each of a transaction's user, description and extension, as in `Data.fs`.
 pub const METADATA_BYTES_MAX: usize = 65_535;
-/// Objects that one transaction writes or checks. Each takes about 120 bytes of memory.
-pub const TRANSACTION_OBJECTS_MAX: usize = 5_000_000;
 /// Transactions that one transaction undoes.
 pub const UNDOS_MAX: usize = 10_000;
-/// The highest oid that a client may store, so that one bad oid cannot exhaust the counter.
-pub const OID_MAX: u64 = u64::MAX - (1 << 48);
-/// The highest tid that a client may choose: ZODB reads the newest revision as the one before
-/// 2^63 - 1.
-pub const TID_MAX: u64 = (1 << 63) - (1 << 48);
 /// Oids returned by one `new_oids` call.
 pub const OIDS_PER_CALL_MAX: u64 = 100;
 /// The length of a client's label in the log.

@@ -33,7 +33,7 @@ pub enum PackError {
 pub struct Collector {
     reader: Reader,
     tid: Tid,
-    /// Whether unreachable objects are garbage. Deleted ones always are.
+    /// Without it there is no garbage, and nothing is read.
     collect: bool,
     marked: RoaringTreemap,
     /// Marked objects whose references have not been followed.
@@ -59,7 +59,7 @@ impl Collector {
             unvisited: RoaringTreemap::new(),
             scanned: tid,
             scanning: None,
-            sweep: Some(Oid::ROOT),
+            sweep: collect.then_some(Oid::ROOT),
             garbage: RoaringTreemap::new(),
         };
         if collect {
@@ -155,10 +155,12 @@ impl Collector {
         let Some((oid, newest)) = next else {
             return Ok(true);
         };
-        let unreachable = self.collect && !self.marked.contains(oid.0);
-        if newest.tid <= self.tid && (unreachable || newest.deleted) {
+        if self.marked.contains(oid.0) {
+            return Ok(true);
+        }
+        if newest.tid <= self.tid {
             self.garbage.insert(oid.0);
-        } else if unreachable {
+        } else {
             // Written after the pack time, but not seen by the scan: just now, or in a hole.
             self.mark_record(self.reader.record(oid, newest.tid)?)?;
         }
