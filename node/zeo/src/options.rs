@@ -160,3 +160,6 @@ fn schedule(text: &str) -> Result<Cron, String> {
         format!("expected five cron fields (minute hour day month weekday): {error}")
     })
 }
+
+#[cfg(test)]
+mod tests;

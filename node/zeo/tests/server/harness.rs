@@ -36,7 +36,9 @@ impl Log {
     fn apply(&self, entry: impl FnOnce(Position) -> Entry) {
         let mut state = self.state.lock();
         let position = Position::new(Epoch(1), Index(state.applied().index.0 + 1));
-        state.apply(&[entry(position)]).unwrap();
+        let entries = [entry(position)];
+        // A large commit takes several steps.
+        while state.apply(&entries).unwrap().is_empty() {}
     }
 
     pub fn hold(&self) {
@@ -221,12 +223,12 @@ impl Node {
     }
 
     pub fn socket(&self, access: Access) -> DuplexStream {
-        let (client, served) = tokio::io::duplex(64 << 10);
+        let (client, accepted) = tokio::io::duplex(64 << 10);
         let server = self.server.clone();
         tokio::spawn(async move {
             server
-                .serve_connection(served, access, "test".to_owned())
-                .await
+                .serve_connection(accepted, access, "test".to_owned())
+                .await;
         });
         client
     }
