@@ -83,6 +83,10 @@ def run_encoding(encoding: str, arguments: argparse.Namespace) -> list[Result]:
           "the server (see --list)", flush=True)
     if not tests:
         raise SystemExit("error: no test to run matches the selection")
+    for test in tests:
+        if test.name in selection.UNSUPPORTED_SECTIONS and not arguments.stock:
+            test.drop_examples_from(selection.UNSUPPORTED_SECTIONS[test.name][0])
+            print(describe_unsupported(test.name), flush=True)
     results = []
     for result in runner.run(tests, starter, arguments.workers, arguments.timeout):
         results.append(result)
@@ -113,6 +117,11 @@ def describe(counts: dict[str, int]) -> str:
     return ", ".join(f"{number} {outcome}" for outcome, number in counts.items())
 
 
+def describe_unsupported(name: str) -> str:
+    heading, reason = selection.UNSUPPORTED_SECTIONS[name]
+    return f'not run: the section "{heading}" of {name}: {reason}'
+
+
 def list_tests(arguments: argparse.Namespace) -> None:
     excluded: Counter[str] = Counter()
     for test in select(suites.collect(), arguments):
@@ -122,6 +131,8 @@ def list_tests(arguments: argparse.Namespace) -> None:
             print(test.name)
     for pattern, number in excluded.items():
         print(f"not run: {pattern} ({number}): {selection.NEEDS_PYTHON[pattern]}")
+    for name in selection.UNSUPPORTED_SECTIONS:
+        print(describe_unsupported(name))
 
 
 def main() -> int:

@@ -28,6 +28,12 @@ NEEDS_PYTHON = {
     "ssl/SSLConfigTest.test_ssl_pw": "the server calls a Python function for the key's password",
 }
 
+# The one part of a test that a node cannot pass: the heading of a doctest's last section, and the
+# reason. The examples before that heading run.
+UNSUPPORTED_SECTIONS = {
+    "doctests/nagios.rst": ("Multi-storage servers", "a cluster serves one storage"),
+}
+
 QUICK = ("basic/*",)
 
 

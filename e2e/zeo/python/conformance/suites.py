@@ -70,6 +70,12 @@ class Test:
     def group(self) -> str:
         return self.name.partition("/")[0]
 
+    def drop_examples_from(self, heading: str) -> None:
+        """Ends a doctest before a heading."""
+        test = vars(self.case)["_dt_test"]
+        line = test.docstring.splitlines().index(heading)
+        test.examples = [example for example in test.examples if example.lineno < line]
+
 
 def collect() -> list[Test]:
     groups = {name: group for group, names in GROUPS.items() for name in names}
