@@ -15,6 +15,8 @@ const STAGE_SUFFIX: &str = ".stage";
 /// The file in which ZODB records a blob directory's layout.
 const LAYOUT_MARKER: &str = ".layout";
 const LAYOUT: &str = "bushy";
+/// Clients that share the blob directory write uncommitted blobs here, and expect it to exist.
+const CLIENT_TEMPORARY_DIR: &str = "tmp";
 
 /// A [`FileSystem`] on disk.
 #[derive(Debug)]
@@ -44,6 +46,10 @@ impl Directory {
             }
         }
         directory.check_layout()?;
+        if directory.external_blobs {
+            let uploads = directory.blobs.join(CLIENT_TEMPORARY_DIR);
+            fs::create_dir_all(&uploads).map_err(at(&uploads))?;
+        }
         Ok(directory)
     }
 
