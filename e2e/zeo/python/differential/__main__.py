@@ -39,9 +39,10 @@ def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> 
     writes: list[str] = []
     for number in range(steps):
         step = generator.next()
+        size = stock.size() if step[0] == "pack" else None
         expected = stock.run(*step)
-        if step[:2] == ("call", "pack") and isinstance(expected, Error):
-            # FileStorage refuses to pack if an undo has left a dangling reference.
+        if size is not None and size == stock.size():
+            # FileStorage abandons a pack that frees nothing or meets a dangling reference.
             continue
         actual = node.run(*step)
         if expected != actual:
@@ -49,7 +50,7 @@ def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> 
             print(f"seed {seed} differs at step {number}: {show(step)}")
             print(f"runzeo: {show(expected)}\nnode:   {show(actual)}")
             return False
-        if step[0] in ("commit", "restart") or step[:2] == ("call", "pack"):
+        if step[0] in ("commit", "restart", "pack"):
             writes.append(f"{number}: {show(step)} -> {show(expected)}")
         generator.observe(step, expected)
         kinds[kind_of(step, expected)] += 1

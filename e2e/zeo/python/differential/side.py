@@ -10,9 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import servers
+from persistent.timestamp import TimeStamp
 from ZEO.ClientStorage import ClientStorage
+from ZEO.Exceptions import ServerException
 from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import ConflictError, POSError, UndoError
+from ZODB.utils import p64, u64
 
 from .records import Content
 
@@ -48,7 +51,7 @@ class _Invalidations:
         self.received: list[tuple[bytes, list[bytes]]] = []
 
     def invalidate(self, tid: bytes, oids: list[bytes]) -> None:
-        self.received.append((tid, sorted(set(oids))))
+        self.received.append((tid, oids))
 
     def invalidateCache(self) -> None:
         pass
@@ -63,6 +66,7 @@ class Side:
     def __init__(self, directory: Path, start: Callable[[], servers.Server]) -> None:
         self._directory = directory
         self._start = start
+        self._deleted: set[bytes] = set()
         self._open()
 
     @classmethod
@@ -108,6 +112,9 @@ class Side:
             return Error(type(error).__name__, (error.oid, error.serials))
         except UndoError:
             return Error("UndoError")
+        except ServerException as error:
+            # runzeo's plain UndoError is a class that the client does not rebuild.
+            return Error(error.args[0].rpartition(".")[2])
         except (POSError, KeyError, TypeError) as error:
             return Error(type(error).__name__)
 
@@ -138,7 +145,8 @@ class Side:
                 storage.tpc_abort(handle)
         # A reply follows the invalidations of every commit that was acknowledged before the call.
         self.call("ping")
-        invalidations, self._invalidations.received = self._invalidations.received, []
+        received, self._invalidations.received = self._invalidations.received, []
+        invalidations = [(at, self._without_deleted(oids)) for at, oids in received]
         return {"resolved": resolved, "tid": tid, "invalidations": invalidations}
 
     def _send(self, transaction: Transaction, handle: TransactionMetaData) -> None:
@@ -149,6 +157,7 @@ class Side:
             storage.undo(undo_id, handle)
         for oid, serial, content in transaction.writes:
             if content is None:
+                self._deleted.add(oid)
                 storage.deleteObject(oid, serial, handle)
             elif content.kind == "blob":
                 file = self._directory / "upload"
@@ -157,6 +166,16 @@ class Side:
             else:
                 storage.store(oid, serial, content.record(), "", handle)
 
+    def _without_deleted(self, oids: list[bytes]) -> list[bytes]:
+        """A node invalidates the object of a deleteObject call. runzeo does not."""
+        return sorted(set(oids) - self._deleted)
+
+    def pack(self, tid: bytes) -> None:
+        self.call("pack", TimeStamp(tid).timeTime() + 30, True)
+
+    def size(self) -> int:
+        return self.call("get_info")["size"]
+
     def listing(self, method: str, *arguments: Any) -> Any:
         """history, undoLog or undoInfo, without the sizes, which depend on the file format."""
         entries = self.call(method, *arguments)
@@ -164,7 +183,7 @@ class Side:
 
     def invalidations_since(self, tid: bytes) -> Any:
         reply = self.call("getInvalidations", tid)
-        return reply and (reply[0], sorted(reply[1]))
+        return reply and (reply[0], self._without_deleted(reply[1]))
 
     def blob(self, oid: bytes, tid: bytes) -> bytes:
         file = Path(self._observer.loadBlob(oid, tid))
@@ -180,8 +199,12 @@ class Side:
             for t in self._observer.iterator(start, stop)
         ]
 
-    def current_record(self, oid: bytes | None) -> Any:
-        return self.call("record_iternext", oid)
+    def current_record(self, oid: bytes | None, oids: int) -> Any:
+        """A node skips deleted objects. runzeo names them as next, and then raises POSKeyError."""
+        *record, following = self.call("record_iternext", oid)
+        later = map(p64, range(u64(following), oids)) if following else ()
+        live = (o for o in later if not isinstance(self.run("call", "getTid", o), Error))
+        return record, next(live, None)
 
     def length(self) -> int:
         return self.call("get_info")["length"]

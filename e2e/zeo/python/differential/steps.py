@@ -36,6 +36,7 @@ class Generator:
         self._stock = stock
         self._kinds = {z64: "mapping"}
         self._last_tid = FIRST_TID
+        self._packed = z64
         self._tids: list[bytes] = []
         self._revisions: dict[bytes, list[bytes]] = {}
 
@@ -55,6 +56,8 @@ class Generator:
         return self._random.choices(list(weights), list(weights.values()))[0]()
 
     def observe(self, step: Step, reply: Any) -> None:
+        if step[0] == "pack":
+            self._packed = max(self._packed, step[1])
         if step[0] == "commit" and isinstance(reply, dict) and "tid" in reply:
             self._tids.append(reply["tid"])
             for _, oids in reply["invalidations"]:
@@ -136,8 +139,7 @@ class Generator:
         return "commit", transaction
 
     def _pack(self) -> Step:
-        tid = self._random.choice(self._tids[-10:])
-        return "call", "pack", TimeStamp(tid).timeTime() + 30, True
+        return "pack", self._random.choice(self._tids[-10:])
 
     def _read(self) -> Step:
         choice, randrange = self._random.choice, self._random.randrange
@@ -149,6 +151,7 @@ class Generator:
         first, last = randrange(4), choice((-20, -3, 0, 2, 6))
         blobs = [oid for oid in known if self._kinds[oid] == "blob"][-5:]
         blob = choice(blobs or [oid])
+        exists = isinstance(self._stock.run("call", "getTid", oid), bytes)
         steps: list[Step] = [
             ("call", "loadBefore", oid, maxtid),
             ("call", "loadBefore", oid, near),
@@ -158,10 +161,11 @@ class Generator:
             ("listing", "history", oid, choice((1, 2, 100))),
             ("listing", "undoLog", first, last),
             ("listing", "undoInfo", first, last, choice((None, {"tag": "a"}, {"user_name": b""}))),
-            ("invalidations_since", tid),
+            # Up to the pack point, a node answers None, and the client drops its cache.
+            ("invalidations_since", tid if tid > self._packed else self._tids[-1]),
             ("blob", blob, choice(self._revisions.get(blob, self._tids)[-3:])),
             ("iterate", near, choice((None, choice(self._tids[-20:])))),
-            ("current_record", choice((None, oid))),
+            ("current_record", choice((None, oid)) if exists else None, len(self._kinds)),
             ("length",),
         ]
         return choice(steps)
