@@ -18,7 +18,7 @@ use crate::meta::{Meta, PackPoint};
 const TRANSACTION: u8 = 1;
 /// oid, tid → [`Revision`].
 const REVISION: u8 = 2;
-/// oid → the [`PackPoint`] up to which the object is garbage.
+/// oid → marks: the [`PackPoint`]s up to which the object is garbage.
 const GARBAGE: u8 = 3;
 /// file ID → [`FileInfo`].
 const FILE: u8 = 4;
@@ -118,10 +118,16 @@ impl Changes {
         self.0.remove(key(TRANSACTION, tid.0).to_vec());
     }
 
-    pub fn put_garbage(&mut self, oid: Oid, pack: PackPoint) {
-        let mut value = Vec::with_capacity(16);
-        pack.encode(&mut value);
-        self.0.put(key(GARBAGE, oid.0).to_vec(), value);
+    pub fn set_garbage_marks(&mut self, oid: Oid, marks: &[PackPoint]) {
+        let (key, mut value) = (key(GARBAGE, oid.0).to_vec(), Vec::new());
+        for mark in marks {
+            mark.encode(&mut value);
+        }
+        if marks.is_empty() {
+            self.0.remove(key);
+        } else {
+            self.0.put(key, value);
+        }
     }
 
     pub fn put_file(&mut self, id: u32, file: &FileInfo) {
@@ -220,11 +226,12 @@ impl Index {
 
     /// Whether `pack` or an earlier one found the revision unreachable.
     pub fn is_garbage(&self, oid: Oid, tid: Tid, pack: PackPoint) -> Result<bool> {
-        let Some(value) = self.0.get(&key(GARBAGE, oid.0))? else {
-            return Ok(false);
-        };
-        let mark = decode_mark(value)?;
-        Ok(mark.sequence <= pack.sequence && tid <= mark.tid)
+        let applies = |mark: &PackPoint| mark.sequence <= pack.sequence && tid <= mark.tid;
+        Ok(self.garbage_marks(oid)?.iter().any(applies))
+    }
+
+    pub fn garbage_marks(&self, oid: Oid) -> Result<Vec<PackPoint>> {
+        decode_marks(self.0.get(&key(GARBAGE, oid.0))?.unwrap_or_default())
     }
 
     /// Removes the selected garbage marks of one batch that starts at `from`. Returns where the
@@ -239,12 +246,14 @@ impl Index {
         let pairs = self.0.range(Included(&from), Excluded(&[GARBAGE + 1]));
         for (count, pair) in pairs.enumerate() {
             let (key, value) = pair?;
+            let oid = key_fields(key)?.oid()?;
             if count == INDEX_BATCH {
-                next = Some(key_fields(key)?.oid()?);
+                next = Some(oid);
                 break;
             }
-            if select(decode_mark(value)?) {
-                changes.0.remove(key);
+            let mut marks = decode_marks(value)?;
+            if marks.extract_if(.., |mark| select(*mark)).count() > 0 {
+                changes.set_garbage_marks(oid, &marks);
             }
         }
         self.write(&mut changes)?;
@@ -342,6 +351,8 @@ fn decode_file((key, value): Pair) -> Result<(u32, FileInfo)> {
     value.finish((id, file))
 }
 
-fn decode_mark(value: Bytes) -> Result<PackPoint> {
-    PackPoint::decode(&mut Decoder::new(value, "garbage mark"))
+fn decode_marks(value: Bytes) -> Result<Vec<PackPoint>> {
+    let count = value.len().div_ceil(PackPoint::BYTES);
+    let mut input = Decoder::new(value, "garbage marks");
+    (0..count).map(|_| PackPoint::decode(&mut input)).collect()
 }

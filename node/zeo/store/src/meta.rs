@@ -23,6 +23,8 @@ pub(crate) struct PackPoint {
 }
 
 impl PackPoint {
+    pub const BYTES: usize = 16;
+
     pub fn encode(self, out: &mut Vec<u8>) {
         out.put_u64(self.tid.0);
         out.put_u64(self.sequence);

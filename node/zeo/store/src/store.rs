@@ -107,7 +107,7 @@ impl Store {
         let mut marks = Changes::default();
         for (pack, oids) in unsynced.garbage {
             for oid in oids {
-                marks.put_garbage(oid, pack);
+                marks.set_garbage_marks(oid, &[pack]);
                 index.write_if_full(&mut marks)?;
             }
         }

@@ -1,1 +1,10 @@
-//! Tests of the whole store.
+//! Tests of the whole store, against a model and with injected crashes.
+
+mod formats;
+mod model;
+mod node;
+mod on_disk;
+mod pack;
+mod property;
+mod resync;
+mod transactions;

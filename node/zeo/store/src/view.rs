@@ -141,11 +141,19 @@ impl Shared {
         }
         let (last, generation) = (view.summary.last, view.generation);
         let in_memory = view.newest(oid, through.min(last));
+        let unfinished_pack = Some(view.summary.pack).filter(|pack| *pack != view.compacted);
         drop(view);
         if in_memory.is_some() {
             return Ok(in_memory);
         }
         let stored = self.index.newest(oid, through.min(last))?;
+        // After a resync, only a mark shows that the object was deleted and packed meanwhile.
+        if let (Some(pack), Some(revision)) = (unfinished_pack, stored)
+            && revision.tid <= pack.tid
+            && self.index.is_garbage(oid, revision.tid, pack)?
+        {
+            return Ok(None);
+        }
         if let Some(head) = stored.filter(|_| through >= last) {
             let view = self.view.read();
             if view.generation == generation && view.newest(oid, Tid::MAX).is_none() {

@@ -154,12 +154,17 @@ impl Receiver {
             Changes::default(),
         );
         while !scan.is_done() {
-            for (oid, revision) in scan.next_batch(index)? {
+            let batch = scan.next_batch(index)?;
+            let _checkpoints = self.store.checkpoints.lock();
+            for (oid, revision) in batch {
                 if revision.tid <= source.pack.tid && live.binary_search(&oid).is_err() {
-                    changes.put_garbage(oid, source.pack);
+                    // Earlier marks stay, because this one is removed if the resync is abandoned.
+                    let mut marks = index.garbage_marks(oid)?;
+                    marks.retain(|mark| *mark != source.pack);
+                    marks.push(source.pack);
+                    changes.set_garbage_marks(oid, &marks);
                 }
             }
-            let _checkpoints = self.store.checkpoints.lock();
             index.write(&mut changes)?;
         }
         self.live_from = through.next();

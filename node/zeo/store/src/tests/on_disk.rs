@@ -1,0 +1,99 @@
+//! The store on fjall and real files, with its threads.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use standby_interface::StateMachine;
+use standby_store::engine::{FjallEngine, FjallOptions};
+use standby_zeo_protocol::{Oid, Tid};
+
+use super::model::{Model, blob, iterated, put};
+use super::node::{replay, resync};
+use crate::{Directory, HOT_KEYS_FROM, Load, StoreOptions, ZeoState, blob_path};
+
+fn open(root: &Path) -> ZeoState {
+    let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
+    let engine = FjallEngine::open(&root.join("index"), &options).unwrap();
+    let files = Directory::open(root, None).unwrap();
+    let options = StoreOptions {
+        file_bytes: 100_000,
+        cache_bytes: 4_096,
+        ..StoreOptions::default()
+    };
+    let state = ZeoState::open(Arc::new(engine), Arc::new(files), options).unwrap();
+    state
+        .maintenance()
+        .spawn(|error| panic!("{error}"))
+        .unwrap();
+    state
+}
+
+fn wait_until(condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn loads_stay_current_during_packs_and_after_a_restart() {
+    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let mut state = open(&root.path().join("source"));
+    // More revisions than one batch of an index scan holds.
+    let writes: Vec<_> = (0..5_000).map(|oid| put(oid, "first")).collect();
+    model.commit(&writes);
+    replay(&mut state, &model).unwrap();
+    let mut replica = open(&root.path().join("replica"));
+    replay(&mut replica, &model).unwrap();
+    let (reader, done) = (state.reader(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for oid in (0..60).cycle().take_while(|_| !done.load(Relaxed)) {
+                let last = reader.last_tid();
+                let load = reader.load_before(Oid(oid), Tid::MAX, Tid::MAX).unwrap();
+                assert!(
+                    matches!(load, Load::Found { start, end: None, .. } if start >= last),
+                    "{load:?}"
+                );
+                std::thread::yield_now();
+            }
+        });
+        for round in 0..4 {
+            let writes: Vec<_> = (1..60).map(|oid| put(oid, vec![round; 500])).collect();
+            let tid = model.commit(&[writes, vec![blob(0, vec![round; 100])]].concat());
+            model.pack(
+                tid,
+                &Vec::from_iter(100 + u64::from(round) * 200..300 + u64::from(round) * 200),
+            );
+            replay(&mut state, &model).unwrap();
+            wait_until(|| !reader.info().compacting);
+        }
+        done.store(true, Relaxed);
+    });
+    resync(&mut replica, &state, usize::MAX).unwrap();
+    wait_until(|| !replica.reader().info().compacting);
+    assert_eq!(iterated(&replica.reader()), model.live());
+    assert_eq!(replica.reader().info().objects, 4_200);
+
+    wait_until(|| state.background_checkpoint() == Some(state.applied()));
+    drop((state, reader));
+    let state = open(&root.path().join("source"));
+    assert_eq!(iterated(&state.reader()), model.live());
+    let blob = root
+        .path()
+        .join("source/blobs")
+        .join(blob_path(Oid(0), model.last));
+    assert_eq!(std::fs::read(&blob).unwrap(), [3; 100]);
+    assert_eq!(blob.parent().unwrap().read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn blob_paths_follow_the_bushy_layout() {
+    assert_eq!(
+        blob_path(Oid(0x1b7f), Tid(0x03f0_0000_0000_00aa)),
+        "0x00/0x00/0x00/0x00/0x00/0x00/0x1b/0x7f/0x03f00000000000aa.blob"
+    );
+}

@@ -1,0 +1,165 @@
+//! Commits, stages and the reads of transactions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+use standby_interface::StateMachine;
+use standby_zeo_protocol::{Oid, Tid};
+
+use super::model::{Model, blob, put};
+use super::node::{Node, tiny};
+use crate::{
+    Command, Commit, Committed, FileName, FileSystem, Load, Metadata, Observer, StageId,
+    StoreOptions,
+};
+
+#[derive(Default)]
+struct Recorder(Mutex<Vec<Committed>>);
+
+impl Observer for Recorder {
+    fn committed(&self, commits: &[Committed]) {
+        self.0.lock().extend_from_slice(commits);
+    }
+
+    fn resynced(&self) {}
+}
+
+#[test]
+fn large_commit_becomes_visible_at_once() {
+    let mut model = Model::default();
+    let first = model.commit(&[put(0, "old")]);
+    let mut node = Node::with(&model);
+    let recorder = Arc::new(Recorder::default());
+    node.state.set_observer(recorder.clone());
+    let writes: Vec<_> = (0..40)
+        .map(|oid| put(oid % 30, format!("new {oid}")))
+        .collect();
+    let second = model.commit_staged(&writes, usize::MAX);
+    let (commit, pieces) = model.log[1..].split_last().unwrap();
+    assert_eq!(node.state.apply(pieces).unwrap().len(), pieces.len());
+
+    let mut steps = 0;
+    while node
+        .state
+        .apply(std::slice::from_ref(commit))
+        .unwrap()
+        .is_empty()
+    {
+        node.state.checkpoint().unwrap();
+        assert_eq!(node.reader().last_tid(), first);
+        model.check_loads(&node.reader());
+        steps += 1;
+    }
+    assert!(steps > 10);
+    model.check_loads(&node.reader());
+    let commits = recorder.0.lock();
+    assert_eq!(
+        (commits.len(), commits[0].tid, commits[0].oids.len()),
+        (1, second, 30)
+    );
+}
+
+#[test]
+fn commit_without_its_predecessor_or_stage_is_skipped() {
+    let mut model = Model::default();
+    let last = model.commit(&[put(0, "root")]);
+    for (previous, tid, stage) in [
+        (Tid(3), Tid(99), None),
+        (last, last, None),
+        (last, Tid(99), Some(StageId(7))),
+    ] {
+        let (metadata, changes) = (Metadata::default(), "".into());
+        model.push(&Command::Commit(Commit {
+            previous,
+            tid,
+            metadata,
+            new_objects: 0,
+            stage,
+            changes,
+        }));
+    }
+    assert_eq!(Node::with(&model).reader().last_tid(), last);
+}
+
+#[test]
+fn as_of_hides_later_commits() {
+    let mut model = Model::default();
+    let first = model.commit(&[put(0, "a")]);
+    model.commit(&[put(0, "b"), put(1, "c")]);
+    let reader = Node::with(&model).reader();
+    let current = Load::Found {
+        data: "a".into(),
+        start: first,
+        end: None,
+    };
+    assert_eq!(
+        reader.load_before(Oid(0), Tid::MAX, first).unwrap(),
+        current
+    );
+    assert_eq!(reader.try_load_before(Oid(0), Tid::MAX, first), None);
+    assert_eq!(
+        reader.load_before(Oid(1), Tid::MAX, first).unwrap(),
+        Load::NoObject
+    );
+    assert_eq!(reader.next_object(Oid(1), first).unwrap(), None);
+}
+
+#[test]
+fn changes_are_listed_only_since_a_transaction_of_this_history() {
+    let mut model = Model::default();
+    let tids = [0, 1, 2].map(|oid| model.commit(&[put(oid, "x")]));
+    let reader = Node::with(&model).reader();
+    let since = |tid, most| reader.changed_since(tid, Tid::MAX, most, 100).unwrap();
+    assert_eq!(since(tids[0], 2), Some(vec![Oid(1), Oid(2)]));
+    assert_eq!(since(tids[2], 0), Some(vec![]));
+    assert_eq!(since(tids[0], 1), None);
+    assert_eq!(since(tids[0].next(), 9), None);
+    assert_eq!(since(tids[2].next(), 9), None);
+}
+
+#[test]
+fn forced_promotion_skips_oids_once() {
+    let mut model = Model::default();
+    model.push(&Command::ReserveOids { end: Oid(100) });
+    model.force_promotion(5);
+    model.force_promotion(5);
+    let info = Node::with(&model).reader().info();
+    assert_eq!(
+        (info.next_oid, info.new_history),
+        (Oid(100 + 1_000 * 4_096), true)
+    );
+    model.commit(&[]);
+    assert!(!Node::with(&model).reader().info().new_history);
+}
+
+#[test]
+fn damaged_records_and_blobs_are_reported() {
+    let mut model = Model::default();
+    let tid = model.commit(&[blob(1, "contents"), put(0, "some data")]);
+    let reports = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&reports);
+    let hook = move |_: &_| {
+        counter.fetch_add(1, Relaxed);
+    };
+    let mut node = Node::new(StoreOptions {
+        on_damage: Some(Arc::new(hook)),
+        ..tiny()
+    });
+    node.replay(&model).unwrap();
+    for name in [FileName::Records(0), FileName::Blob(Oid(1), tid)] {
+        let file = node.disk.files.open(name).unwrap();
+        file.write_at(b"!", file.size().unwrap() - 6).unwrap();
+    }
+    let reader = node.reader();
+    assert_eq!(reader.try_load_before(Oid(0), Tid::MAX, Tid::MAX), None);
+    assert!(
+        reader
+            .load_before(Oid(0), Tid::MAX, Tid::MAX)
+            .unwrap_err()
+            .is_corruption()
+    );
+    let mut blob = reader.open_blob(Oid(1), tid).unwrap().unwrap();
+    assert!(blob.next_chunk(100).unwrap_err().is_corruption());
+    assert_eq!(reports.load(Relaxed), 2);
+}
