@@ -31,7 +31,7 @@ fn open(root: &Path) -> ZeoState {
 }
 
 fn wait_until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     while !condition() {
         assert!(Instant::now() < deadline, "timed out");
         std::thread::sleep(Duration::from_millis(5));
@@ -64,10 +64,8 @@ fn loads_stay_current_during_packs_and_after_a_restart() {
         for round in 0..4 {
             let writes: Vec<_> = (1..60).map(|oid| put(oid, vec![round; 500])).collect();
             let tid = model.commit(&[writes, vec![blob(0, vec![round; 100])]].concat());
-            model.pack(
-                tid,
-                &Vec::from_iter(100 + u64::from(round) * 200..300 + u64::from(round) * 200),
-            );
+            let garbage: Vec<_> = (100..300).map(|oid| oid + u64::from(round) * 200).collect();
+            model.pack(tid, &garbage);
             replay(&mut state, &model).unwrap();
             wait_until(|| !reader.info().compacting);
         }

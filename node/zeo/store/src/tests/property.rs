@@ -126,7 +126,9 @@ proptest! {
                 prop_assert!(failed.map(|node| node.crash(number % 2 == 0)).count() > 0);
             }
             if !matches!(step, Step::Commit(..) | Step::Pack { .. } | Step::FailAfter(..)) {
-                nodes.iter().for_each(|node| model.check_loads(&node.reader()));
+                for node in &nodes {
+                    model.check_loads(&node.reader());
+                }
             }
         }
         model.push(&Command::BeginTerm);
