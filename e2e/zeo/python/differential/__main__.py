@@ -48,6 +48,10 @@ def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> 
         if expected != actual:
             print(*writes[-CONTEXT_STEPS:], sep="\n")
             print(f"seed {seed} differs at step {number}: {show(step)}")
+            if isinstance(expected, list) and isinstance(actual, list):
+                common = [item for item in expected if item in actual]
+                print(f"without the {len(common)} items that both have:")
+                expected, actual = ([i for i in of if i not in common] for of in (expected, actual))
             print(f"runzeo: {show(expected)}\nnode:   {show(actual)}")
             return False
         if step[0] in ("commit", "restart", "pack"):

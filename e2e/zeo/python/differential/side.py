@@ -194,10 +194,12 @@ class Side:
 
     def iterate(self, start: bytes | None, stop: bytes | None) -> Any:
         """Compares the last record of each object: FileStorage also keeps the replaced ones."""
-        return [
+        transactions = [
             (t.tid, t.status, t.user, t.description, t.extension, {r.oid: r.data for r in t})
             for t in self._observer.iterator(start, stop)
         ]
+        # A node keeps its last transaction even if a pack leaves it without records.
+        return [t for t in transactions if t[1] != "p" or t[-1]]
 
     def current_record(self, oid: bytes | None, oids: int) -> Any:
         """A node skips deleted objects. runzeo names them as next, and then raises POSKeyError."""

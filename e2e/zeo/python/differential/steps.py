@@ -36,7 +36,7 @@ class Generator:
         self._stock = stock
         self._kinds = {z64: "mapping"}
         self._last_tid = FIRST_TID
-        self._packed = z64
+        self._packed = self._last_undo_or_deletion = z64
         self._tids: list[bytes] = []
         self._revisions: dict[bytes, list[bytes]] = {}
 
@@ -60,6 +60,8 @@ class Generator:
             self._packed = max(self._packed, step[1])
         if step[0] == "commit" and isinstance(reply, dict) and "tid" in reply:
             self._tids.append(reply["tid"])
+            if step[1].undo_ids or any(content is None for _, _, content in step[1].writes):
+                self._last_undo_or_deletion = reply["tid"]
             for _, oids in reply["invalidations"]:
                 for oid in oids:
                     self._revisions.setdefault(oid, []).append(reply["tid"])
@@ -139,7 +141,10 @@ class Generator:
         return "commit", transaction
 
     def _pack(self) -> Step:
-        return "pack", self._random.choice(self._tids[-10:])
+        """Packs after the last undo or deletion. Before those, the servers differ harmlessly:
+        FileStorage also keeps the revision that an undo copied, and a node keeps the last revision
+        of garbage that is written again."""
+        return "pack", max(self._random.choice(self._tids[-10:]), self._last_undo_or_deletion)
 
     def _read(self) -> Step:
         choice, randrange = self._random.choice, self._random.randrange
