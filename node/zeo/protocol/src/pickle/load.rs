@@ -140,7 +140,11 @@ impl Loader {
             },
             Op::Reduce => {
                 let ([callable, args], depth) = stack.pop()?;
-                (Origin::Call(callable, args).into(), depth)
+                let value = match dict_items(&callable, &args) {
+                    Some(items) => Value::Dict(items),
+                    None => Origin::Call(callable, args).into(),
+                };
+                (value, depth)
             }
             Op::NewObj => {
                 let ([class, args], depth) = stack.pop()?;
@@ -182,6 +186,23 @@ fn pairs(items: Vec<Value>) -> Result<impl Iterator<Item = (Value, Value)>, Deco
     }
     let mut items = items.into_iter();
     Ok(std::iter::from_fn(move || items.next().zip(items.next())))
+}
+
+/// The items of a call to `dict`, which is how a subclass may pickle itself as a plain dictionary.
+fn dict_items(callable: &Value, args: &Value) -> Option<Vec<(Value, Value)>> {
+    if *callable != Origin::global("builtins", "dict") {
+        return None;
+    }
+    let pair = |item: &Value| match item.as_slice()? {
+        [key, value] => Some((key.clone(), value.clone())),
+        _ => None,
+    };
+    match args.as_slice()? {
+        [] => Some(Vec::new()),
+        [Value::Dict(items)] => Some(items.clone()),
+        [items] => items.as_slice()?.iter().map(pair).collect(),
+        _ => None,
+    }
 }
 
 fn builtin(name: &'static str, argument: Value) -> Value {

@@ -25,6 +25,19 @@ fn an_empty_extension_has_no_bytes_and_a_pickle_is_kept() {
 }
 
 #[test]
+fn a_call_to_dict_is_a_dictionary() {
+    // `dict((('a', 1),))`, `dict({'a': 1})`, and `dict()` with the item set afterward.
+    for call in [
+        &b"X\x01\0\0\0aK\x01\x86\x85\x85R"[..],
+        b"}X\x01\0\0\0aK\x01s\x85R",
+        b")RX\x01\0\0\0aK\x01s",
+    ] {
+        let pickle = [b"\x80\x03cbuiltins\ndict\n", call, b"."].concat();
+        assert_eq!(unpickle(&pickle), Ok(Value::dict([("a", 1.into())])));
+    }
+}
+
+#[test]
 fn what_the_stock_server_refuses_is_refused() {
     let refusal = |value| extension::from_value(&value).unwrap_err();
     assert_eq!(refusal(5.into()), ExtensionError::Type("int"));
