@@ -59,6 +59,8 @@ pub struct LoopbackCluster {
     certificates: Option<Certificates>,
     /// Client URLs to advertise in place of the nodes' real ones.
     advertised_urls: BTreeMap<usize, String>,
+    /// The address through which a node reaches its peers, if not directly.
+    proxies: BTreeMap<usize, String>,
 }
 
 impl LoopbackCluster {
@@ -124,6 +126,7 @@ impl LoopbackCluster {
             view: None,
             certificates: None,
             advertised_urls: BTreeMap::new(),
+            proxies: BTreeMap::new(),
         })
     }
 
@@ -259,6 +262,16 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
+    /// Makes node `at` dial `address` in place of any other node's peer port, from the next push on.
+    pub fn route_through(&mut self, at: usize, address: &str) {
+        self.proxies.insert(at, address.to_owned());
+    }
+
+    /// Undoes [`LoopbackCluster::route_through`], from the next push on.
+    pub fn route_directly(&mut self, at: usize) {
+        self.proxies.remove(&at);
+    }
+
     /// The recorded view.
     pub fn view(&self) -> anyhow::Result<&View> {
         self.view.as_ref().context("no view was recorded yet")
@@ -270,6 +283,14 @@ impl LoopbackCluster {
             .as_ref()
             .context("the node is not running")?;
         Ok(session.report())
+    }
+
+    /// A report that the node builds after this call.
+    pub async fn fresh_report(&self, at: usize) -> anyhow::Result<v1::Report> {
+        let session = self.sessions[at].as_ref();
+        let asked = session.context("the node is not running")?.ping().await;
+        self.wait(at, "a report", |report| report.answers >= asked)
+            .await
     }
 
     /// A node's ID, from its report.
@@ -352,14 +373,22 @@ impl LoopbackCluster {
         let primary = self.primary().await?;
         let epoch = self.view()?.epoch.0;
         let wire = v1::NodeId::from(&standby);
+        let session = self.sessions[at].as_ref();
+        let is_gone = || session.is_none_or(Session::is_closed);
         self.wait(primary, "a complete standby", |report| {
-            report.view.as_ref().is_some_and(|view| view.epoch == epoch)
-                && report
-                    .peers
-                    .iter()
-                    .any(|peer| peer.complete && peer.node.as_ref() == Some(&wire))
+            is_gone()
+                || report.view.as_ref().is_some_and(|view| view.epoch == epoch)
+                    && report
+                        .peers
+                        .iter()
+                        .any(|peer| peer.complete && peer.node.as_ref() == Some(&wire))
         })
         .await?;
+        anyhow::ensure!(
+            !is_gone(),
+            "node-{at} exited; its log: {}",
+            self.nodes[at].log_tail()
+        );
         let next = self.view()?.with_synchronous(BTreeSet::from([standby]));
         self.record(next, &[]).await
     }
@@ -440,10 +469,15 @@ impl LoopbackCluster {
             peers,
             level: 0,
         };
-        for session in self.sessions.iter().flatten() {
-            session
-                .send_command(v1::order::Order::PushView(push.clone()))
-                .await;
+        for (at, session) in self.sessions.iter().enumerate() {
+            let Some(session) = session else { continue };
+            let mut push = push.clone();
+            if let Some(proxy) = self.proxies.get(&at) {
+                for peer in &mut push.peers {
+                    peer.peer.clone_from(proxy);
+                }
+            }
+            session.send_command(v1::order::Order::PushView(push)).await;
         }
         Ok(())
     }

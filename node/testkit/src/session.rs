@@ -76,13 +76,20 @@ impl Session {
         self.reports.borrow().clone()
     }
 
-    /// Requests a report.
-    pub async fn ping(&self) {
-        self.send_command(v1::order::Order::Ping(v1::Ping {})).await;
+    /// Whether the node closed the session, as it does when it exits.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.commands.is_closed()
     }
 
-    /// Sends a command. Send errors are ignored, because a dead node shows as missing reports.
-    pub async fn send_command(&self, order: v1::order::Order) {
+    /// Requests a report, and returns the sequence number that it will answer.
+    pub async fn ping(&self) -> u64 {
+        self.send_command(v1::order::Order::Ping(v1::Ping {})).await
+    }
+
+    /// Sends a command and returns its sequence number. Send errors are ignored, because a dead node
+    /// shows as missing reports.
+    pub async fn send_command(&self, order: v1::order::Order) -> u64 {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         let _ = self
             .commands
@@ -91,5 +98,6 @@ impl Session {
                 order: Some(order),
             })
             .await;
+        sequence
     }
 }

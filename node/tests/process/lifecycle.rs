@@ -1,7 +1,6 @@
 //! Graceful shutdown, client-requested switchover and full disks, with real processes.
 
 use std::fs::File;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -11,44 +10,30 @@ use standby_node::disk_watch::reserve_bytes;
 use standby_store::disk::disk_space;
 use standby_testkit::{LoopbackCluster, NodeProcess, Tmpfs};
 
+use crate::support::{assert_holds, binary, client, create_all, start, take_over};
+use crate::workload::Workload;
+
 /// Enough for one node's log and state, plus the reserve.
 const SMALL_DISK_MIB: u64 = 640;
 /// Timeout for the node to notice a change in free space.
 const NOTICED_MS: u64 = 20_000;
 
-fn binary() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_standby-node"))
-}
+for_each_interface!(sigterm_on_the_primary_switches_over_without_loss);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sigterm_on_the_primary_switches_over_without_loss() {
-    let mut cluster = LoopbackCluster::start(binary(), 3, None)
-        .await
-        .expect("start");
-    let mut old = cluster.client(0).await;
-    for n in 0..50 {
-        let put = old.put(format!("key-{n}"), "value", None).await;
-        put.expect("acknowledged");
-    }
-    let last = Instant::now();
+async fn sigterm_on_the_primary_switches_over_without_loss<W: Workload>() {
+    let mut cluster = start::<W>(3).await;
+    create_all(&mut client::<W>(&cluster, 0).await, 0..50).await;
     cluster.terminate(0).expect("the node is running");
     cluster
         .wait(0, "a switchover request", |report| report.wants_handover)
         .await
         .expect("the node requests a switchover");
     cluster.step_down(0).await.expect("step down");
-    cluster.promote(1, true).await.expect("promote the standby");
-    cluster.pair_with(2).await.expect("the replica catches up");
-    cluster.wait_serving(1).await.expect("the primary serves");
-    let mut new = cluster.client(1).await;
-    new.put("after", "value", None).await.expect("acknowledged");
-    eprintln!("gap for writers: {} ms", last.elapsed().as_millis());
+    take_over(&mut cluster, 1, 2).await;
+    create_all(&mut client::<W>(&cluster, 1).await, 50..51).await;
     let status = cluster.wait_for_exit(0).expect("the node exits");
     assert!(status.success(), "{status}");
-    for n in 0..50 {
-        let answer = new.get(format!("key-{n}"), None).await.expect("readable");
-        assert_eq!(answer.kvs().len(), 1, "key-{n} is lost");
-    }
+    assert_holds::<W>(&cluster, 1, 51).await;
 }
 
 #[test]

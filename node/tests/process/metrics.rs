@@ -1,18 +1,15 @@
 //! The node's metrics, as scraped by Prometheus.
 
-use std::path::Path;
-
 use standby_testkit::LoopbackCluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-fn binary() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_standby-node"))
-}
+use crate::support::binary;
 
-async fn metrics_of(address: &str) -> String {
+/// The whole response, with its status line.
+pub async fn http_get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("connect");
-    let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("taken");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("answered");
@@ -28,7 +25,7 @@ async fn client_port_serves_current_metrics() {
         .put("key", "value", None)
         .await
         .expect("acknowledged");
-    let metrics = metrics_of(&cluster.node(0).client_address()).await;
+    let metrics = http_get(&cluster.node(0).client_address(), "/metrics").await;
     let value = |name: &str| {
         let line = metrics.lines().find_map(|line| line.strip_prefix(name));
         let value = line.and_then(|value| value.trim().parse::<u64>().ok());

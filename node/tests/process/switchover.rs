@@ -1,29 +1,22 @@
-//! Switchover (V8), as seen by the old primary's clients: their requests are held briefly, then
-//! answered by the new primary over the existing connection.
+//! Switchover (V8), as seen by the old primary's etcd clients: their requests are held briefly,
+//! then answered by the new primary over the existing connection.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use etcd_client::{Client, GetOptions, LeaseGrantOptions};
 use standby_testkit::LoopbackCluster;
 
-fn binary() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_standby-node"))
-}
+use crate::support::{binary, start, take_over};
 
 async fn three() -> LoopbackCluster {
-    LoopbackCluster::start(binary(), 3, None)
-        .await
-        .expect("start the cluster")
+    start::<Client>(3).await
 }
 
 /// Switches over from node 0 to node 1, with node 2 as the new synchronous standby.
 async fn switch_over(cluster: &mut LoopbackCluster) {
     cluster.step_down(0).await.expect("step down");
-    cluster.promote(1, true).await.expect("promote");
-    cluster.pair_with(2).await.expect("the replica catches up");
-    cluster.wait_serving(1).await.expect("the primary serves");
+    take_over(cluster, 1, 2).await;
 }
 
 /// Writes sequentially until `end` is set. Returns the acknowledged keys and the errors.

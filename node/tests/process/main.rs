@@ -1,0 +1,32 @@
+//! Tests of real node processes on loopback.
+
+/// Runs each named function, which is generic over a [`workload::Workload`], as one test per
+/// interface.
+macro_rules! for_each_interface {
+    ($($test:ident),+ $(,)?) => {$(
+        mod $test {
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn etcd() {
+                super::$test::<etcd_client::Client>().await;
+            }
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn zeo() {
+                super::$test::<crate::workload::Zeo>().await;
+            }
+        }
+    )+};
+}
+
+mod authentication;
+mod damage;
+mod data_loss;
+mod failover;
+mod kill_loop;
+mod lifecycle;
+mod metrics;
+mod snapshot;
+mod support;
+mod switchover;
+mod workload;
+mod zeo;

@@ -1,0 +1,7 @@
+//! Behavior that only ZEO nodes have.
+
+pub mod client;
+mod ports;
+mod resync;
+mod standalone;
+mod volume;

@@ -1,0 +1,117 @@
+//! A single node with `--standalone --interface zeo`.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+use super::client::{PATIENCE, Zeo};
+use super::ports::{GREETING, greeting};
+use crate::metrics::http_get;
+use crate::support::{SMALL_SEGMENTS, binary, create_all, value};
+use crate::workload::Workload as _;
+
+/// Starts a node, and returns it with the client address that it logs.
+async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
+    let mut node = Command::new(binary())
+        .args([
+            "--standalone",
+            "--interface=zeo",
+            "--log-format=json",
+            SMALL_SEGMENTS,
+        ])
+        .arg("--data-dir")
+        .arg(data_dir)
+        .args(flags)
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("start");
+    let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines();
+    loop {
+        let line = timeout(PATIENCE, lines.next_line())
+            .await
+            .expect("the node starts in time");
+        let line = line.expect("read the log").expect("the node keeps running");
+        eprintln!("{line}");
+        let event: serde_json::Value = serde_json::from_str(&line).expect("JSON");
+        if event["message"] == "node started" {
+            tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+            return (
+                node,
+                event["address"].as_str().expect("an address").to_owned(),
+            );
+        }
+    }
+}
+
+async fn terminate(mut node: Child) {
+    let pid = node.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+    kill_process(pid.expect("the node is running"), Signal::TERM).expect("send SIGTERM");
+    let exit = timeout(PATIENCE, node.wait())
+        .await
+        .expect("the node exits in time");
+    assert!(exit.expect("an exit status").success());
+}
+
+#[tokio::test]
+async fn commits_survive_sigkill_and_sigterm() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let flags = ["--client-listen=127.0.0.1:0"];
+    let (mut node, address) = start(dir.path(), &flags).await;
+    create_all(&mut Zeo::connect_to(&address).await.expect("connect"), 0..1).await;
+    node.kill().await.expect("send SIGKILL");
+
+    let (node, address) = start(dir.path(), &flags).await;
+    let mut connected = Zeo::connect_to(&address).await.expect("connect");
+    create_all(&mut connected, 1..2).await;
+    terminate(node).await;
+
+    let (_node, address) = start(dir.path(), &flags).await;
+    let mut client = Zeo::connect_to(&address).await.expect("connect");
+    for key in 0..2 {
+        assert_eq!(client.read(key).await.expect("readable"), Some(value(key)));
+    }
+}
+
+#[tokio::test]
+async fn serves_a_unix_socket_probes_and_metrics() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let socket = dir.path().join("zeo.sock");
+    let probe = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
+    let probe = probe.expect("a free port").to_string();
+    let path = socket.to_str().expect("a UTF-8 path");
+    let flags = ["--client-listen", path, "--probe-listen", &probe];
+    let (node, _) = start(&dir.path().join("data"), &flags).await;
+    let stream = UnixStream::connect(&socket).await.expect("connect");
+    assert_eq!(greeting(stream).await, GREETING);
+
+    let ready = http_get(&probe, "/readyz").await;
+    assert!(ready.starts_with("HTTP/1.1 200"), "{ready}");
+    let metrics = http_get(&probe, "/metrics").await;
+    for expected in ["standby_node_primary 1", "standby_zeo_"] {
+        assert!(metrics.contains(expected), "{expected}: {metrics}");
+    }
+    terminate(node).await;
+    assert!(!socket.exists());
+}
+
+#[tokio::test]
+async fn variable_of_the_other_interface_is_refused_by_name() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = Command::new(binary())
+        .args(["--standalone", "--interface=zeo", "--client-listen=127.0.0.1:0", "--data-dir"])
+        .arg(dir.path())
+        .env("STANDBY_QUOTA_BACKEND_BYTES", "0")
+        .kill_on_drop(true)
+        .output();
+    let output = timeout(PATIENCE, node).await.expect("the node exits");
+    let message = String::from_utf8(output.expect("start").stderr).expect("text");
+    let expected = "STANDBY_QUOTA_BACKEND_BYTES applies only to --interface etcd";
+    assert!(message.contains(expected), "{message}");
+}
