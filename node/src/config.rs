@@ -17,7 +17,7 @@ use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
-use crate::interfaces::EtcdOptions;
+use crate::interfaces::{EtcdOptions, ZeoOptions};
 use crate::limits::SEGMENT_MIN_BYTES;
 use crate::tls::ClientTls;
 
@@ -26,7 +26,7 @@ use file::{command_line, config_file, file_arguments};
 /// A node of a Standby cluster: a primary, its synchronous standby, or a read replica.
 ///
 /// In Kubernetes, the operator starts nodes and assigns their roles. With --standalone, a single
-/// node serves etcd v3 without replication, for evaluation and test suites.
+/// node serves etcd v3 or ZEO without replication, for evaluation and test suites.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "standby-node", version, max_term_width = 100)]
 pub struct Config {
@@ -54,7 +54,8 @@ pub struct Config {
     #[arg(long, env = "STANDBY_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
 
-    /// Listen address for clients. Default: 0.0.0.0:2379, or 127.0.0.1:2379 with --standalone.
+    /// Listen address for clients. Default: port 2379 for etcd and 8100 for ZEO, on 0.0.0.0, or on
+    /// 127.0.0.1 with --standalone. A standalone ZEO node also takes the path of a Unix socket.
     #[arg(long, env = "STANDBY_CLIENT_LISTEN", value_name = "ADDRESS:PORT")]
     pub client_listen: Option<ListenAddress>,
 
@@ -128,6 +129,10 @@ pub struct Config {
     /// The flags of the etcd interface.
     #[command(flatten)]
     pub etcd: EtcdOptions,
+
+    /// The flags of the ZEO interface.
+    #[command(flatten)]
+    pub zeo: ZeoOptions,
 }
 
 /// A client protocol.
@@ -135,6 +140,8 @@ pub struct Config {
 pub enum InterfaceName {
     /// etcd v3.
     Etcd,
+    /// ZEO protocol 5, for ZODB clients.
+    Zeo,
 }
 
 impl InterfaceName {
@@ -143,6 +150,7 @@ impl InterfaceName {
         let empty = clap::Command::new("");
         match self {
             Self::Etcd => EtcdOptions::augment_args(empty),
+            Self::Zeo => ZeoOptions::augment_args(empty),
         }
     }
 
@@ -291,6 +299,7 @@ impl Config {
     fn interface_options(&self) -> &dyn InterfaceOptions {
         match self.interface {
             InterfaceName::Etcd => &self.etcd,
+            InterfaceName::Zeo => &self.zeo,
         }
     }
 

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, InterfaceName};
 use crate::control::Session;
-use crate::interfaces::Etcd;
+use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
@@ -42,6 +42,7 @@ use signals::Signals;
 pub fn run(config: &Config) -> anyhow::Result<()> {
     match config.interface {
         InterfaceName::Etcd => run_with::<Etcd>(config, &config.etcd),
+        InterfaceName::Zeo => run_with::<Zeo>(config, &config.zeo),
     }
 }
 

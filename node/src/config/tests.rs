@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use standby_control::{ZEO_READ_ONLY_PORT, ZEO_READ_WRITE_PORT};
 use standby_etcd::interface::Quota;
 
 use super::*;
@@ -97,6 +98,73 @@ fn insecure_mode_requires_loopback_addresses() {
     ];
     let error = parse(&common).expect_err("the default is not a loopback address");
     assert!(error.contains("--client-listen is 0.0.0.0:2379"), "{error}");
+}
+
+const STANDALONE_ZEO: [&str; 4] = ["--standalone", "--data-dir=d", "--interface", "zeo"];
+const CLUSTER_ZEO: [&str; 4] = [
+    "--cluster-id=c",
+    "--data-dir=d",
+    "--tls-dir=t",
+    "--interface=zeo",
+];
+
+#[test]
+fn zeo_has_its_own_default_ports() {
+    let ports = |args: &[&str]| {
+        let config = parse(args).expect("valid arguments");
+        let read_only = config
+            .read_only_address()
+            .map(|address| address.to_string());
+        (config.client_address().to_string(), read_only)
+    };
+    assert_eq!(ports(&STANDALONE_ZEO), ("127.0.0.1:8100".into(), None));
+    let [read_write, read_only] =
+        [ZEO_READ_WRITE_PORT, ZEO_READ_ONLY_PORT].map(|port| format!("0.0.0.0:{port}"));
+    assert_eq!(ports(&CLUSTER_ZEO), (read_write, Some(read_only)));
+}
+
+#[test]
+fn flag_of_the_other_interface_is_refused() {
+    let error = parse(&[&STANDALONE_ZEO[..], &["--quota-backend-bytes=0"]].concat());
+    let error = error.expect_err("a flag of etcd");
+    assert!(
+        error.contains("--quota-backend-bytes applies only to --interface etcd"),
+        "{error}"
+    );
+    // Even its default value, since the user evidently meant the other interface.
+    for flag in [
+        "--zeo-storage=1",
+        "--memory-limit=1Gi",
+        "--read-only-listen=[::1]:1",
+    ] {
+        let error = parse(&["--standalone", "--data-dir=d", flag]).expect_err("a flag of ZEO");
+        assert!(error.contains("only to --interface zeo"), "{error}");
+    }
+    let (_dir, name) = file("zeo-pack-gc: false\n");
+    let error = parse(&["--standalone", "--data-dir=d", "--config", &name]);
+    assert!(error.expect_err("a flag of ZEO").contains(&name));
+    let config = parse(&[&STANDALONE_ZEO[..], &["--config", &name]].concat());
+    assert!(!config.expect("valid arguments").zeo.server.pack_gc);
+}
+
+#[test]
+fn standalone_only_zeo_flags_are_refused_in_a_cluster() {
+    for flags in [
+        &["--client-listen=/run/zeo.sock"][..],
+        &["--zeo-blob-dir=b"],
+        &["--zeo-read-only"],
+        &["--zeo-tls-cert=c", "--zeo-tls-ca=a"],
+    ] {
+        parse(&[&STANDALONE_ZEO, flags].concat()).expect("valid arguments");
+        let error = parse(&[&CLUSTER_ZEO, flags].concat()).expect_err("not standalone");
+        assert!(error.contains("requires --standalone"), "{error}");
+    }
+    let error = parse(&[
+        "--standalone",
+        "--data-dir=d",
+        "--client-listen=/run/etcd.sock",
+    ]);
+    assert!(error.expect_err("not TCP").contains("Unix sockets"));
 }
 
 /// The loopback addresses that `--insecure-loopback` requires.

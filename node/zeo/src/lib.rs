@@ -6,6 +6,7 @@ pub mod commit;
 mod connection;
 mod errors;
 mod event_log;
+pub mod interface;
 mod invalidations;
 pub mod limits;
 mod metrics;

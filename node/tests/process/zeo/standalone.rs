@@ -105,7 +105,12 @@ async fn serves_a_unix_socket_probes_and_metrics() {
 async fn variable_of_the_other_interface_is_refused_by_name() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let node = Command::new(binary())
-        .args(["--standalone", "--interface=zeo", "--client-listen=127.0.0.1:0", "--data-dir"])
+        .args([
+            "--standalone",
+            "--interface=zeo",
+            "--client-listen=127.0.0.1:0",
+            "--data-dir",
+        ])
         .arg(dir.path())
         .env("STANDBY_QUOTA_BACKEND_BYTES", "0")
         .kill_on_drop(true)

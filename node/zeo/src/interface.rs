@@ -1,0 +1,187 @@
+//! ZEO as an [`Interface`] of the node process: opens the store, and connects the client ports to
+//! the server.
+
+mod limits;
+mod memory;
+mod options;
+mod ports;
+mod tls;
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use standby_interface::{
+    Interface, MachineError, ServeError, ServeParts, StateDir, TlsSource, warn_if_exposed,
+};
+use standby_store::disk::disk_space;
+use standby_store::engine::FjallOptions;
+use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState};
+
+use crate::{Access, Invalidations, Server, ServerParts};
+
+use limits::REDIRECT_BEFORE_EXIT_MS;
+use memory::Budget;
+pub use options::{Recovery, ZeoOptions};
+use ports::Acceptor;
+
+/// The ZEO interface of a node.
+pub struct Zeo {
+    options: ZeoOptions,
+    budget: Budget,
+    blob_dir: PathBuf,
+    reader: Reader,
+    invalidations: Arc<Invalidations>,
+    server: OnceLock<Server>,
+    /// Whether a cluster node listens on its read-write port.
+    listening: AtomicBool,
+}
+
+impl Interface for Zeo {
+    const NAME: &'static str = "zeo";
+    const ALPN: &'static [&'static [u8]] = &[];
+    const VERIFIES_AT_OPEN: bool = false;
+
+    type Options = ZeoOptions;
+    type Machine = ZeoState;
+
+    fn open(options: &ZeoOptions, dir: &dyn StateDir) -> Result<(Self, ZeoState), MachineError> {
+        let budget = Budget::new(options.memory_limit);
+        let mut state = open_store(options, budget, dir)?;
+        let invalidations = Arc::new(Invalidations::default());
+        state.set_observer(invalidations.clone());
+        let spawned = state.maintenance().spawn(dir.failure_handler());
+        spawned.map_err(storage_error)?;
+        let reader = state.reader();
+        tracing::info!(
+            last_transaction = %reader.last_tid(),
+            memory_limit_bytes = budget.limit,
+            "opened the object store"
+        );
+        let default_blob_dir = || dir.path().join("blobs");
+        let zeo = Self {
+            options: options.clone(),
+            budget,
+            blob_dir: options.blob_dir.clone().unwrap_or_else(default_blob_dir),
+            reader,
+            invalidations,
+            server: OnceLock::new(),
+            listening: AtomicBool::new(false),
+        };
+        Ok((zeo, state))
+    }
+
+    fn serve(
+        self: Arc<Self>,
+        parts: ServeParts<()>,
+    ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
+        let tls = self.standalone_tls()?.or(parts.tls);
+        let (port, read_only_port) = (parts.client_port, parts.read_only_port);
+        if parts.standalone && tls.is_none() {
+            [&port]
+                .into_iter()
+                .chain(&read_only_port)
+                .for_each(warn_if_exposed);
+        }
+        let role = parts.replication.role();
+        let server = Server::new(ServerParts {
+            options: self.options.server.clone(),
+            reader: self.reader.clone(),
+            invalidations: Arc::clone(&self.invalidations),
+            replication: parts.replication,
+            blob_dir: self.blob_dir.clone(),
+            buffer_bytes: self.budget.buffers,
+            registry: parts.registry,
+        })?;
+        let server = self.server.get_or_init(|| server).clone();
+        let writers = Acceptor::new(server.clone(), Access::ReadWrite, tls.clone());
+        let readers = Acceptor::new(server.clone(), Access::ReadOnly, tls);
+        // A standalone node is always primary, so its port is open once the start is logged.
+        let always_open = parts.standalone.then(|| port.listen()).transpose()?;
+        let read_only = read_only_port.map(|port| port.listen()).transpose()?;
+        let shutdown = parts.shutdown;
+        Ok(async move {
+            let read_write = async {
+                let Some(listener) = &always_open else {
+                    return writers
+                        .serve_while_primary(&port, role, &self.listening)
+                        .await;
+                };
+                writers.serve(listener).await;
+                Ok(())
+            };
+            let read_only = async {
+                if let Some(listener) = &read_only {
+                    readers.serve(listener).await;
+                }
+                Ok(())
+            };
+            let both = async { tokio::try_join!(read_write, read_only) };
+            let accepting = async { shutdown.run_until_cancelled(both).await.transpose() };
+            let tasks = async {
+                server.run(shutdown.clone()).await;
+                Ok(())
+            };
+            tokio::try_join!(accepting, tasks)?;
+            Ok(())
+        })
+    }
+
+    async fn quiesce(&self) {
+        if let Some(server) = self.server.get() {
+            server.quiesce().await;
+        }
+    }
+
+    /// A former primary keeps redirecting clients briefly.
+    async fn before_exit(&self) {
+        if self.listening.load(Ordering::Relaxed) {
+            tokio::time::sleep(Duration::from_millis(REDIRECT_BEFORE_EXIT_MS)).await;
+        }
+    }
+}
+
+impl Zeo {
+    /// The TLS configuration from the `--zeo-tls-*` flags.
+    fn standalone_tls(&self) -> Result<Option<TlsSource>, String> {
+        let options = &self.options;
+        let (Some(certificate), Some(ca)) = (&options.tls_cert, &options.tls_ca) else {
+            return Ok(None);
+        };
+        let config = Arc::new(tls::server_config(
+            certificate,
+            options.tls_key.as_deref(),
+            ca,
+        )?);
+        Ok(Some(Arc::new(move || Arc::clone(&config))))
+    }
+}
+
+fn open_store(
+    options: &ZeoOptions,
+    budget: Budget,
+    dir: &dyn StateDir,
+) -> Result<ZeoState, MachineError> {
+    let files = Directory::open(dir.path(), options.blob_dir.as_deref()).map_err(storage_error)?;
+    let disk = disk_space(dir.path()).map_err(storage_error)?;
+    let index = FjallOptions {
+        cache_bytes: budget.index_cache,
+        memtable_bytes: budget.memtable,
+        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
+    };
+    let index = dir.open_engine(&dir.path().join("index"), &index)?;
+    let report_damage = dir.damage_handler();
+    let store = StoreOptions {
+        cache_bytes: budget.store_cache,
+        file_bytes: StoreOptions::record_file_bytes(disk.total_bytes),
+        fast_recovery: options.recovery == Recovery::Fast,
+        on_damage: Some(Arc::new(move |damage| report_damage(damage))),
+        ..StoreOptions::default()
+    };
+    ZeoState::open(index, Arc::new(files), store)
+}
+
+fn storage_error(error: std::io::Error) -> MachineError {
+    MachineError::Storage(error.into())
+}

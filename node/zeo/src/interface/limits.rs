@@ -1,0 +1,36 @@
+//! Limits and timeouts of the client ports, and the division of memory.
+
+/// The memory limit that is assumed if neither a flag nor a cgroup sets one.
+pub(super) const MEMORY_DEFAULT_BYTES: u64 = 2 << 30;
+/// The lowest memory limit by which caches are sized.
+pub(super) const MEMORY_MIN_BYTES: u64 = 128 << 20;
+/// The store's caches get the memory limit divided by this.
+pub(super) const STORE_CACHE_DIVISOR: u64 = 5;
+/// The index's block cache gets the memory limit divided by this.
+pub(super) const INDEX_CACHE_DIVISOR: u64 = 10;
+/// An index memtable gets at most the memory limit divided by this. Several exist during a flush.
+pub(super) const MEMTABLE_DIVISOR: u64 = 64;
+/// Requests and replies in flight get the memory limit divided by this.
+pub(super) const BUFFERS_DIVISOR: u64 = 8;
+
+/// Maximum number of connections per port that are accepted but not yet served. Others wait in the
+/// kernel's accept queue.
+pub(super) const HANDSHAKES_MAX: usize = 4_096;
+/// Delay after `accept` fails, for example for lack of file descriptors.
+pub(super) const ACCEPT_RETRY_MS: u64 = 50;
+/// Timeout of a TLS handshake.
+pub(super) const TLS_HANDSHAKE_MS: u64 = 10_000;
+/// Idle time before the first TCP keepalive probe, and the interval between probes.
+pub(super) const KEEPALIVE_MS: u64 = 3_000;
+/// A client whose host acknowledges nothing for this long is disconnected. It may hold the commit
+/// lock.
+pub(super) const CLIENT_DEAD_AFTER_MS: u64 = 15_000;
+/// How long a primary that stepped down leaves new connections queued, in case it stays primary.
+pub(super) const HOLD_MS: u64 = 2_000;
+/// How long a former primary accepts and closes connections before it refuses them. Hosts pick up a
+/// Service change within one second, or two if it closely follows another.
+pub(super) const REDIRECT_MS: u64 = 4_000;
+/// Delay before each such close, which paces the client's attempts.
+pub(super) const REDIRECT_DELAY_MS: u64 = 50;
+/// How long a terminating node keeps doing so before it exits.
+pub(super) const REDIRECT_BEFORE_EXIT_MS: u64 = 1_500;

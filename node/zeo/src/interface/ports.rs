@@ -1,0 +1,198 @@
+//! Accepts client connections and performs their TLS handshakes.
+//!
+//! Only a primary listens on the read-write port. A client with several addresses retries one that
+//! refused its connection, but abandons one that accepted it and then failed.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use standby_interface::{Listener, Port, Role, RoleInfo, Stream, TlsSource};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::limits::{
+    ACCEPT_RETRY_MS, CLIENT_DEAD_AFTER_MS, HANDSHAKES_MAX, HOLD_MS, KEEPALIVE_MS,
+    REDIRECT_DELAY_MS, REDIRECT_MS, TLS_HANDSHAKE_MS,
+};
+use crate::{Access, Server};
+
+/// Hands the connections of one port to the server.
+pub(super) struct Acceptor {
+    server: Server,
+    access: Access,
+    tls: Option<TlsSource>,
+    handshakes: Arc<Semaphore>,
+}
+
+/// A connection that the server does not count yet.
+struct Accepted {
+    stream: Box<dyn Stream>,
+    peer: String,
+    tls: Option<TlsSource>,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Acceptor {
+    pub(super) fn new(server: Server, access: Access, tls: Option<TlsSource>) -> Self {
+        Self {
+            server,
+            access,
+            tls,
+            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+        }
+    }
+
+    /// Serves connections until the future is dropped.
+    pub(super) async fn serve(&self, listener: &Listener) {
+        while let Some(accepted) = self.accept(listener).await {
+            let (server, access) = (self.server.clone(), self.access);
+            tokio::spawn(async move {
+                let peer = accepted.peer.clone();
+                if let Some(stream) = accepted.handshake().await {
+                    server.serve_connection(stream, access, peer).await;
+                }
+            });
+        }
+    }
+
+    /// Listens on `port` whenever this node is primary, and publishes that in `listening`. Returns
+    /// when the driver stops.
+    pub(super) async fn serve_while_primary(
+        &self,
+        port: &Port,
+        mut role: watch::Receiver<RoleInfo>,
+        listening: &AtomicBool,
+    ) -> io::Result<()> {
+        while until(&mut role, leads).await {
+            let listener = port.listen()?;
+            listening.store(true, Ordering::Relaxed);
+            while self.serve_term(&listener, &mut role).await {}
+            listening.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Serves until this node loses its role, and then redirects clients for a while. Returns
+    /// whether it regained the role meanwhile.
+    async fn serve_term(&self, listener: &Listener, role: &mut watch::Receiver<RoleInfo>) -> bool {
+        tokio::select! {
+            biased;
+            _ = until(role, |role| !leads(role)) => {}
+            () = self.serve(listener) => {}
+        }
+        let settled = until(role, |role| role != Role::SteppedDown);
+        // New connections wait in the accept queue until the outcome of a switchover is known.
+        let _ = timeout(Duration::from_millis(HOLD_MS), settled).await;
+        tokio::select! {
+            biased;
+            regained = until(role, leads) => regained,
+            () = sleep(Duration::from_millis(REDIRECT_MS)) => false,
+            () = self.redirect(listener) => false,
+        }
+    }
+
+    /// Closes each connection before the greeting, while a Service may still route clients here. A
+    /// client with one address then dials again at once, whereas a refusal or a failed TLS handshake
+    /// makes it wait for more than a second.
+    async fn redirect(&self, listener: &Listener) {
+        while let Some(accepted) = self.accept(listener).await {
+            tokio::spawn(async move {
+                sleep(Duration::from_millis(REDIRECT_DELAY_MS)).await;
+                if let Some(mut stream) = accepted.handshake().await {
+                    // The connection closes either way.
+                    let limit = Duration::from_millis(REDIRECT_DELAY_MS);
+                    let _ = timeout(limit, stream.shutdown()).await;
+                }
+            });
+        }
+    }
+
+    async fn accept(&self, listener: &Listener) -> Option<Accepted> {
+        // Connections over the limit wait in the kernel's accept queue.
+        let slot = Arc::clone(&self.handshakes).acquire_owned().await.ok()?;
+        loop {
+            match accept_stream(listener).await {
+                Ok((stream, peer)) => {
+                    let tls = self.tls.clone();
+                    return Some(Accepted {
+                        stream,
+                        peer,
+                        tls,
+                        _slot: slot,
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a client connection");
+                    sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+                }
+            }
+        }
+    }
+}
+
+impl Accepted {
+    /// Completes the TLS handshake, if the port uses TLS.
+    async fn handshake(self) -> Option<Box<dyn Stream>> {
+        let Some(tls) = self.tls else {
+            return Some(self.stream);
+        };
+        let (handshake, peer) = (TlsAcceptor::from(tls()).accept(self.stream), self.peer);
+        match timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake).await {
+            Ok(Ok(stream)) => return Some(Box::new(stream)),
+            Ok(Err(error)) if is_refused_certificate(&error) => {
+                tracing::warn!(peer, %error, "rejected a client's certificate");
+            }
+            // Port scans and load balancer probes end here too.
+            Ok(Err(error)) => tracing::debug!(peer, %error, "a client's TLS handshake failed"),
+            Err(_) => tracing::debug!(peer, "a client's TLS handshake timed out"),
+        }
+        None
+    }
+}
+
+fn leads(role: Role) -> bool {
+    matches!(role, Role::Primary | Role::PrimaryWaiting)
+}
+
+/// Waits for a role that satisfies `wanted`. Returns `false` if the driver has stopped.
+async fn until(role: &mut watch::Receiver<RoleInfo>, wanted: impl Fn(Role) -> bool) -> bool {
+    role.wait_for(|info| wanted(info.role)).await.is_ok()
+}
+
+async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, String)> {
+    match listener {
+        Listener::Tcp(listener) => {
+            let (stream, peer) = listener.accept().await?;
+            if let Err(error) = detect_dead_client(&stream).and_then(|()| stream.set_nodelay(true))
+            {
+                // A socket that rejects options is about to close anyway.
+                tracing::debug!(%error, "cannot set options on a client socket");
+            }
+            Ok((Box::new(stream), peer.to_string()))
+        }
+        Listener::Unix(listener) => {
+            let (stream, _) = listener.accept().await?;
+            Ok((Box::new(stream), "unix".to_owned()))
+        }
+    }
+}
+
+/// Lets the kernel close the connection of a vanished host. Clients' heartbeats are too rare for
+/// that, and some clients send none.
+fn detect_dead_client(stream: &TcpStream) -> io::Result<()> {
+    let (socket, pause) = (SockRef::from(stream), Duration::from_millis(KEEPALIVE_MS));
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
+    socket.set_tcp_user_timeout(Some(Duration::from_millis(CLIENT_DEAD_AFTER_MS)))
+}
+
+fn is_refused_certificate(error: &io::Error) -> bool {
+    use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
+    let cause = error.get_ref().and_then(|error| error.downcast_ref());
+    matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented))
+}
