@@ -18,7 +18,7 @@ pub enum Invariant {
     CompleteNodesAreInSync,
     /// V5: no response is older than one that was returned before its request was sent.
     NoStaleResponses,
-    /// Every read matches the model of etcd at its revision.
+    /// Every read matches the model at its revision or tid.
     ResponsesMatchModel,
     /// V6: all nodes apply the same entries, with the same results as the model, and no write twice.
     SingleHistory,
@@ -38,10 +38,20 @@ pub enum Invariant {
     RollbackIsDetected,
     /// V11: an intact volume is never discarded.
     IntactVolumeIsKept,
-    /// The state machine applies every committed entry without an error.
+    /// The state machine applies every committed entry and snapshot without an error.
     EntriesApply,
     /// A watcher sees every event exactly once and in order.
     WatchDelivery,
+    /// ZEO: every acknowledged commit is in the history, and on every node that has applied it.
+    CommitsAreKept,
+    /// ZEO: a client's cache never holds a revision as current after it was replaced.
+    CachesAreCurrent,
+    /// ZEO: transfers keep the total of all accounts, and no increment of a counter is lost.
+    SumsHold,
+    /// ZEO: no oid is handed out twice, even after a data loss.
+    OidsAreUnique,
+    /// ZEO: every object that is reachable from the root can be loaded, with its blob.
+    ReferencesResolve,
     /// Every plan and every `Ready` condition has a reason.
     ReasonIsGiven,
     /// The `Retain` deletion policy keeps the PVCs of a deleted cluster.

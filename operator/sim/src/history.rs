@@ -28,6 +28,13 @@ impl History {
         self.entries.get(at).map(|(epoch, _)| *epoch)
     }
 
+    /// Forgets the entries after `index`, which no node has anymore.
+    pub fn forget_after(&mut self, index: Index) {
+        self.entries
+            .truncate(usize::try_from(index.0).expect("the value fits"));
+        self.acknowledged = None;
+    }
+
     /// Records that a node applied `entry`. The first node to apply an index defines the history.
     /// Returns whether this node is the first, or a description of a mismatch.
     pub fn applied(&mut self, entry: &Entry) -> Result<bool, String> {

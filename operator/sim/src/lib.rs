@@ -1,9 +1,9 @@
 //! Deterministic simulation of the whole system on one thread. The same seed always gives the same
 //! run.
 //!
-//! Nodes run the real replication core and etcd state machine. Two operators run the real
-//! reconciler, planner and leader election. The API server, kubelets, hosts, network, disks, clocks
-//! and clients are simulated.
+//! Nodes run the real replication core, and the etcd state machine or the ZEO store, commit core and
+//! garbage collector. Two operators run the real reconciler, planner and leader election. The API
+//! server, kubelets, hosts, network, disks, clocks and clients are simulated.
 //!
 //! A run consists of several storms of random faults. Every [`Invariant`] is checked throughout,
 //! and after each storm the cluster must heal. A [`Script`] replaces the operators and the random
@@ -34,8 +34,8 @@ mod workload;
 mod world;
 
 pub use failure::{Failure, Invariant};
-pub use mutant::{AnyMutant, OperatorMutant};
+pub use mutant::{AnyMutant, OperatorMutant, ZeoMutant};
 pub use report::{Coverage, FaultKind, Report};
-pub use run::{RunOptions, run};
+pub use run::{Interface, RunOptions, run};
 pub use scenarios::Scenario;
 pub use script::{Backup, Script};

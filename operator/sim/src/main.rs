@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use standby_sim::{AnyMutant, Failure, Report, RunOptions, run};
+use standby_sim::{AnyMutant, Failure, Interface, Report, RunOptions, run};
 
 /// With the system allocator, a quarter of the run time is spent on allocation.
 #[global_allocator]
@@ -21,6 +21,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask sim")]
 struct Arguments {
+    /// The client protocol.
+    #[arg(long, value_enum, default_value_t = Interface::Etcd)]
+    interface: Interface,
     /// Number of cluster-hours to simulate.
     #[arg(long, default_value_t = 10.0)]
     hours: f64,
@@ -104,7 +107,14 @@ impl Total {
 }
 
 fn main() -> Result<ExitCode> {
-    let passed = run_all(&Arguments::parse())?;
+    let arguments = Arguments::parse();
+    if let Some(mutant @ AnyMutant::Zeo(_)) = arguments.mutant {
+        ensure!(
+            arguments.interface == Interface::Zeo,
+            "--mutant {mutant} needs --interface zeo"
+        );
+    }
+    let passed = run_all(&arguments)?;
     Ok(if passed {
         ExitCode::SUCCESS
     } else {
@@ -123,10 +133,14 @@ fn run_all(arguments: &Arguments) -> Result<bool> {
     });
     let mut total = total.into_inner().expect("no worker thread panicked");
     total.failed.sort_by_key(|failure| failure.seed);
+    let interface = match arguments.interface {
+        Interface::Etcd => "",
+        Interface::Zeo => " --interface zeo",
+    };
     for failure in &total.failed {
         let seed = failure.seed;
         eprintln!("{failure}");
-        eprintln!("replay with: cargo xtask sim --seed {seed} --runs 1 --verbose\n");
+        eprintln!("replay with: cargo xtask sim{interface} --seed {seed} --runs 1 --verbose\n");
     }
     total.write(arguments.json.as_deref())?;
     eprintln!(
@@ -141,6 +155,7 @@ fn run_all(arguments: &Arguments) -> Result<bool> {
 fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
     const FAILURES_MAX: usize = 20;
     let options = RunOptions {
+        interface: arguments.interface,
         mutant: arguments.mutant,
         scenario: None,
         verbose: arguments.verbose,

@@ -1,5 +1,6 @@
 //! Deliberate bugs for mutation testing. Node mutants are compiled into `standby-core`. Operator
-//! mutants alter the planner's input or output, so the operator itself needs no switch for them.
+//! mutants alter the planner's input or output, and ZEO mutants the shell around the commit core,
+//! so neither needs a switch in the product.
 
 use std::fmt;
 use std::str::FromStr;
@@ -62,6 +63,31 @@ impl OperatorMutant {
     }
 }
 
+/// A deliberate bug in the simulated shell of every ZEO server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ZeoMutant {
+    /// `tpc_finish` is answered as soon as the commit is submitted to the log.
+    FinishBeforeCommit,
+    /// Read-only clients get invalidations without oids.
+    ReadersNotInvalidated,
+    /// A client keeps its cache although its last transaction was lost.
+    CacheKeptAfterLoss,
+    /// A vote ignores the commits that are submitted but not applied yet.
+    QueuedCommitsIgnored,
+    /// A new primary hands out oids from the highest stored one, not from the highest reserved one.
+    ReservedOidsForgotten,
+}
+
+impl ZeoMutant {
+    const ALL: [Self; 5] = [
+        Self::FinishBeforeCommit,
+        Self::ReadersNotInvalidated,
+        Self::CacheKeptAfterLoss,
+        Self::QueuedCommitsIgnored,
+        Self::ReservedOidsForgotten,
+    ];
+}
+
 /// A deliberate bug in the nodes or in the operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnyMutant {
@@ -69,20 +95,29 @@ pub enum AnyMutant {
     Node(Mutant),
     /// A bug in the operator.
     Operator(OperatorMutant),
+    /// A bug in the ZEO server.
+    Zeo(ZeoMutant),
 }
 
 impl AnyMutant {
     pub(crate) fn for_nodes(self) -> Option<Mutant> {
         match self {
             Self::Node(mutant) => Some(mutant),
-            Self::Operator(_) => None,
+            Self::Operator(_) | Self::Zeo(_) => None,
         }
     }
 
     pub(crate) fn for_operators(self) -> Option<OperatorMutant> {
         match self {
-            Self::Node(_) => None,
+            Self::Node(_) | Self::Zeo(_) => None,
             Self::Operator(mutant) => Some(mutant),
+        }
+    }
+
+    pub(crate) fn for_zeo(self) -> Option<ZeoMutant> {
+        match self {
+            Self::Node(_) | Self::Operator(_) => None,
+            Self::Zeo(mutant) => Some(mutant),
         }
     }
 
@@ -116,13 +151,22 @@ impl AnyMutant {
                 OperatorMutant::NoTakeoverGrace => "NobodyHeardFirst",
                 OperatorMutant::StopUnproven => "EndUnproven",
             },
+            Self::Zeo(mutant) => match mutant {
+                ZeoMutant::FinishBeforeCommit => "FinishBeforeCommit",
+                ZeoMutant::ReadersNotInvalidated => "ReadersNotInvalidated",
+                ZeoMutant::CacheKeptAfterLoss => "CacheKeptAfterLoss",
+                ZeoMutant::QueuedCommitsIgnored => "QueuedCommitsIgnored",
+                ZeoMutant::ReservedOidsForgotten => "ReservedOidsForgotten",
+            },
         }
     }
 
     /// Every mutant.
     pub fn all() -> impl Iterator<Item = Self> {
         let nodes = Mutant::ALL.into_iter().map(Self::Node);
-        nodes.chain(OperatorMutant::ALL.map(Self::Operator))
+        nodes
+            .chain(OperatorMutant::ALL.map(Self::Operator))
+            .chain(ZeoMutant::ALL.map(Self::Zeo))
     }
 }
 
@@ -135,6 +179,12 @@ impl From<Mutant> for AnyMutant {
 impl From<OperatorMutant> for AnyMutant {
     fn from(mutant: OperatorMutant) -> Self {
         Self::Operator(mutant)
+    }
+}
+
+impl From<ZeoMutant> for AnyMutant {
+    fn from(mutant: ZeoMutant) -> Self {
+        Self::Zeo(mutant)
     }
 }
 

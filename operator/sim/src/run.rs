@@ -10,6 +10,7 @@ use crate::scenarios::Scenario;
 use crate::time::{SECOND, Time};
 use crate::workload::Workload;
 use crate::workload::etcd::Etcd;
+use crate::workload::zeo::Zeo;
 use crate::world::{Event, World};
 
 /// Time for the cluster to start before the first storm.
@@ -25,9 +26,21 @@ const CATCH_UP: Time = 10 * SECOND;
 /// Maximum number of further half-second polls for all nodes to converge.
 const CONVERGENCE_POLLS: u32 = 10;
 
+/// The client protocol of the simulated cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Interface {
+    /// Key-value clients, leases and watchers.
+    #[default]
+    Etcd,
+    /// ZODB clients with caches, blobs and pack.
+    Zeo,
+}
+
 /// Options of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunOptions {
+    /// The client protocol.
+    pub interface: Interface,
     /// A deliberate bug to enable.
     pub mutant: Option<AnyMutant>,
     /// The scenario to run, instead of a random one.
@@ -38,7 +51,10 @@ pub struct RunOptions {
 
 /// Runs one seed to its end, or to the first violation.
 pub fn run(seed: u64, options: RunOptions) -> Result<Report, Failure> {
-    catch(seed, || simulate::<Etcd>(seed, options))
+    catch(seed, || match options.interface {
+        Interface::Etcd => simulate::<Etcd>(seed, options),
+        Interface::Zeo => simulate::<Zeo>(seed, options),
+    })
 }
 
 fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {

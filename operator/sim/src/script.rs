@@ -21,8 +21,8 @@ use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
-use crate::workload::Workload;
 use crate::workload::etcd::Etcd;
+use crate::workload::{Exit, Workload};
 use crate::world::{ProcRef, Process, Push, World};
 
 /// Time for all pods to be scheduled and started.
@@ -212,7 +212,7 @@ impl Script {
     /// Persists a node's applied state, so that it knows what was committed after a restart.
     pub fn checkpoint(&mut self, node: usize) {
         let (proc, _) = self.process(node).expect("the node is running");
-        self.world.persist_applied_state(proc);
+        self.world.persist_applied_state(proc, Exit::KeepsPageCache);
     }
 
     /// Copies a node's volume.

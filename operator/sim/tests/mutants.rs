@@ -3,7 +3,9 @@
 //! in `scripts.rs`.
 
 use standby_core::replica::Mutant;
-use standby_sim::{AnyMutant, Invariant, OperatorMutant, RunOptions, Scenario, run};
+use standby_sim::{
+    AnyMutant, Interface, Invariant, OperatorMutant, RunOptions, Scenario, ZeoMutant, run,
+};
 
 /// The search stops at the first hit, so a generous limit only costs time when a test fails.
 const SEEDS_MAX: u64 = 200;
@@ -12,7 +14,12 @@ const SEEDS_MAX: u64 = 200;
 #[track_caller]
 fn assert_violates(mutant: impl Into<AnyMutant>, scenario: Option<Scenario>, expected: Invariant) {
     let mutant = mutant.into();
+    let interface = match mutant {
+        AnyMutant::Zeo(_) => Interface::Zeo,
+        _ => Interface::Etcd,
+    };
     let options = RunOptions {
+        interface,
         mutant: Some(mutant),
         scenario,
         verbose: false,
@@ -135,5 +142,46 @@ fn detects_claiming_without_proof_that_the_primary_stopped() {
         OperatorMutant::StopUnproven,
         Some(Scenario::ForceDeletedPrimary),
         Invariant::NoStaleResponses,
+    );
+}
+
+#[test]
+fn detects_finishing_a_zeo_transaction_before_it_is_committed() {
+    assert_violates(
+        ZeoMutant::FinishBeforeCommit,
+        None,
+        Invariant::CommitsAreKept,
+    );
+}
+
+#[test]
+fn detects_stale_caches_on_the_read_only_port() {
+    assert_violates(
+        ZeoMutant::ReadersNotInvalidated,
+        None,
+        Invariant::CachesAreCurrent,
+    );
+}
+
+#[test]
+fn detects_stale_caches_after_a_forced_promotion() {
+    assert_violates(
+        ZeoMutant::CacheKeptAfterLoss,
+        Some(Scenario::LostWrites),
+        Invariant::CachesAreCurrent,
+    );
+}
+
+#[test]
+fn detects_lost_updates_between_pipelined_commits() {
+    assert_violates(ZeoMutant::QueuedCommitsIgnored, None, Invariant::SumsHold);
+}
+
+#[test]
+fn detects_handing_out_an_oid_twice() {
+    assert_violates(
+        ZeoMutant::ReservedOidsForgotten,
+        None,
+        Invariant::OidsAreUnique,
     );
 }

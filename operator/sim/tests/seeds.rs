@@ -1,15 +1,36 @@
 //! Randomized runs of the whole system.
 //!
 //! `SIM_SEED=N` replays one seed with its event log. `SIM_SEEDS=N` or `SIM_HOURS=N` sets the length
-//! of the default run, and `SIM_FROM=N` its first seed.
+//! of the default runs, and `SIM_FROM=N` its first seed.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use standby_sim::{Failure, FaultKind, Report, RunOptions, Scenario, run};
+use standby_sim::{Failure, FaultKind, Interface, Report, RunOptions, Scenario, run};
 
 /// Number of seeds in the default run; about 15 cluster-hours.
 const DEFAULT_SEEDS: u64 = 100;
+/// Number of seeds in the default run with ZEO.
+const DEFAULT_ZEO_SEEDS: u64 = 24;
+/// Length of the long run with ZEO, in cluster-hours.
+const LONG_ZEO_HOURS: u64 = 50;
+/// What a ZEO run must have exercised.
+const ZEO_EVENTS: [&str; 14] = [
+    "blobsLoaded",
+    "cachesDropped",
+    "cachesVerified",
+    "cachesWithLostCommits",
+    "commitsLostWithApproval",
+    "conflictsResolvedByClients",
+    "conflictsResolvedByServer",
+    "fastResyncs",
+    "objectsCollected",
+    "packs",
+    "pipelinedCommits",
+    "serverBehindClient",
+    "snapshotsInterrupted",
+    "stagedCommits",
+];
 /// Minimum length of the long run, in cluster-hours.
 const LONG_HOURS: u64 = 200;
 /// The long run continues up to this length until it has injected every kind of fault. The rarest
@@ -24,6 +45,13 @@ const FAILURES_MAX: usize = 3;
 fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().expect("a whole number"))
+}
+
+fn options(interface: Interface) -> RunOptions {
+    RunOptions {
+        interface,
+        ..RunOptions::default()
+    }
 }
 
 fn whole_hours(report: &Report) -> u64 {
@@ -42,7 +70,7 @@ fn missing_faults(report: &Report) -> Vec<FaultKind> {
 
 /// Runs consecutive seeds on all CPUs until `done`, which gets the number of seeds started and the
 /// total so far. Panics if a seed fails.
-fn run_seeds(done: impl Fn(u64, &Report) -> bool + Sync) -> Report {
+fn run_seeds(interface: Interface, done: impl Fn(u64, &Report) -> bool + Sync) -> Report {
     let first = env_number("SIM_FROM").unwrap_or(0);
     let started = AtomicU64::new(0);
     let total = Mutex::new((Report::new(first), Vec::<Failure>::new()));
@@ -55,7 +83,7 @@ fn run_seeds(done: impl Fn(u64, &Report) -> bool + Sync) -> Report {
                     return;
                 }
             }
-            let outcome = run(first + count, RunOptions::default());
+            let outcome = run(first + count, options(interface));
             let (report, failures) = &mut *total.lock().expect("no worker panicked");
             match outcome {
                 Ok(one) => report.add(&one),
@@ -93,30 +121,63 @@ fn assert_enough_activity(report: &Report) {
     assert!(report.snapshots >= hours / 4, "too few snapshots");
 }
 
-#[test]
-fn random_runs_keep_all_invariants() -> Result<(), Failure> {
+/// The default run, as the environment changes it; `None` after replaying one seed.
+fn default_run(interface: Interface, seeds: u64) -> Result<Option<Report>, Failure> {
     if let Some(seed) = env_number("SIM_SEED") {
         let options = RunOptions {
             verbose: true,
-            ..RunOptions::default()
+            ..options(interface)
         };
         eprintln!("{:?}", run(seed, options)?);
-        return Ok(());
+        return Ok(None);
     }
-    let report = if let Some(hours) = env_number("SIM_HOURS") {
-        run_seeds(|_, report| whole_hours(report) >= hours)
+    Ok(Some(if let Some(hours) = env_number("SIM_HOURS") {
+        run_seeds(interface, |_, report| whole_hours(report) >= hours)
     } else {
-        let seeds = env_number("SIM_SEEDS").unwrap_or(DEFAULT_SEEDS);
-        run_seeds(|started, _| started >= seeds)
-    };
-    assert_enough_activity(&report);
+        let seeds = env_number("SIM_SEEDS").unwrap_or(seeds);
+        run_seeds(interface, |started, _| started >= seeds)
+    }))
+}
+
+fn assert_enough_zeo_activity(report: &Report) {
+    assert_enough_activity(report);
+    let happened = |event: &&str| report.zeo.get(event).is_some_and(|count| *count > 0);
+    let missing: Vec<&str> = ZEO_EVENTS
+        .into_iter()
+        .filter(|event| !happened(event))
+        .collect();
+    assert!(missing.is_empty(), "never happened: {missing:?}");
+}
+
+#[test]
+fn random_runs_keep_all_invariants() -> Result<(), Failure> {
+    if let Some(report) = default_run(Interface::Etcd, DEFAULT_SEEDS)? {
+        assert_enough_activity(&report);
+    }
+    Ok(())
+}
+
+#[test]
+fn random_zeo_runs_keep_all_invariants() -> Result<(), Failure> {
+    if let Some(report) = default_run(Interface::Zeo, DEFAULT_ZEO_SEEDS)? {
+        assert_enough_zeo_activity(&report);
+    }
     Ok(())
 }
 
 #[test]
 #[ignore = "long: run by cargo xtask test --full"]
+fn long_zeo_run_keeps_all_invariants() {
+    let report = run_seeds(Interface::Zeo, |_, report| {
+        whole_hours(report) >= LONG_ZEO_HOURS
+    });
+    assert_enough_zeo_activity(&report);
+}
+
+#[test]
+#[ignore = "long: run by cargo xtask test --full"]
 fn long_run_reaches_every_transition_and_fault() {
-    let report = run_seeds(|_, report| {
+    let report = run_seeds(Interface::Etcd, |_, report| {
         let hours = whole_hours(report);
         hours >= LONG_HOURS_MAX || (hours >= LONG_HOURS && missing_faults(report).is_empty())
     });
@@ -144,16 +205,29 @@ fn test_only_scenarios_keep_all_invariants() -> Result<(), Failure> {
         for seed in 0..6 {
             run(seed, options)?;
         }
+        for seed in 0..2 {
+            run(
+                seed,
+                RunOptions {
+                    interface: Interface::Zeo,
+                    ..options
+                },
+            )?;
+        }
     }
     Ok(())
 }
 
 #[test]
 fn same_seed_gives_same_run() -> Result<(), Failure> {
-    for seed in [1, 7, 42] {
-        let first = run(seed, RunOptions::default())?;
-        let second = run(seed, RunOptions::default())?;
-        assert_eq!(first, second, "seed {seed}");
+    let etcd = [1, 7, 42].map(|seed| (Interface::Etcd, seed));
+    for (interface, seed) in etcd
+        .into_iter()
+        .chain([(Interface::Zeo, 1), (Interface::Zeo, 7)])
+    {
+        let first = run(seed, options(interface))?;
+        let second = run(seed, options(interface))?;
+        assert_eq!(first, second, "{interface:?}, seed {seed}");
         assert_ne!(first.trace, 0);
     }
     Ok(())

@@ -4,7 +4,7 @@ use crate::disk::Health;
 use crate::net::End;
 use crate::report::FaultKind;
 use crate::time::{MS, SECOND, Time};
-use crate::workload::Workload;
+use crate::workload::{Exit, Workload};
 use crate::world::{Event, ProcRef, World};
 
 /// The restart backoff is reset once a container has run this long.
@@ -18,10 +18,13 @@ impl<W: Workload> World<W> {
         };
         self.close_all_of(End::Node(proc));
         W::on_exit(self, proc);
-        // The engine's unsynced writes may survive in the host's page cache.
-        if self.rng.permille(500) {
-            self.persist_applied_state(proc);
-        }
+        // The state's unsynced writes may survive in the host's page cache.
+        let exit = if self.rng.permille(500) {
+            Exit::KeepsPageCache
+        } else {
+            Exit::LosesPageCache
+        };
+        self.persist_applied_state(proc, exit);
         let Some(uid) = self.take_process(proc, reason) else {
             return;
         };
@@ -46,11 +49,11 @@ impl<W: Workload> World<W> {
 
     /// Persists the applied state of an exiting process if its durable log covers that state, so
     /// that the next process does not have to apply those entries again.
-    pub(crate) fn persist_applied_state(&mut self, proc: ProcRef) {
+    pub(crate) fn persist_applied_state(&mut self, proc: ProcRef, exit: Exit) {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        let Some((position, image)) = W::image_at_exit(process) else {
+        let Some((position, image)) = W::image_at_exit(process, exit) else {
             return;
         };
         let at = process.volume;
@@ -96,6 +99,7 @@ impl<W: Workload> World<W> {
             .map(|(proc, _)| proc)
             .collect();
         for proc in here {
+            self.persist_applied_state(proc, Exit::LosesPageCache);
             self.take_process(proc, "host lost power");
         }
         for which in 0..self.operators.len() {

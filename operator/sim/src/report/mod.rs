@@ -113,6 +113,8 @@ pub struct Report {
     pub events_watched: u64,
     /// etcd leases that expired.
     pub leases_expired: u64,
+    /// What happened in the ZEO workload, by kind.
+    pub zeo: BTreeMap<&'static str, u64>,
     /// Injected faults, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
     /// Planner actions applied in the background, by kind.
@@ -144,6 +146,15 @@ impl Report {
     /// Counts a fault.
     pub(crate) fn fault(&mut self, kind: FaultKind) {
         *self.faults.entry(kind).or_default() += 1;
+    }
+
+    /// Counts an event of the ZEO workload.
+    pub(crate) fn count(&mut self, what: &'static str) {
+        self.count_many(what, 1);
+    }
+
+    pub(crate) fn count_many(&mut self, what: &'static str, count: usize) {
+        *self.zeo.entry(what).or_default() += count as u64;
     }
 
     /// Counts a planner action.
@@ -194,6 +205,9 @@ impl Report {
         self.watches_compacted += other.watches_compacted;
         self.events_watched += other.events_watched;
         self.leases_expired += other.leases_expired;
+        for (kind, count) in &other.zeo {
+            *self.zeo.entry(kind).or_default() += count;
+        }
         for (kind, count) in &other.faults {
             *self.faults.entry(*kind).or_default() += count;
         }
@@ -251,6 +265,7 @@ impl Report {
                 "heals": self.heals, "longestHealSeconds": crate::time::seconds(self.longest_heal),
             },
             "actions": self.actions,
+            "zeo": self.zeo,
         })
     }
 }

@@ -36,7 +36,11 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     }
     world.set_paused(replica, false);
     world.run_until(world.now + SECOND);
-    approve_data_loss(world, &successor);
+    let highest = world
+        .running()
+        .map(|(_, process)| process.log.last().index.0);
+    let highest = highest.max().unwrap_or_default();
+    approve_data_loss(world, &successor, highest);
     until(world, 20 * SECOND, |world| {
         let view = world.api.newest();
         view.is_some_and(|view| view.primary.name == successor)
@@ -44,7 +48,7 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     world.withdraw(names::ANNOTATION_ACCEPT_DATA_LOSS);
 }
 
-fn name_of(world: &World<impl Workload>, proc: ProcRef) -> Option<String> {
+pub(super) fn name_of(world: &World<impl Workload>, proc: ProcRef) -> Option<String> {
     Some(world.proc(proc)?.node.name.clone())
 }
 
@@ -59,14 +63,11 @@ fn has_all_entries(world: &World<impl Workload>, proc: ProcRef) -> bool {
     durable.index >= world.history.last() && log_ends.max() == Some(durable)
 }
 
-fn approve_data_loss(world: &mut World<impl Workload>, successor: &str) {
+/// `highest` is the last index of any log.
+pub(super) fn approve_data_loss(world: &mut World<impl Workload>, successor: &str, highest: u64) {
     let Some(epoch) = world.api.newest().map(|view| view.epoch.0) else {
         return;
     };
-    let highest = world
-        .running()
-        .map(|(_, process)| process.log.last().index.0);
-    let highest = highest.max().unwrap_or_default();
     let approval = serde_json::json!({
         "cluster": "apps/db", "epoch": epoch, "node": successor, "losesUpTo": highest + 10,
         "by": "admin", "why": "the other nodes are permanently lost",

@@ -4,6 +4,7 @@
 mod approved_data_loss;
 mod control_plane_outage;
 mod force_deleted_primary;
+mod lost_writes;
 mod overwritten_endpoint;
 mod primary_rollback;
 mod restored_view;
@@ -36,15 +37,19 @@ pub enum Scenario {
     PrimaryRollback,
     /// A late write from a former leader empties the read-write `EndpointSlice`.
     OverwrittenEndpoint,
+    /// Only a lagging replica's volume survives, and its promotion loses acknowledged writes. It
+    /// does nothing with etcd, whose history checker assumes that no write is lost.
+    LostWrites,
 }
 
 impl Scenario {
     /// Draws the scenario of a run, if any.
-    pub fn draw(world: &mut World<impl Workload>) -> Option<Self> {
+    pub fn draw<W: Workload>(world: &mut World<W>) -> Option<Self> {
         match world.rng.below(100) {
             0..8 => Some(Self::ControlPlaneOutage),
             8..18 => Some(Self::ApprovedDataLoss),
             18..30 => Some(Self::RestoredView),
+            30..55 if W::SURVIVES_DATA_LOSS => Some(Self::LostWrites),
             _ => None,
         }
     }
@@ -62,6 +67,7 @@ impl Scenario {
             Self::RestoredView => restored_view::run(world, &roles),
             Self::ForceDeletedPrimary => force_deleted_primary::run(world, &roles),
             Self::OverwrittenEndpoint => overwritten_endpoint::run(world),
+            Self::LostWrites => lost_writes::run(world, &roles),
             Self::PrimaryRollback => primary_rollback::run(world, &roles),
         }
         world.clear_faults();

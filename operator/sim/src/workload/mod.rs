@@ -2,15 +2,18 @@
 //! clients, and an oracle that checks what they observe.
 
 pub mod etcd;
+pub mod zeo;
 
 use std::fmt::Debug;
 
 use standby_core::replica::RoleKind;
-use standby_core::{Entry, Position};
+use standby_core::{Entry, Index, Position};
 use standby_interface::StateMachine;
 
+use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::report::Report;
+use crate::rng::Rng;
 use crate::world::{ProcRef, Process, World};
 
 /// The result of applying an entry.
@@ -21,6 +24,12 @@ pub type Outcome<W> = <<W as Workload>::Machine as StateMachine>::Outcome;
 pub trait Workload: Sized + 'static {
     /// The value of `spec.interface`.
     const INTERFACE: &'static str;
+    /// The features that the nodes report.
+    const FEATURES: &'static [&'static str] = &[];
+    /// The state machine keeps what it has received of an interrupted snapshot.
+    const RESUMABLE_SNAPSHOTS: bool = false;
+    /// The oracle can follow a loss of acknowledged writes; see [`Workload::on_writes_lost`].
+    const SURVIVES_DATA_LOSS: bool = false;
 
     /// The real state machine.
     type Machine: StateMachine;
@@ -34,7 +43,7 @@ pub trait Workload: Sized + 'static {
     /// A read that waits for proof of primacy.
     type Read;
 
-    fn new(profile: &Profile) -> Self;
+    fn new(profile: &Profile, mutant: Option<AnyMutant>, rng: &mut Rng) -> Self;
 
     /// Opens the state of a starting process.
     fn open(&self, image: &Self::Image) -> (Self::Machine, Self::Server);
@@ -42,9 +51,9 @@ pub trait Workload: Sized + 'static {
     /// Makes the applied state durable, and returns what the volume then holds.
     fn checkpoint(process: &mut Process<Self>) -> Self::Image;
 
-    /// What an exiting process leaves in the page cache, and the last entry applied to it. `None`
+    /// What an exiting process leaves on its volume, and the last entry applied to it. `None`
     /// leaves the volume at its last checkpoint.
-    fn image_at_exit(process: &Process<Self>) -> Option<(Position, Self::Image)>;
+    fn image_at_exit(process: &Process<Self>, exit: Exit) -> Option<(Position, Self::Image)>;
 
     /// Schedules the workload's first events, apart from [`Workload::step_client`].
     fn start(world: &mut World<Self>);
@@ -78,13 +87,16 @@ pub trait Workload: Sized + 'static {
     /// A node applied a batch of entries.
     fn on_applied(world: &mut World<Self>, proc: ProcRef);
 
-    /// A node installed a snapshot.
+    /// A node installed a snapshot, or suspended an interrupted one.
     fn on_restored(world: &mut World<Self>, proc: ProcRef);
 
     fn on_role_changed(world: &mut World<Self>, proc: ProcRef, role: RoleKind);
 
     /// A process is about to exit on a running host, whose kernel resets its connections.
     fn on_exit(world: &mut World<Self>, proc: ProcRef);
+
+    /// All nodes have exited, and the committed entries after `kept` are lost for good.
+    fn on_writes_lost(_world: &mut World<Self>, _kept: Index) {}
 
     /// Whether nothing is in transit that [`Workload::finish`] expects the clients to have.
     fn is_quiescent(world: &World<Self>) -> bool;
@@ -93,7 +105,7 @@ pub trait Workload: Sized + 'static {
     fn finish(world: &mut World<Self>);
 
     /// Adds the oracle's statistics to the report of a finished run.
-    fn summarize(&self, report: &mut Report);
+    fn summarize(&self, _report: &mut Report) {}
 }
 
 /// An event that only the workload understands.
@@ -103,6 +115,13 @@ pub trait WorkloadEvent: Debug {
 
     /// The node that handles the event, which is deferred while that node is paused.
     fn recipient(&self) -> Option<ProcRef>;
+}
+
+/// What happens to the unsynced writes of an exiting process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    KeepsPageCache,
+    LosesPageCache,
 }
 
 /// Why a request failed.

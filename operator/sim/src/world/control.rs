@@ -14,7 +14,6 @@ use standby_operator_core::model::{
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
-use crate::disk::DiskJob;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 use crate::workload::Workload;
@@ -29,53 +28,10 @@ impl<W: Workload> World<W> {
     pub fn on_node_packet(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
         match packet {
             Packet::Core(message) => self.step(proc, Input::Message(SessionId(conn), message)),
-            Packet::Snapshot { position, chunks } => {
-                self.install_snapshot(proc, conn, position, chunks);
-            }
+            Packet::Snapshot(snapshot) => self.install_snapshot(proc, conn, snapshot),
             Packet::Command(command) => self.on_command(proc, conn, command),
             Packet::Report(..) | Packet::Fin => {}
         }
-    }
-
-    fn install_snapshot(
-        &mut self,
-        proc: ProcRef,
-        conn: ConnId,
-        position: standby_core::Position,
-        chunks: Vec<bytes::Bytes>,
-    ) {
-        let Some(process) = self.proc_mut(proc) else {
-            return;
-        };
-        if position.index < process.applied().index {
-            return;
-        }
-        if !process.replica.begin_snapshot(SessionId(conn)) {
-            // Close the connection like the real node, which could not distinguish the following
-            // messages from the snapshot's data.
-            self.close_session(proc, conn);
-            return;
-        }
-        let state = &mut process.state;
-        state
-            .begin_restore()
-            .expect("the in-memory engine does not fail");
-        for chunk in chunks {
-            state.restore_chunk(chunk).expect("the snapshot is valid");
-        }
-        state
-            .finish_restore(position)
-            .expect("the in-memory engine does not fail");
-        process.log.entries.clear();
-        process.log.base = position;
-        process.commit = process.commit.max(position.index);
-        let image = W::checkpoint(process);
-        let at = process.volume;
-        self.volumes[at]
-            .waiting
-            .push_back(DiskJob::Install { position, image });
-        W::on_restored(self, proc);
-        self.start_sync(proc);
     }
 
     /// Registers an operator's new session and sends it a report.
@@ -237,9 +193,12 @@ impl<W: Workload> World<W> {
             disk_free_bytes: if full { 0 } else { 1 << 29 },
             disk_full: full,
             quota_reached: false,
-            capabilities: Capabilities::default(),
+            capabilities: Capabilities {
+                features: W::FEATURES.iter().map(|name| (*name).to_owned()).collect(),
+                level_max: 0,
+            },
             level: 0,
-            has_holes: false,
+            has_holes: process.state.has_holes(),
             refused_command: None,
             applying: Micros(0),
             syncing: Micros(0),

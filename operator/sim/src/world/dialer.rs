@@ -29,6 +29,7 @@ impl<W: Workload> World<W> {
         }
         process.streams.remove(&conn);
         process.pending_snapshots.remove(&conn);
+        process.snapshots.remove(&conn);
         let was_primary_link = process.outgoing == Some(conn);
         if was_primary_link {
             process.outgoing = None;

@@ -8,7 +8,7 @@ use super::{Event, NodeEvent, Packet, ProcRef, Stream, World};
 use crate::disk::DiskJob;
 use crate::invariants;
 use crate::time::{MS, SECOND, Time};
-use crate::workload::{RequestError, Workload};
+use crate::workload::{Exit, RequestError, Workload};
 
 /// Interval between requests to peers for a later view.
 const VIEW_QUERY_INTERVAL: Time = SECOND;
@@ -29,6 +29,7 @@ impl<W: Workload> World<W> {
             NodeEvent::Dial => self.dial(proc),
             NodeEvent::Dialed(host) => self.dialed(proc, host),
             NodeEvent::SendCommit(session) => self.send_commit_index(proc, session),
+            NodeEvent::ReadSnapshot(session) => self.read_snapshot(proc, session),
             NodeEvent::Publish => self.report_if_changed(proc),
             NodeEvent::Checkpoint => {
                 self.checkpoint(proc);
@@ -43,7 +44,7 @@ impl<W: Workload> World<W> {
                 self.schedule(VIEW_QUERY_INTERVAL, Event::Node(proc, event));
             }
             NodeEvent::Exit => {
-                self.persist_applied_state(proc);
+                self.persist_applied_state(proc, Exit::KeepsPageCache);
                 self.terminate_process(proc, "graceful shutdown");
             }
         }
@@ -163,6 +164,7 @@ impl<W: Workload> World<W> {
                     commit_scheduled: false,
                 };
                 if let Some(process) = self.proc_mut(proc) {
+                    process.snapshots.remove(&session.0);
                     process.streams.insert(session.0, stream);
                 }
             }

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use standby_core::{Epoch, Message, NodeId, Position, View};
+use standby_core::{Epoch, Message, NodeId, View};
 use standby_operator_core::model::NodeReport;
 
 use super::ProcRef;
+use super::snapshots::Snapshot;
 use crate::api::{Call, Response};
 use crate::faults::FaultEvent;
 use crate::net::{ConnId, End};
@@ -19,10 +20,7 @@ pub enum Packet {
     /// A replication message between nodes.
     Core(Message),
     /// A snapshot of the state machine.
-    Snapshot {
-        position: Position,
-        chunks: Vec<bytes::Bytes>,
-    },
+    Snapshot(Snapshot),
     /// From the operator to a node.
     Command(Command),
     /// From a node to the operator, with the sequence number of the command it answers, or 0.
@@ -137,6 +135,8 @@ pub enum NodeEvent {
     Dialed(usize),
     /// Sends the commit index on its own, since no entries came to carry it.
     SendCommit(ConnId),
+    /// Reads more of the snapshot for a follower.
+    ReadSnapshot(ConnId),
     /// A delayed report is due.
     Publish,
     Checkpoint,

@@ -5,6 +5,7 @@ mod dialer;
 mod driver;
 mod event;
 mod process;
+mod snapshots;
 mod storage;
 mod streams;
 
@@ -89,7 +90,7 @@ impl<W: Workload> World<W> {
             api: Api::new(&profile, W::INTERFACE),
             operators,
             clients: Clients::default(),
-            workload: W::new(&profile),
+            workload: W::new(&profile, mutant, &mut rng),
             history: History::default(),
             faults: Faults::new(&profile),
             mutant,

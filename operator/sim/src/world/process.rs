@@ -8,6 +8,7 @@ use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, Start, T
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
 use standby_interface::StateMachine;
 
+use super::snapshots::OutgoingSnapshot;
 use crate::disk::{Log, Volume};
 use crate::net::ConnId;
 use crate::time::{Clock, Time};
@@ -59,6 +60,7 @@ pub struct Process<W: Workload> {
     pub streams: BTreeMap<ConnId, Stream>,
     /// Followers that wait for a snapshot, with the minimum index it must cover.
     pub pending_snapshots: BTreeMap<ConnId, Index>,
+    pub snapshots: BTreeMap<ConnId, OutgoingSnapshot>,
     /// The primary to follow.
     pub follow: Option<NodeId>,
     /// The connection to the primary.
@@ -157,6 +159,7 @@ impl<W: Workload> Process<W> {
             commit: durable.applied.index,
             streams: BTreeMap::new(),
             pending_snapshots: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
             follow: None,
             outgoing: None,
             dialing: false,

@@ -1,7 +1,6 @@
-//! A primary's replication streams: log entries up to each follower's limit, and snapshots.
+//! A primary's replication streams: log entries up to each follower's limit.
 
 use standby_core::{Index, Message};
-use standby_interface::StateMachine;
 
 use super::{Event, NodeEvent, Packet, ProcRef, World};
 use crate::net::{ConnId, End};
@@ -87,38 +86,6 @@ impl<W: Workload> World<W> {
             }
         }
         self.send_snapshots(proc);
-    }
-
-    pub(super) fn send_snapshots(&mut self, proc: ProcRef) {
-        let Some(process) = self.proc_mut(proc) else {
-            return;
-        };
-        let position = process.applied();
-        let ready: Vec<ConnId> = process
-            .pending_snapshots
-            .iter()
-            .filter(|(_, at_least)| position.index >= **at_least)
-            .map(|(session, _)| *session)
-            .collect();
-        for session in ready {
-            let Some(process) = self.proc_mut(proc) else {
-                return;
-            };
-            process.pending_snapshots.remove(&session);
-            let mut source = process
-                .state
-                .snapshot()
-                .expect("the in-memory engine does not fail");
-            let mut chunks = Vec::new();
-            while let Some(chunk) = source
-                .next_chunk()
-                .expect("the in-memory engine does not fail")
-            {
-                chunks.push(chunk);
-            }
-            self.report.snapshots += 1;
-            self.send_core(proc, session, Packet::Snapshot { position, chunks });
-        }
     }
 
     pub(super) fn send_core(&mut self, proc: ProcRef, session: ConnId, packet: Packet) {

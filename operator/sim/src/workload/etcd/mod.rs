@@ -18,10 +18,12 @@ use standby_store::engine::{Content, MemoryEngine};
 use self::checker::Checker;
 use self::clients::{Client, ClientResponse, Reply, Request, RequestId};
 use self::watchers::{ServedWatch, Watcher, watchers};
-use super::{RequestError, Workload, WorkloadEvent};
+use super::{Exit, RequestError, Workload, WorkloadEvent};
 use crate::invariants::Invariant;
+use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::report::Report;
+use crate::rng::Rng;
 use crate::time::{SECOND, Time};
 use crate::world::{Event, ProcRef, Process, World};
 
@@ -87,7 +89,7 @@ impl Workload for Etcd {
     type Write = RequestId;
     type Read = Request;
 
-    fn new(profile: &Profile) -> Self {
+    fn new(profile: &Profile, _mutant: Option<AnyMutant>, _rng: &mut Rng) -> Self {
         let mut checker = Checker::default();
         checker.model.drift_ppm = profile.max_drift_ppm();
         Self {
@@ -118,9 +120,9 @@ impl Workload for Etcd {
         process.server.engine.content()
     }
 
-    fn image_at_exit(process: &Process<Self>) -> Option<(Position, Arc<Content>)> {
-        let restoring = process.replica.is_restoring();
-        (!restoring).then(|| (process.applied(), process.server.engine.content()))
+    fn image_at_exit(process: &Process<Self>, exit: Exit) -> Option<(Position, Arc<Content>)> {
+        let kept = exit == Exit::KeepsPageCache && !process.replica.is_restoring();
+        kept.then(|| (process.applied(), process.server.engine.content()))
     }
 
     fn start(world: &mut World<Self>) {

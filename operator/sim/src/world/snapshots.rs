@@ -1,0 +1,175 @@
+//! Sends and installs snapshots. A resumable one is read while the source keeps changing, and is
+//! often interrupted.
+
+use bytes::Bytes;
+use standby_core::Position;
+use standby_core::replica::SessionId;
+use standby_interface::{MachineError, SnapshotSource, StateMachine};
+
+use super::{Event, NodeEvent, Packet, ProcRef, World};
+use crate::disk::DiskJob;
+use crate::invariants::Invariant;
+use crate::net::{ConnId, End};
+use crate::report::FaultKind;
+use crate::time::MS;
+use crate::workload::Workload;
+
+/// The chunks of a snapshot that reach the receiver.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    position: Position,
+    chunks: Vec<Bytes>,
+    /// The connection breaks after these chunks.
+    interrupted: bool,
+}
+
+/// A snapshot that is being read.
+pub struct OutgoingSnapshot {
+    source: Box<dyn SnapshotSource>,
+    chunks: Vec<Bytes>,
+}
+
+impl<W: Workload> World<W> {
+    /// Opens the snapshots that followers wait for, once the state covers what they need.
+    pub(super) fn send_snapshots(&mut self, proc: ProcRef) {
+        let Some(process) = self.proc(proc) else {
+            return;
+        };
+        let applied = process.applied().index;
+        let waiting = process.pending_snapshots.iter();
+        let ready = waiting.filter(|(_, at_least)| applied >= **at_least);
+        let ready: Vec<ConnId> = ready.map(|(session, _)| *session).collect();
+        for session in ready {
+            let cursor = self.receiver_cursor(session);
+            let Some(process) = self.proc_mut(proc) else {
+                return;
+            };
+            process.pending_snapshots.remove(&session);
+            match process.state.snapshot_after(&cursor) {
+                Ok(source) => {
+                    let chunks = Vec::new();
+                    process
+                        .snapshots
+                        .insert(session, OutgoingSnapshot { source, chunks });
+                    self.read_snapshot(proc, session);
+                }
+                Err(error) => self.snapshot_failed(proc, &error),
+            }
+        }
+    }
+
+    /// What the follower, which dialed, has. Its state does not change while it waits.
+    fn receiver_cursor(&self, session: ConnId) -> Bytes {
+        match self.net.conns.get(&session).map(|conn| conn.ends[0]) {
+            Some(End::Node(follower)) => self.proc(follower),
+            _ => None,
+        }
+        .map(|follower| follower.state.snapshot_cursor())
+        .unwrap_or_default()
+    }
+
+    /// Reads some chunks, and sends the snapshot after the last one.
+    pub(super) fn read_snapshot(&mut self, proc: ProcRef, session: ConnId) {
+        let outgoing = self
+            .proc_mut(proc)
+            .and_then(|process| process.snapshots.remove(&session));
+        let Some(mut outgoing) = outgoing else {
+            return;
+        };
+        loop {
+            if W::RESUMABLE_SNAPSHOTS && self.rng.permille(100) {
+                let after = self.rng.below(400 * MS);
+                self.schedule(after, Event::Node(proc, NodeEvent::ReadSnapshot(session)));
+                let process = self.proc_mut(proc).expect("checked above");
+                process.snapshots.insert(session, outgoing);
+                return;
+            }
+            match outgoing.source.next_chunk() {
+                Ok(Some(chunk)) => outgoing.chunks.push(chunk),
+                Ok(None) => break,
+                Err(error) => self.snapshot_failed(proc, &error),
+            }
+        }
+        let mut snapshot = Snapshot {
+            position: outgoing.source.position(),
+            chunks: outgoing.chunks,
+            interrupted: W::RESUMABLE_SNAPSHOTS && self.rng.permille(400),
+        };
+        if snapshot.interrupted {
+            let kept = self.rng.index(snapshot.chunks.len() + 1);
+            snapshot.chunks.truncate(kept);
+        }
+        self.report.snapshots += 1;
+        self.send_core(proc, session, Packet::Snapshot(snapshot));
+    }
+
+    pub(super) fn install_snapshot(&mut self, proc: ProcRef, conn: ConnId, snapshot: Snapshot) {
+        let Some(process) = self.proc_mut(proc) else {
+            return;
+        };
+        let (before, position) = (process.applied(), snapshot.position);
+        if position.index < before.index {
+            return;
+        }
+        if !process.replica.begin_snapshot(SessionId(conn)) {
+            // Close the connection like the real node, which could not distinguish the following
+            // messages from the snapshot's data.
+            self.close_session(proc, conn);
+            return;
+        }
+        let interrupted = snapshot.interrupted;
+        if let Err(error) = restore(&mut process.state, snapshot) {
+            self.snapshot_failed(proc, &error);
+        }
+        if interrupted {
+            return self.interrupt_restore(proc, conn, before);
+        }
+        process.log.entries.clear();
+        process.log.base = position;
+        process.commit = process.commit.max(position.index);
+        let image = W::checkpoint(process);
+        let at = process.volume;
+        self.volumes[at]
+            .waiting
+            .push_back(DiskJob::Install { position, image });
+        W::on_restored(self, proc);
+        self.start_sync(proc);
+    }
+
+    /// Crashes the process in the middle of a restore, or breaks only its connection.
+    fn interrupt_restore(&mut self, proc: ProcRef, conn: ConnId, before: Position) {
+        self.report.count("snapshotsInterrupted");
+        if self.rng.permille(250) {
+            self.report.fault(FaultKind::CrashDuringWrite);
+            return self.terminate_process(proc, "crashed during a restore");
+        }
+        let now = self.now;
+        let process = self.proc_mut(proc).expect("checked by the caller");
+        match process.state.suspend_restore() {
+            Ok(true) if process.applied() == before => {}
+            Ok(_) => return self.terminate_process(proc, "the interrupted restore left no state"),
+            Err(error) => self.snapshot_failed(proc, &error),
+        }
+        process.replica.suspend_snapshot(process.clock.at(now));
+        W::on_restored(self, proc);
+        self.close_session(proc, conn);
+        self.drain_outputs(proc, true);
+    }
+
+    /// No simulated fault damages a state, so every error is a bug.
+    fn snapshot_failed(&self, proc: ProcRef, error: &MachineError) -> ! {
+        let text = format!("snapshot on run {}: {error}", proc.run);
+        self.violated(Invariant::EntriesApply, text)
+    }
+}
+
+fn restore(state: &mut impl StateMachine, snapshot: Snapshot) -> Result<(), MachineError> {
+    state.begin_restore()?;
+    for chunk in snapshot.chunks {
+        state.restore_chunk(chunk)?;
+    }
+    if snapshot.interrupted {
+        return Ok(());
+    }
+    state.finish_restore(snapshot.position)
+}
