@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
-use standby_core::{ClusterId, Epoch, NodeId, Position, View};
+use standby_core::{ClusterId, Epoch, Micros, NodeId, Position, View};
 use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{Log, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
@@ -173,10 +173,15 @@ fn shared(state: &impl StateMachine, volume: &Volume, flags: EngineFlags) -> Sha
 }
 
 fn timing(config: &Config) -> Timing {
-    Timing {
+    let mut timing = Timing {
         leased_reads: config.reads == Reads::Leased,
         ..Timing::default()
+    };
+    if config.standalone {
+        // No other node can hold a lease, so a start need not wait for one to expire (V5).
+        (timing.lease, timing.drift) = (Micros(0), Micros(0));
     }
+    timing
 }
 
 fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogReader, Recovered)> {
