@@ -28,7 +28,7 @@ use file::{command_line, config_file, file_arguments};
 /// In Kubernetes, the operator starts nodes and assigns their roles. With --standalone, a single
 /// node serves etcd v3 or ZEO without replication, for evaluation and test suites.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "standby-node", version, max_term_width = 100)]
+#[command(name = "standby-node", version, max_term_width = 100, after_help = crate::transfer::HELP)]
 pub struct Config {
     /// Run a single unreplicated node for local clients, without peers or an operator.
     #[arg(long, env = "STANDBY_STANDALONE", conflicts_with_all = ["cluster_id", "tls_dir"])]

@@ -172,3 +172,8 @@ pub const DRAIN_MS: u64 = 2_000;
 pub const STATUS_TIMEOUT_MS: u64 = 2_000;
 /// Amount of the log's tail kept in memory for followers.
 pub const TAIL_BYTES: u64 = 16 << 20;
+
+/// Interval at which an import or export tries to connect to the node that it started.
+pub const LOCAL_CONNECT_POLL_MS: u64 = 10;
+/// Connections that this node may close unanswered, each after some seconds, before it is primary.
+pub const LOCAL_GREETINGS_MAX: u32 = 60;

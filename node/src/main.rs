@@ -2,12 +2,17 @@
 
 use std::process::ExitCode;
 
-use standby_node::{config::Config, logging, run};
+use standby_node::{config::Config, logging, run, transfer};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    if let Some(command) = transfer::Command::from_process() {
+        abort_on_panic();
+        raise_file_limit();
+        return command.run();
+    }
     let config = Config::from_process();
     match start(&config) {
         Ok(()) => ExitCode::SUCCESS,

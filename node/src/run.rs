@@ -40,13 +40,22 @@ use signals::Signals;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
+    run_until(config, None)
+}
+
+/// Like [`run`], but with `stop` the caller handles signals and cancels the token instead.
+pub(crate) fn run_until(config: &Config, stop: Option<CancellationToken>) -> anyhow::Result<()> {
     match config.interface {
-        InterfaceName::Etcd => run_with::<Etcd>(config, &config.etcd),
-        InterfaceName::Zeo => run_with::<Zeo>(config, &config.zeo),
+        InterfaceName::Etcd => run_with::<Etcd>(config, &config.etcd, stop),
+        InterfaceName::Zeo => run_with::<Zeo>(config, &config.zeo, stop),
     }
 }
 
-fn run_with<I: Interface>(config: &Config, options: &I::Options) -> anyhow::Result<()> {
+fn run_with<I: Interface>(
+    config: &Config,
+    options: &I::Options,
+    stop: Option<CancellationToken>,
+) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(
             std::thread::available_parallelism()
@@ -56,7 +65,10 @@ fn run_with<I: Interface>(config: &Config, options: &I::Options) -> anyhow::Resu
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let signals = Signals::watch(runtime.handle())?;
+    let signals = match stop {
+        Some(stop) => Signals::from_token(stop),
+        None => Signals::watch(runtime.handle())?,
+    };
     let engine = engine::start::<I>(config, options, runtime.handle())?;
     let control_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

@@ -39,6 +39,14 @@ impl Signals {
         Ok(Self { requested, serves })
     }
 
+    /// Installs no handlers; `requested` takes the place of a signal.
+    pub(super) fn from_token(requested: CancellationToken) -> Self {
+        Self {
+            requested,
+            serves: Arc::default(),
+        }
+    }
+
     /// Switches to graceful shutdown. The returned token is canceled on a signal.
     pub(super) fn graceful(self) -> CancellationToken {
         self.serves.store(true, Ordering::SeqCst);

@@ -28,5 +28,6 @@ mod metrics;
 mod snapshot;
 mod support;
 mod switchover;
+mod transfer;
 mod workload;
 mod zeo;

@@ -28,7 +28,8 @@ use slots::Slots;
 use state::State;
 
 const LOCK_FILE: &str = "lock";
-const IDENTITY_FILE: &str = "identity";
+/// The file that every volume has.
+pub const IDENTITY_FILE: &str = "identity";
 const STATE_FILE: &str = "state";
 
 /// Why the data directory cannot be used.

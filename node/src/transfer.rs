@@ -1,0 +1,205 @@
+//! The `import` and `export` commands, which copy a FileStorage database to or from a ZEO server.
+
+mod local;
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Args, Parser};
+use standby_zeo_protocol::Encoding;
+use standby_zeo_transfer::client::Tls;
+use standby_zeo_transfer::{
+    Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
+    interruptible,
+};
+
+use local::LocalNode;
+
+/// The commands, for the node's `--help`.
+pub const HELP: &str = "\
+Commands:
+  standby-node import FILE  Copy a Data.fs and its blobs into an empty ZEO database
+  standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory";
+
+/// A transfer.
+#[derive(Debug, Parser)]
+#[command(name = "standby-node", max_term_width = 100)]
+pub enum Command {
+    /// Copy a Data.fs and its blobs into an empty ZEO database, keeping the transaction IDs.
+    ///
+    /// The whole file is checked before anything is written. Run the same command again to resume
+    /// an interrupted import, or to add transactions that were appended to the file since.
+    Import {
+        /// The source.
+        #[command(flatten)]
+        files: ImportOptions,
+        /// The target.
+        #[command(flatten)]
+        database: Database,
+    },
+    /// Copy a ZEO database into a new Data.fs and blob directory.
+    ///
+    /// The copy ends with the transaction that was the last when the export began.
+    Export {
+        /// The target.
+        #[command(flatten)]
+        files: ExportOptions,
+        /// The source.
+        #[command(flatten)]
+        database: Database,
+    },
+}
+
+/// A stopped standalone node's directory, or a running server.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Database")]
+pub struct Database {
+    /// Data directory of a standalone node that is not running.
+    #[arg(long, value_name = "DIR", required_unless_present = "server")]
+    data_dir: Option<PathBuf>,
+
+    /// The node's --zeo-blob-dir, if it is run with one.
+    #[arg(long, value_name = "DIR", conflicts_with = "server")]
+    zeo_blob_dir: Option<PathBuf>,
+
+    /// The node's --name, if it is run with one.
+    #[arg(long, conflicts_with = "server")]
+    name: Option<String>,
+
+    /// Address of a running server, or the path of its Unix socket.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir")]
+    server: Option<String>,
+
+    /// The storage's name on the server.
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "1",
+        conflicts_with = "data_dir"
+    )]
+    zeo_storage: String,
+
+    /// PEM file with the CA of the server's certificate, which enables TLS.
+    #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
+    tls_ca: Option<PathBuf>,
+
+    /// PEM file with the client's certificate.
+    #[arg(long, value_name = "FILE", requires = "tls_ca")]
+    tls_cert: Option<PathBuf>,
+
+    /// PEM file with the client's key. Default: the certificate's file.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+
+    /// The name in the server's certificate. Default: the host of --server.
+    #[arg(long, value_name = "NAME", requires = "tls_ca")]
+    tls_server_name: Option<String>,
+}
+
+impl Command {
+    /// Parses the process's arguments if the first is a command. The node itself takes only flags.
+    #[must_use]
+    pub fn from_process() -> Option<Self> {
+        let first = std::env::args_os().nth(1)?;
+        (first == "import" || first == "export").then(Self::parse)
+    }
+
+    /// Runs the command and prints its outcome.
+    #[must_use]
+    pub fn run(&self) -> ExitCode {
+        // The exit code still tells the outcome if the output is closed.
+        match self.transfer() {
+            Ok(outcome) => {
+                let _ = writeln!(std::io::stdout(), "{outcome}");
+                ExitCode::SUCCESS
+            }
+            Err(error) => {
+                let _ = writeln!(std::io::stderr(), "error: {error:#}");
+                ExitCode::FAILURE
+            }
+        }
+    }
+
+    fn transfer(&self) -> anyhow::Result<String> {
+        match self {
+            Self::Import { files, database } => {
+                let options = database.client_options(false)?;
+                let import = Import::check(files)?;
+                let summary =
+                    database.session(&options, async |client| import.run(client).await)?;
+                Ok(format!("imported {summary}"))
+            }
+            Self::Export { files, database } => {
+                let options = database.client_options(true)?;
+                if let Some(directory) = &database.data_dir {
+                    local::check_exists(directory)?;
+                }
+                let export = Export::prepare(files)?;
+                let summary =
+                    database.session(&options, async |client| export.run(client).await)?;
+                Ok(format!("exported {summary}"))
+            }
+        }
+    }
+}
+
+impl Database {
+    fn client_options(&self, read_only: bool) -> anyhow::Result<ClientOptions> {
+        Ok(ClientOptions {
+            storage: self.zeo_storage.clone(),
+            read_only,
+            tls: self.tls_ca.as_deref().map(|ca| self.tls(ca)).transpose()?,
+            // Every server accepts it, and msgpack would change the types in extensions.
+            encoding: Some(Encoding::Pickle),
+            ..ClientOptions::default()
+        })
+    }
+
+    fn tls(&self, ca: &Path) -> anyhow::Result<Tls> {
+        let read = |path: &Path| {
+            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        let certificate = self.tls_cert.as_deref().map(read).transpose()?;
+        let key = self.tls_key.as_deref().map(read).transpose()?;
+        let identity = certificate
+            .as_deref()
+            .map(|chain| (chain, key.as_deref().unwrap_or(chain)));
+        let host = self
+            .server
+            .as_deref()
+            .and_then(|server| server.rsplit_once(':'));
+        let host = host.map_or("localhost", |(host, _)| host.trim_matches(['[', ']']));
+        Ok(Tls::from_pem(
+            &read(ca)?,
+            identity,
+            self.tls_server_name.as_deref().unwrap_or(host),
+        )?)
+    }
+
+    /// Runs `work` with a client of the database.
+    fn session(
+        &self,
+        options: &ClientOptions,
+        work: impl AsyncFnOnce(&mut Client) -> Result<Summary, TransferError>,
+    ) -> anyhow::Result<Summary> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let mut node = None;
+        let result = runtime.block_on(interruptible(async {
+            let mut client = match &self.server {
+                Some(address) => Client::connect(address, options).await?,
+                None => {
+                    node.insert(LocalNode::start(self)?)
+                        .connect(options)
+                        .await?
+                }
+            };
+            anyhow::Ok(work(&mut client).await?)
+        }));
+        // If the node failed, its error is the cause of the client's.
+        node.map_or(Ok(()), LocalNode::stop).and(result)
+    }
+}

@@ -1,0 +1,271 @@
+//! `standby-node import` and `export`, with files that ZODB wrote.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
+use standby_zeo_protocol::datafs::{Magic, Reader, Record, Transaction, Writer};
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_transfer::client::Tls;
+use standby_zeo_transfer::{Client, ClientOptions};
+
+const BINARY: &str = env!("CARGO_BIN_EXE_standby-node");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/zeo/transfer/tests/fixtures");
+
+type History = Vec<(Transaction, BTreeMap<Oid, Record>)>;
+
+/// A directory in which the commands run. `fixtures` in it leads to the fixtures.
+struct Workspace(tempfile::TempDir);
+
+impl Workspace {
+    fn new() -> Self {
+        let workspace = Self(tempfile::tempdir().expect("a directory"));
+        std::os::unix::fs::symlink(FIXTURES, workspace.path("fixtures")).expect("a link");
+        workspace
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(BINARY);
+        command.args(line.split(' ')).current_dir(self.0.path());
+        command
+    }
+
+    /// The command's output, or its error message.
+    fn run(&self, line: &str) -> Result<String, String> {
+        let output = self.command(line).output().expect("it starts");
+        let text = |bytes| String::from_utf8(bytes).expect("text");
+        if output.status.success() {
+            Ok(text(output.stdout))
+        } else {
+            Err(text(output.stderr))
+        }
+    }
+
+    fn history(&self, name: &str) -> History {
+        let mut reader = Reader::new(File::open(self.path(name)).expect("a file")).expect("valid");
+        let mut all = Vec::new();
+        while let Some(transaction) = reader.next_transaction().expect("valid") {
+            let records = std::iter::from_fn(|| reader.next_record().expect("valid"));
+            all.push((
+                transaction,
+                records.map(|record| (record.oid, record)).collect(),
+            ));
+        }
+        all
+    }
+
+    fn write(&self, name: &str, history: &[(Transaction, BTreeMap<Oid, Record>)]) {
+        let file = File::create_new(self.path(name)).expect("a file");
+        let mut writer = Writer::new(file, Magic::Python3);
+        for (transaction, records) in history {
+            writer.begin(transaction).expect("valid");
+            for record in records.values() {
+                writer.record(record).expect("valid");
+            }
+        }
+        writer.finish().expect("it is written");
+    }
+}
+
+/// The blobs in either layout, by the name of their directory and their own.
+fn blobs(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let entry = entry.expect("an entry");
+        if entry.path().is_dir() {
+            found.extend(blobs(&entry.path()));
+        } else if entry.file_name() != ".layout" {
+            let name = Path::new(directory.file_name().expect("a name")).join(entry.file_name());
+            found.insert(name, fs::read(entry.path()).expect("a file"));
+        }
+    }
+    found
+}
+
+/// Transactions of up to 40 records, and one of 1,500 that is larger than a log entry.
+fn generated(transactions: u64) -> History {
+    let transaction = |number: u64| {
+        let tid = Tid(Tid::from_unix(1e9).0 + number);
+        let text = format!("{number:200}");
+        let data = format!("capp\nPage\n.V{text}\n.");
+        let count = match number {
+            7 => 1_500,
+            _ if number.is_multiple_of(100) => 40,
+            _ => number % 3,
+        };
+        let record = |oid| {
+            (
+                oid,
+                Record {
+                    oid,
+                    data: Some(data.clone().into()),
+                    data_txn: None,
+                },
+            )
+        };
+        (
+            Transaction {
+                tid,
+                ..Transaction::default()
+            },
+            (0..count).map(Oid).map(record).collect(),
+        )
+    };
+    (1..=transactions).map(transaction).collect()
+}
+
+#[test]
+fn a_database_survives_an_import_and_an_export() {
+    let workspace = Workspace::new();
+    for name in ["history", "packed"] {
+        let source = format!("fixtures/{name}");
+        let import = format!("import {source}/Data.fs --blob-dir {source}/blobs --data-dir {name}");
+        assert!(workspace.run(&import).unwrap().contains("and 6 blobs"));
+        workspace
+            .run(&format!("export {name}.fs --data-dir {name}"))
+            .unwrap();
+        let original = workspace.history(&format!("{source}/Data.fs"));
+        assert_eq!(workspace.history(&format!("{name}.fs")), original);
+        let exported = blobs(&workspace.path(&format!("{name}.fs.blobs")));
+        assert_eq!(exported, blobs(&workspace.path(&format!("{source}/blobs"))));
+    }
+    // Without duplicate records, even the offsets are the same.
+    let [copy, original] =
+        ["history.fs", "fixtures/history/Data.fs"].map(|name| workspace.path(name));
+    assert!(fs::read(copy).unwrap() == fs::read(original).unwrap());
+}
+
+#[test]
+fn an_import_continues_only_the_same_history() {
+    let workspace = Workspace::new();
+    let mut history = generated(6);
+    workspace.write("start.fs", &history[..4]);
+    workspace.write("all.fs", &history);
+    history[3].1.clear();
+    workspace.write("other.fs", &history);
+    let import = |file| workspace.run(&format!("import {file} --data-dir data"));
+
+    import("start.fs").unwrap();
+    assert!(
+        import("other.fs")
+            .unwrap_err()
+            .contains("has another history")
+    );
+    let resumed = import("all.fs").unwrap();
+    assert!(resumed.contains("imported 2 transactions"), "{resumed}");
+    assert!(
+        resumed.contains("4 transactions were already present"),
+        "{resumed}"
+    );
+    assert!(
+        import("start.fs")
+            .unwrap_err()
+            .contains("has another history")
+    );
+}
+
+#[test]
+fn bad_input_creates_nothing() {
+    let workspace = Workspace::new();
+    let whole = fs::read(workspace.path("fixtures/history/Data.fs")).unwrap();
+    fs::write(workspace.path("cut.fs"), &whole[..whole.len() - 1]).unwrap();
+    for (line, cause) in [
+        (
+            "import cut.fs --blob-dir fixtures/history/blobs --data-dir data",
+            "truncated at offset",
+        ),
+        (
+            "import fixtures/history/Data.fs --data-dir data",
+            "is missing",
+        ),
+        ("import cut.fs", "--data-dir"),
+        (
+            "export new.fs --data-dir data",
+            "--data-dir data holds no database",
+        ),
+        ("export cut.fs --server ./socket", "cut.fs already exists"),
+        (
+            "export new.fs --server ./socket",
+            "cannot connect to ./socket",
+        ),
+    ] {
+        let error = workspace.run(line).unwrap_err();
+        assert!(error.contains(cause), "{line}: {error}");
+        assert_eq!(workspace.0.path().read_dir().unwrap().count(), 2, "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_killed_import_into_a_cluster_resumes_and_reaches_the_standby() {
+    let spec = ClusterSpec {
+        interface: Interface::Zeo,
+        nodes: 2,
+        client_tls: &["mutual", "mutual"],
+        flags: &["--zeo-encoding=msgpack"],
+        ..ClusterSpec::default()
+    };
+    let cluster = LoopbackCluster::start_with(Path::new(BINARY), spec)
+        .await
+        .unwrap();
+    let (primary, standby) = (cluster.node(0), cluster.node(1));
+    let workspace = Workspace::new();
+    let identity = cluster
+        .certificates()
+        .unwrap()
+        .for_node("importer")
+        .unwrap();
+    std::os::unix::fs::symlink(identity, workspace.path("tls")).unwrap();
+    let flags =
+        "--tls-ca tls/ca.crt --tls-cert tls/tls.crt --tls-key tls/tls.key --tls-server-name";
+    let history = generated(2_000);
+    workspace.write("Data.fs", &history);
+
+    let [ca, chain, key] = ["tls/ca.crt", "tls/tls.crt", "tls/tls.key"]
+        .map(|name| fs::read(workspace.path(name)).unwrap());
+    let tls = Some(Tls::from_pem(&ca, Some((&chain, &key)), standby.name()).unwrap());
+    let options = ClientOptions {
+        tls,
+        ..ClientOptions::read_only()
+    };
+    let mut observer = Client::connect(standby.read_only_address(), &options)
+        .await
+        .unwrap();
+    let import = format!(
+        "import Data.fs --server {} {flags} {}",
+        primary.client_address(),
+        primary.name()
+    );
+    let mut first = workspace
+        .command(&import)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    observer.next_invalidation().await.unwrap();
+    first.kill().unwrap();
+    first.wait().unwrap();
+
+    assert!(workspace.run(&import).unwrap().contains("already present"));
+    let started = Instant::now();
+    while observer.last_transaction().await.unwrap() < history[history.len() - 1].0.tid {
+        assert!(
+            started.elapsed() < Duration::from_secs(20),
+            "the standby stays behind"
+        );
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let server = standby.read_only_address();
+    workspace
+        .run(&format!(
+            "export copy.fs --server {server} {flags} {}",
+            standby.name()
+        ))
+        .unwrap();
+    assert!(workspace.history("copy.fs") == history);
+}
