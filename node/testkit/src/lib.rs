@@ -262,14 +262,13 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
-    /// Makes node `at` dial `address` in place of any other node's peer port, from the next push on.
-    pub fn route_through(&mut self, at: usize, address: &str) {
-        self.proxies.insert(at, address.to_owned());
-    }
-
-    /// Undoes [`LoopbackCluster::route_through`], from the next push on.
-    pub fn route_directly(&mut self, at: usize) {
-        self.proxies.remove(&at);
+    /// Makes node `at` dial `proxy` in place of any other node's peer port, or directly again.
+    pub async fn route_through(&mut self, at: usize, proxy: Option<&str>) -> anyhow::Result<()> {
+        match proxy {
+            Some(address) => self.proxies.insert(at, address.to_owned()),
+            None => self.proxies.remove(&at),
+        };
+        self.push(&[]).await
     }
 
     /// The recorded view.

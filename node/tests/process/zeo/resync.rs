@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::client::Zeo;
 use crate::snapshot::{SHORT_LOG, large_value, wait_released};
-use crate::support::{catch_up, client, start_with, take_over, value};
+use crate::support::{catch_up, client, shut_down, start_with, take_over, value};
 use crate::workload::Workload as _;
 
 const MIB: u64 = 1 << 20;
@@ -22,10 +22,12 @@ struct Traffic {
     interruptions: AtomicU64,
 }
 
-/// Routes node 2's connections to node 0 through a proxy that closes each after `limit` bytes.
-async fn interpose(cluster: &mut LoopbackCluster, limit: u64) -> Arc<Traffic> {
+/// Stops node 2 with all that it has applied checkpointed. After its restart it reaches node 0
+/// through a proxy that closes each connection after `limit` bytes. Returns its applied index.
+async fn stop_behind_proxy(cluster: &mut LoopbackCluster, limit: u64) -> (u64, Arc<Traffic>) {
+    let held = catch_up(cluster, 2).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    cluster.route_through(2, &listener.local_addr().expect("an address").to_string());
+    let proxy = listener.local_addr().expect("an address").to_string();
     let (primary, traffic) = (cluster.node(0).peer_address(), Arc::new(Traffic::default()));
     let counted = Arc::clone(&traffic);
     tokio::spawn(async move {
@@ -38,7 +40,11 @@ async fn interpose(cluster: &mut LoopbackCluster, limit: u64) -> Arc<Traffic> {
             ));
         }
     });
-    traffic
+    // The node must store the address now, because it dials before the operator reaches it.
+    cluster.route_through(2, Some(&proxy)).await.expect("push");
+    cluster.fresh_report(2).await.expect("the node reports");
+    shut_down(cluster, 2);
+    (held, traffic)
 }
 
 async fn relay(
@@ -60,12 +66,11 @@ async fn relay(
         traffic
             .interruptions
             .fetch_add(interrupted, Ordering::SeqCst);
-        Ok(())
+        to_follower.shutdown().await
     };
-    tokio::select! {
-        done = downstream => done,
-        done = tokio::io::copy(&mut requests, &mut to_primary) => done.map(drop),
-    }
+    // Read until the follower closes too. A reset would discard bytes that were already counted.
+    let upstream = tokio::io::copy(&mut requests, &mut to_primary);
+    tokio::try_join!(downstream, upstream).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -75,12 +80,15 @@ async fn interrupted_resync_resumes_in_the_same_process_and_sends_only_what_is_m
     let mut cluster = start_with::<Zeo>(3, &SHORT_LOG).await;
     let mut writer = client::<Zeo>(&cluster, 0).await;
     let all = 0..HELD_MIB + MISSING_MIB;
-    let mut held = 0;
-    for n in all.clone() {
-        if n == HELD_MIB {
-            held = catch_up(&cluster, 2).await;
-            cluster.kill(2).expect("the node is running");
-        }
+    for n in 0..HELD_MIB {
+        writer
+            .create(n, large_value(n))
+            .await
+            .expect("acknowledged");
+    }
+    // No single connection can carry all that is missing.
+    let (held, traffic) = stop_behind_proxy(&mut cluster, 8 * MIB).await;
+    for n in HELD_MIB..all.end {
         writer
             .create(n, large_value(n))
             .await
@@ -88,14 +96,14 @@ async fn interrupted_resync_resumes_in_the_same_process_and_sends_only_what_is_m
     }
     wait_released(&cluster, held).await;
 
-    // No single connection can carry all that is missing.
-    let traffic = interpose(&mut cluster, 8 * MIB).await;
     cluster.start_node(2).await.expect("restart");
     catch_up(&cluster, 2).await;
     assert!(cluster.is_running(2).expect("the process was started"));
     assert!(traffic.interruptions.load(Ordering::SeqCst) >= 2);
     let sent = traffic.bytes.load(Ordering::SeqCst);
-    assert!(sent < (MISSING_MIB + 4) * MIB, "{sent} bytes were sent");
+    // Each interruption repeats at most one record.
+    let expected = MISSING_MIB * MIB..(MISSING_MIB + 3) * MIB;
+    assert!(expected.contains(&sent), "{sent} bytes were sent");
     let found = Zeo::contents(cluster.node(2)).await.expect("readable");
     assert!(found.into_iter().eq(all.map(|n| (n, large_value(n)))));
 }
@@ -112,8 +120,7 @@ async fn fast_recovery_sends_only_current_revisions_and_answers_around_the_hole(
             .await
             .expect("acknowledged"),
     ];
-    let held = catch_up(&cluster, 2).await;
-    cluster.kill(2).expect("the node is running");
+    let (held, traffic) = stop_behind_proxy(&mut cluster, u64::MAX).await;
     for n in 1..=16 {
         let committed = writer.commit(1, tids.last().copied(), large_value(n)).await;
         tids.push(committed.expect("acknowledged"));
@@ -121,17 +128,16 @@ async fn fast_recovery_sends_only_current_revisions_and_answers_around_the_hole(
     writer.create(2, value(2)).await.expect("acknowledged");
     wait_released(&cluster, held).await;
 
-    let traffic = interpose(&mut cluster, u64::MAX).await;
     cluster.start_node(2).await.expect("restart");
     catch_up(&cluster, 2).await;
     let sent = traffic.bytes.load(Ordering::SeqCst);
-    assert!(sent < 2 * MIB, "{sent} bytes were sent");
+    assert!((MIB..2 * MIB).contains(&sent), "{sent} bytes were sent");
     let reported = cluster.wait(2, "a hole", |report| report.has_holes).await;
     reported.expect("the node reports its hole");
 
     // The node can lead, and keeps its hole across a restart.
     cluster.kill(2).expect("the node is running");
-    cluster.route_directly(2);
+    cluster.route_through(2, None).await.expect("push");
     cluster.start_node(2).await.expect("restart");
     cluster.pair_with(2).await.expect("the node is in sync");
     cluster.kill(0).expect("the node is running");
