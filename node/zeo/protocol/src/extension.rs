@@ -75,13 +75,6 @@ pub fn items(stored: &Bytes) -> Vec<(Value, Value)> {
     parse(stored).unwrap_or_default()
 }
 
-/// A stored extension as `iterator_next` returns it.
-///
-/// The value is the same in both encodings; msgpack writes what it cannot represent as text.
-pub fn to_value(stored: &Bytes, _encoding: Encoding) -> Value {
-    Value::Dict(items(stored))
-}
-
 /// An entry of `history`, in which `fields` replace extension items of the same name.
 pub fn history_entry(fields: Vec<(Value, Value)>, stored: &Bytes) -> Value {
     merge(items(stored), fields)

@@ -111,7 +111,7 @@ impl Connection {
         let extension = if args.value(1).is_true() {
             metadata.extension.clone().into()
         } else {
-            extension::to_value(&metadata.extension, self.link.encoding)
+            Value::Dict(extension::items(&metadata.extension))
         };
         let item = Value::Tuple(vec![
             transaction.tid.into(),

@@ -23,6 +23,12 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
 /// The most imported transactions that await their replies.
 pub(crate) const IMPORT_WINDOW: usize = 1024;
 
+/// How long a target's last transaction must stay the same before an import resumes after it.
+pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The most such intervals. A target that keeps changing has another writer.
+pub(crate) const SETTLE_POLLS_MAX: u32 = 20;
+
 /// The transactions that an export reads at once, each with an open iterator on the server.
 pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
 

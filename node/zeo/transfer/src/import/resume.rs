@@ -8,6 +8,7 @@ use standby_zeo_protocol::datafs::Transaction;
 
 use super::source::{Blob, Source};
 use crate::history::{History, Item};
+use crate::limits::{SETTLE_INTERVAL, SETTLE_POLLS_MAX};
 use crate::{Client, TransferError};
 
 /// The part of the file that the target has.
@@ -23,7 +24,7 @@ pub(super) async fn skip_present(
     source: &mut Source,
     client: &mut Client,
 ) -> Result<Present, TransferError> {
-    let last = client.last_transaction().await?;
+    let last = settled_last_transaction(client).await?;
     let mut present = Present {
         last,
         ..Present::default()
@@ -61,6 +62,21 @@ pub(super) async fn skip_present(
         }
     }
     Err(TransferError::OtherHistory(last))
+}
+
+/// A server goes on committing what it has received from an import that was just killed.
+async fn settled_last_transaction(client: &mut Client) -> Result<Tid, TransferError> {
+    let mut last = client.last_transaction().await?;
+    for _ in 0..SETTLE_POLLS_MAX {
+        if last == Tid::ZERO {
+            break;
+        }
+        tokio::time::sleep(SETTLE_INTERVAL).await;
+        if std::mem::replace(&mut last, client.last_transaction().await?) == last {
+            break;
+        }
+    }
+    Ok(last)
 }
 
 /// A pack changes the status, and equal extensions can be pickled differently.

@@ -10,6 +10,8 @@ use standby_zeo_transfer::client::Invalidation;
 use standby_zeo_transfer::{
     Client, ClientError, ClientOptions, Export, ExportOptions, Summary, TransferError,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
 
 use crate::{Database, FIXTURES};
 
@@ -118,6 +120,61 @@ async fn an_export_with_a_missing_blob_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn an_export_ignores_later_commits_but_fails_if_they_are_packed() {
+    let server = Runzeo::start(Database::empty());
+    let mut writer = server.connect(Encoding::Pickle).await;
+    let mut last = writer
+        .commit(&[(Oid::ROOT, Tid::ZERO, RECORD)])
+        .await
+        .unwrap();
+    for pack in [false, true] {
+        let (target, exported) = (Database::empty(), last);
+        let (stream, mut near) = tokio::io::duplex(1 << 16);
+        let mut far = UnixStream::connect(server.database.0.path().join("socket"))
+            .await
+            .unwrap();
+        let relay = async {
+            let (mut requests, mut replies) = tokio::io::split(&mut near);
+            let (mut from_server, mut to_server) = far.split();
+            let forward = async {
+                let mut chunk = Vec::new();
+                while requests.read_buf(&mut chunk).await.unwrap() > 0 {
+                    // The export has chosen its last transaction by now.
+                    if chunk.windows(8).any(|name| name == b"get_info") {
+                        last = writer.commit(&[(Oid::ROOT, last, RECORD)]).await.unwrap();
+                        if pack {
+                            writer
+                                .call("pack", (last.to_unix() + 1.0, true))
+                                .await
+                                .unwrap();
+                        }
+                    }
+                    to_server
+                        .write_all(&std::mem::take(&mut chunk))
+                        .await
+                        .unwrap();
+                }
+            };
+            tokio::select! {
+                () = forward => {}
+                _ = tokio::io::copy(&mut from_server, &mut replies) => {}
+            }
+        };
+        let run = async {
+            let mut client = Client::over(stream, &ClientOptions::read_only())
+                .await
+                .unwrap();
+            export(&mut client, &target).await
+        };
+        match tokio::join!(run, relay).0 {
+            Ok(summary) => assert!(!pack && summary.last == exported && last > exported),
+            Err(error) => assert!(pack && matches!(error, TransferError::Packed), "{error}"),
+        }
+        assert_eq!(target.file().exists(), !pack);
+    }
+}
+
+#[tokio::test]
 async fn clients_commit_conflict_and_invalidate() {
     let server = Runzeo::start(Database::empty());
     let mut writer = server.connect(Encoding::Pickle).await;
@@ -160,7 +217,6 @@ async fn clients_commit_conflict_and_invalidate() {
 
 #[tokio::test]
 async fn a_peer_that_is_silent_or_not_zeo_is_reported() {
-    use tokio::io::AsyncWriteExt;
     let options = ClientOptions {
         timeout: Duration::from_millis(20),
         ..ClientOptions::default()
