@@ -38,7 +38,17 @@ class Result:
 def run(
     tests: Sequence[Test], starter: Starter, workers: int, timeout: float
 ) -> Iterator[Result]:
-    """Yields the results as the tests finish."""
+    """Yields the results as the tests finish.
+
+    Long tests run last and alone: each has 64 client threads and a time limit of its own.
+    """
+    yield from _run([test for test in tests if not test.is_long], starter, workers, timeout)
+    yield from _run([test for test in tests if test.is_long], starter, 1, timeout)
+
+
+def _run(
+    tests: Sequence[Test], starter: Starter, workers: int, timeout: float
+) -> Iterator[Result]:
     waiting = list(reversed(tests))
     jobs: list[_Job] = []
     try:

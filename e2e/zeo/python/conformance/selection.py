@@ -34,7 +34,37 @@ UNSUPPORTED_SECTIONS = {
     "doctests/nagios.rst": ("Multi-storage servers", "a cluster serves one storage"),
 }
 
-QUICK = ("basic/*",)
+# Short tests from every area, which together take about half a minute in both encodings.
+QUICK = (
+    "basic/*.checkInterfaceFromRemoteStorage",
+    "basic/*.checkCommitLockVote*",
+    "basic/*.checkIteratorGCProtocol",
+    "basic/*.testBasics",
+    "basic/*.testPackOnlyOneObject",
+    "basic/*.testTransactionExtensionFromIterator",
+    "basic/*.testTwoObjectUndoAtOnce",
+    "basic/*.testUndoConflictResolution",
+    "basic/*.testUndoUnresolvable",
+    "blob/*.checkLoadBlob",
+    "blob-suite*/*.testRedo",
+    "blob-suite-shared/blob_transaction.txt",
+    "blob-suite-shared/savepoint_cleanup",
+    "conflict/ClientConflictResolutionTests.*",
+    "connection/FileStorage*.checkReadOnlyFallbackReadOnlyServer",
+    "doctests/IExternalGC.test",
+    "doctests/client_labels",
+    "doctests/invalidat*_error",
+    "doctests/invalidation-age.txt",
+    "doctests/nagios.rst",
+    "doctests/test_ru*",
+    "doctests/unix_domain_sockets",
+    "extra/*",
+    "invq/*",
+    "recovery/*.testSimpleRecovery",
+    "rpc/*.checkExceptionLogsAtError",
+    "ssl/FileStorageSSLTests.checkLargeUpdate",
+    "timeout/FileStorage*.checkTimeout",
+)
 
 
 def exclusion(name: str) -> str | None:

@@ -70,6 +70,11 @@ class Test:
     def group(self) -> str:
         return self.name.partition("/")[0]
 
+    @property
+    def is_long(self) -> bool:
+        """Whether it has ZODB's `long_test` mark."""
+        return getattr(self.case, "level", 1) > 1
+
     def drop_examples_from(self, heading: str) -> None:
         """Ends a doctest before a heading."""
         test = vars(self.case)["_dt_test"]

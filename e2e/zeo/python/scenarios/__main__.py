@@ -4,6 +4,7 @@ import faulthandler
 import importlib
 import logging
 import os
+import signal
 import sys
 import traceback
 
@@ -16,6 +17,7 @@ DUMP_THREADS_AFTER_S = 500
 def main() -> int:
     logging.basicConfig(level=logging.CRITICAL)
     faulthandler.dump_traceback_later(DUMP_THREADS_AFTER_S, exit=True)
+    faulthandler.register(signal.SIGUSR1)
     module, function = sys.argv[1].split(".")
     try:
         getattr(importlib.import_module(f"scenarios.{module}"), function)(Cluster())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import time
 import unittest
 from functools import partial
 from typing import Any
@@ -59,6 +60,8 @@ def races_through_failovers(cluster: Cluster) -> None:
 
     def read(db: ZODB.DB, number: int) -> None:
         retried(db, partial(verify, db, number))
+        # The clients share one interpreter, and readers would starve the writers.
+        time.sleep(0.002)
 
     readers = [cluster.open(), *(node.open_read_only() for node in cluster.nodes)]
     repeaters = [
@@ -68,7 +71,7 @@ def races_through_failovers(cluster: Cluster) -> None:
     ]
     for change in (cluster.fail_over, cluster.switch_over, cluster.fail_over, None):
         for repeater in repeaters:
-            repeater.advance(30)
+            repeater.advance(15)
         if change:
             change()
     for repeater in repeaters:

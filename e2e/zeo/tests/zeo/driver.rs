@@ -13,9 +13,11 @@ use standby_venv::Venv;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::support::{exclusive, node_binary, python, zeo_6_2};
+use crate::support::{node_binary, python, share_cpus, zeo_6_2};
 
 const TIMEOUT: Duration = Duration::from_mins(10);
+/// A node closes a control session that stays silent for 15 s.
+const KEEPALIVE: Duration = Duration::from_secs(2);
 /// Every node preallocates its log segments.
 const SMALL_SEGMENTS: &str = "--log-segment-bytes=4194304";
 
@@ -54,7 +56,7 @@ impl<'a> Scenario<'a> {
 
     /// Runs the scenario with the ZEO client that `venv` has.
     pub fn run_with(&self, venv: &Venv) {
-        let _machine = exclusive();
+        let _cpus = share_cpus();
         let runtime = tokio::runtime::Runtime::new().expect("start a runtime");
         if let Err(error) = runtime.block_on(self.execute(venv)) {
             panic!("{}: {error:#}", self.function);
@@ -94,7 +96,16 @@ impl<'a> Scenario<'a> {
     async fn serve(&self, child: &mut Child, cluster: &mut LoopbackCluster) -> Result<()> {
         let mut replies = child.stdin.take().context("no standard input")?;
         let mut lines = BufReader::new(child.stdout.take().context("no standard output")?).lines();
-        while let Some(line) = lines.next_line().await? {
+        let mut keepalive = tokio::time::interval(KEEPALIVE);
+        loop {
+            let line = tokio::select! {
+                line = lines.next_line() => line?,
+                _ = keepalive.tick() => {
+                    self.ping(cluster).await?;
+                    continue;
+                }
+            };
+            let Some(line) = line else { break };
             let reply = self.answer(&line, cluster).await.context(line)?;
             replies.write_all(format!("{reply}\n").as_bytes()).await?;
         }
@@ -103,6 +114,14 @@ impl<'a> Scenario<'a> {
         for at in 0..self.nodes {
             let log = cluster.node(at).log();
             ensure!(!log.contains("panicked"), "node {at} panicked");
+        }
+        Ok(())
+    }
+
+    /// Also fails if a node has exited without being killed.
+    async fn ping(&self, cluster: &LoopbackCluster) -> Result<()> {
+        for at in (0..self.nodes).filter(|&at| cluster.node(at).pid().is_some()) {
+            cluster.fresh_report(at).await?;
         }
         Ok(())
     }
@@ -135,8 +154,7 @@ fn describe(cluster: &LoopbackCluster, at: usize) -> Value {
 }
 
 async fn report(cluster: &LoopbackCluster, at: usize) -> Result<Value> {
-    let seen = cluster.report(at)?.answers;
-    let report = (cluster.wait(at, "a new report", |report| report.answers > seen)).await?;
+    let report = cluster.fresh_report(at).await?;
     Ok(json!({
         "serving": report.serving,
         "log_first": report.log_first,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, PoisonError, RwLock, RwLockReadGuard};
 
 use standby_venv::Venv;
 
@@ -23,10 +23,12 @@ pub fn node_binary() -> &'static Path {
     &BINARY
 }
 
-/// Makes the tests run one at a time: each keeps the CPUs busy, and clients have short timeouts.
-pub fn exclusive() -> MutexGuard<'static, ()> {
-    static MACHINE: Mutex<()> = Mutex::new(());
-    MACHINE.lock().unwrap_or_else(PoisonError::into_inner)
+/// Held for writing by a test that keeps every CPU busy, because clients have short timeouts.
+static CPUS: RwLock<()> = RwLock::new(());
+
+/// Waits until no test uses every CPU.
+pub fn share_cpus() -> RwLockReadGuard<'static, ()> {
+    CPUS.read().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The environment with the current releases of ZEO and ZODB.
@@ -52,7 +54,7 @@ pub fn python(venv: &Venv, package: &str) -> Command {
 
 /// Runs a package that starts standalone nodes by itself.
 pub fn run_with_node(package: &str, arguments: &[&str]) {
-    let _machine = exclusive();
+    let _cpus = CPUS.write().unwrap_or_else(PoisonError::into_inner);
     let mut command = python(&zeo_6_2(), package);
     run(command.arg("--node").arg(node_binary()).args(arguments));
 }
