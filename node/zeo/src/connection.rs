@@ -187,9 +187,9 @@ impl Connection {
             }
             match self.dispatch(&call).await {
                 // The client does not listen for the result, and must not assume success.
-                Err(Failure::Raise(exception)) if call.one_way => {
+                Err(failure @ Failure::Raise(_)) if call.one_way => {
                     let method = String::from_utf8_lossy(&call.method);
-                    return Err(Failure::Protocol(format!("{method} failed: {exception}")));
+                    return Err(Failure::Protocol(format!("{method} failed: {failure}")));
                 }
                 result if call.one_way => drop(result?),
                 result => self.answer(&call.id, result)?,

@@ -123,7 +123,11 @@ async fn a_bad_change_fails_the_vote_and_leaves_the_connection_usable() {
 
 #[tokio::test]
 async fn interleaved_blob_uploads_commit_nothing_and_name_the_cure() {
-    let node = Node::start();
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let node = Node::with(ServerOptions {
+        log_file: Some(log.path().to_owned()),
+        ..ServerOptions::default()
+    });
     let mut client = node.client().await;
     let id = client.begin();
     client.one_way("storeBlobStart", ());
@@ -134,6 +138,8 @@ async fn interleaved_blob_uploads_commit_nothing_and_name_the_cure() {
         .unwrap();
     client.one_way("storeBlobEnd", (X, Tid::ZERO, "blob", id));
     assert_vote_fails(&node, &mut client, id, "ZEO 5.3").await;
+    let logged = std::fs::read_to_string(log.path()).unwrap();
+    assert!(logged.contains("ZEO 5.3 or later"), "{logged}");
     assert_eq!(node.staged_files(), 0);
 }
 
