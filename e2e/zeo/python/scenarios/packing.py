@@ -125,7 +125,7 @@ def interrupted(cluster: Cluster) -> None:
             cluster.primary.ask("kill")
             cluster.standby.ask("start")
             cluster.primary.ask("start")
-            cluster.primary.ask("resume")
+            cluster.primary.ask("promote")
             cluster.standby.ask("pair")
         else:
             cluster.fail_over()

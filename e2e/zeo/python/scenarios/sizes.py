@@ -61,7 +61,7 @@ def start_does_not_read_the_data(cluster: Cluster) -> None:
         time.sleep(3)
         node.ask("kill")
         node.ask("start")
-        node.ask("resume")
+        node.ask("promote")
         db = cluster.open()
         assert once(db, lambda root: root["marker"])
         read = node.process_counter("io", "rchar")
