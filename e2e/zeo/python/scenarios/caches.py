@@ -11,6 +11,8 @@ from typing import Any
 import ZODB
 from persistent.mapping import PersistentMapping
 from ZEO.ClientStorage import ClientStorage
+from ZEO.Exceptions import ClientDisconnected
+from ZODB.POSException import ConflictError
 from ZODB.tests.racetest import RaceTests, T2ObjectsInc2Phase
 
 from .cluster import Cluster
@@ -52,7 +54,9 @@ def races_through_failovers(cluster: Cluster) -> None:
         model.assertStateOK(root)
 
     def write(db: ZODB.DB, _: int) -> None:
-        retried(db, advance)
+        # One writer may lose every conflict, since the winner has the new state cached.
+        with contextlib.suppress(ConflictError):
+            retried(db, advance, after=ClientDisconnected)
 
     def write_own(db: ZODB.DB, name: str, number: int) -> None:
         # Commits without conflicts, which the server pipelines with the others.

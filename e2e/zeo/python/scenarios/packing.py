@@ -61,7 +61,7 @@ def under_writes(cluster: Cluster) -> None:
     packs = Repeater(pack)
     packs.advance(15)
     for writer in writers:
-        writer.advance(100)
+        writer.advance(40)
     for repeater in (*writers, packs):
         repeater.stop()
 

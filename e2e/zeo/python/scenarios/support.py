@@ -46,13 +46,13 @@ def once(db: ZODB.DB, work: Callable[[Any], T]) -> T:
         connection.close()
 
 
-def retried(db: ZODB.DB, work: Callable[[Any], T]) -> T:
+def retried(db: ZODB.DB, work: Callable[[Any], T], after: type[Exception] = TransientError) -> T:
     """Like `once`, but repeats after a conflict or a lost connection, as Zope does."""
     deadline = time.monotonic() + WAIT_S
     while True:
         try:
             return once(db, work)
-        except TransientError:
+        except after:
             if time.monotonic() > deadline:
                 raise
 
