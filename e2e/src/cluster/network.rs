@@ -9,7 +9,7 @@ use crate::error::Result;
 pub const POD_BRIDGE: &str = "cni0";
 
 /// The TCP settings of a pod with ZEO clients, which have no timeouts of their own: a silent peer
-/// is given up after about 3 s, and a connection attempt after about 7 s.
+/// times out after about 3 s, and a connection attempt after about 7 s.
 pub const CLIENT_SYSCTLS: [&str; 2] = ["net.ipv4.tcp_retries2=3", "net.ipv4.tcp_syn_retries=1"];
 
 /// Creates the switch, the hosts' namespaces, and all links and routes.

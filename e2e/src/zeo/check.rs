@@ -172,7 +172,7 @@ fn check_order(journal: &[JournalEntry], order: &[Positioned<'_>], verdict: &mut
     }
     let mut latest_begin_us = i64::MIN;
     for (_, commit) in order {
-        // An in-doubt commit may take effect after its client has given up.
+        // An in-doubt commit may take effect after its client has disconnected.
         if commit.is_acknowledged() && commit.ended_us < latest_begin_us {
             let text = format!("{commit:?} follows a transfer that began after it ended");
             verdict.violate(Violation::WrongOrder, &text);

@@ -87,9 +87,9 @@ impl Process {
         )))
     }
 
-    /// Looks at the history so far.
-    pub fn with_history<T>(&self, look: impl FnOnce(&History) -> T) -> T {
-        look(&lock(&self.shared).history)
+    /// Inspects the history so far.
+    pub fn with_history<T>(&self, inspect: impl FnOnce(&History) -> T) -> T {
+        inspect(&lock(&self.shared).history)
     }
 
     async fn send(&self, message: &Value) -> Result<()> {
