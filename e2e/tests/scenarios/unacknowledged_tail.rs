@@ -17,6 +17,9 @@ const STALL_US: i64 = 1_000_000;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let db = env.database("db").await?;
     let workload = start_workload(&db).await?;
+    // The primary stalls before its host fails, so a client may have every thread waiting for a
+    // reply and nothing in flight that TCP could time out.
+    workload.tolerate_stopped_server().await?;
     workload.wait_for_acks(200).await?;
 
     // Stop the operators, so that the standby is not replaced.
