@@ -16,6 +16,7 @@ use crate::cluster::Cluster;
 use crate::database::{self, Database};
 use crate::error::{Error, Result, ensure};
 use crate::failover::{self, Fault};
+use crate::interface::Interface;
 use crate::operator;
 use crate::workload::{Gap, Load};
 
@@ -29,8 +30,13 @@ async fn with_database<T>(
     operator::install(&cluster, 2, Profile::Release, setup.progress).await?;
     let namespace = cluster.api.namespace("bench-zeo").await?;
     let manifest = database::unthrottled_manifest("db").replace("size: 1Gi", "size: 8Gi")
-        + "  interface: Zeo\n  tls:\n    client: Disabled\n";
-    let db = Database::apply(&cluster, &namespace.name, &manifest).await?;
+        + "  tls:\n    client: Disabled\n";
+    let db = Database::apply(
+        &cluster,
+        &namespace.name,
+        &Interface::Zeo.select_in(&manifest),
+    )
+    .await?;
     let service: Service = cluster.api.objects(&namespace.name).get("db-rw").await?;
     let ip = service.spec.and_then(|spec| spec.cluster_ip);
     let ip = ip.ok_or_else(|| Error::Unexpected("db-rw has no address".to_owned()))?;

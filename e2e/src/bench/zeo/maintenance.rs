@@ -4,11 +4,10 @@ use std::time::Instant;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use standby_zeo_load::{SMALL_RECORD_BYTES, loaded, record, request_load};
 use standby_zeo_protocol::{Oid, Tid, Value};
 
-use super::load::{
-    Database, Latencies, SMALL_RECORD_BYTES, loaded, record, request_load, with_small_commits,
-};
+use super::load::{Database, Latencies, with_small_commits};
 use super::servers::{self, usage};
 use super::{Setup, megabytes, rounded};
 use crate::error::{Error, Result, ensure};
@@ -75,7 +74,7 @@ pub async fn upload(setup: &Setup<'_>, database: &Database) -> Result<Upload> {
         client.vote(id).await?;
         client.finish(id).await?;
         let request = request_load(&mut client, oids.end - 1);
-        loaded(&mut client, request, LARGE_RECORD_BYTES).await
+        Ok(loaded(&mut client, request, LARGE_RECORD_BYTES).await?)
     };
     Ok(Upload {
         transaction_mb: megabytes(records * LARGE_RECORD_BYTES as u64),
@@ -121,10 +120,12 @@ pub async fn pack(setup: &Setup<'_>) -> Result<Pack> {
     let (_cluster, database) = servers::pair(setup, &[]).await?;
     let live = setup.scaled(PACK_LIVE_OBJECTS);
     let live = database
-        .fill(live, SMALL_RECORD_BYTES, PACK_REVISIONS)
+        .fill(&setup.generator, live, SMALL_RECORD_BYTES, PACK_REVISIONS)
         .await?;
     let garbage = setup.scaled(PACK_GARBAGE_OBJECTS);
-    let garbage = database.fill(garbage, SMALL_RECORD_BYTES, 1).await?;
+    let garbage = database
+        .fill(&setup.generator, garbage, SMALL_RECORD_BYTES, 1)
+        .await?;
     let mb_before = size_mb(&database).await?;
     let pack = async {
         let now = Timestamp::now().as_duration().as_secs_f64();
@@ -134,11 +135,11 @@ pub async fn pack(setup: &Setup<'_>) -> Result<Pack> {
     };
     let interference = interference(setup, &database, pack).await?;
     let mut client = database.connect().await?;
-    let leaf = client.load(Oid(live.oids.end - 1)).await?;
+    let leaf = client.load(Oid(live.end - 1)).await?;
     ensure(leaf.is_some(), || {
         "the pack removed a reachable object".to_owned()
     })?;
-    let unreachable = client.load(Oid(garbage.oids.start)).await?;
+    let unreachable = client.load(Oid(garbage.start)).await?;
     ensure(unreachable.is_none(), || "the pack left garbage".to_owned())?;
     Ok(Pack {
         mb_before,

@@ -91,7 +91,8 @@ pub struct Options {
     /// How many times to kill the primary on the local Kubernetes.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     kills: u32,
-    /// Run this standby-node on loopback instead of compiling a release build.
+    /// Run this standby-node on loopback, and the standby-zeo-load in the same directory, instead of
+    /// compiling release builds.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     node: Option<PathBuf>,
 }
@@ -110,6 +111,8 @@ fn existing_file(text: &str) -> std::result::Result<PathBuf, String> {
 struct Setup<'a> {
     options: &'a Options,
     node: PathBuf,
+    /// The load generator.
+    generator: PathBuf,
     /// An empty directory on a real disk, removed after the part.
     directory: PathBuf,
     /// The number of the local Kubernetes.
@@ -147,9 +150,11 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     let mut parts = select_by_name(&PARTS, |(name, _)| *name, &options.only)?;
     parts.retain(|(name, _)| !(options.no_kubernetes && name.starts_with("kubernetes")));
     let progress = Progress::new();
+    let (node, generator) = binaries(options, &progress).await?;
     let setup = Setup {
         options,
-        node: node_binary(options, &progress).await?,
+        node,
+        generator,
         directory: standby_venv::cache_directory().join(format!("bench-{}", std::process::id())),
         number,
         progress: &progress,
@@ -191,13 +196,24 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     })
 }
 
-async fn node_binary(options: &Options, progress: &Progress) -> Result<PathBuf> {
-    const NODE: &str = "standby-node";
-    if let Some(node) = &options.node {
-        return Ok(node.clone());
-    }
-    cargo::compile(Profile::Release, &[NODE], &[NODE], progress).await?;
-    Ok(Profile::Release.binary(NODE))
+/// The paths of the node and of the load generator.
+async fn binaries(options: &Options, progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    const NAMES: [&str; 2] = ["standby-node", "standby-zeo-load"];
+    let node = if let Some(node) = &options.node {
+        node.clone()
+    } else {
+        cargo::compile(Profile::Release, &NAMES, &NAMES, progress).await?;
+        Profile::Release.binary(NAMES[0])
+    };
+    let generator = node.with_file_name(NAMES[1]);
+    ensure(generator.is_file(), || {
+        format!(
+            "{} is missing: build the package {} with --release",
+            generator.display(),
+            NAMES[1]
+        )
+    })?;
+    Ok((node, generator))
 }
 
 async fn measure(part: Part, setup: &Setup<'_>) -> Result<Value> {

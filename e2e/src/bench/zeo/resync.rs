@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use standby_testkit::LoopbackCluster;
+use standby_zeo_load::NOISE;
 
-use super::load::NOISE;
 use super::{Setup, failed, megabytes, rounded, servers};
 use crate::error::{Error, Result, ensure};
 
@@ -63,8 +63,10 @@ pub async fn measure(setup: &Setup<'_>, recovery: Recovery) -> Result<Figures> {
     alone
         .await
         .map_err(failed("continue without the standby"))?;
-    let tree = database.fill(objects, RECORD_BYTES, REVISIONS).await?;
-    let bytes = tree.bytes() * u64::from(revisions_sent);
+    database
+        .fill(&setup.generator, objects, RECORD_BYTES, REVISIONS)
+        .await?;
+    let bytes = objects * RECORD_BYTES as u64 * u64::from(revisions_sent);
     let released = cluster.wait(0, "a released log", |report| report.log_first > 1);
     released.await.map_err(failed("force a snapshot"))?;
 

@@ -6,10 +6,9 @@ use std::time::Instant;
 
 use procfs::process::Process;
 use serde::Serialize;
+use standby_zeo_load::{loaded, request_load};
 
-use super::load::{loaded, request_load};
 use super::servers::{ServerProcess, usage};
-use super::throughput::load_until;
 use super::{Setup, failed, megabytes, rounded};
 use crate::error::{Error, Result};
 
@@ -39,7 +38,10 @@ pub async fn measure(setup: &Setup<'_>, records: u64) -> Result<Figures> {
     let server = ServerProcess::standalone(&setup.node, &data).await?;
     let idle_device_bytes = device_bytes(server.pid())?;
     let began = Instant::now();
-    let tree = server.database.fill(records, RECORD_BYTES, 1).await?;
+    let oids = server
+        .database
+        .fill(&setup.generator, records, RECORD_BYTES, 1)
+        .await?;
     let write_seconds = began.elapsed().as_secs_f64();
     let written = device_bytes(server.pid())? - idle_device_bytes;
     let peak_mib = usage(Some(server.pid()))?.peak_mib;
@@ -49,13 +51,16 @@ pub async fn measure(setup: &Setup<'_>, records: u64) -> Result<Figures> {
     let began = Instant::now();
     let server = ServerProcess::standalone(&setup.node, &data).await?;
     let mut client = server.database.connect().await?;
-    let request = request_load(&mut client, tree.oids.end - 1);
+    let request = request_load(&mut client, oids.end - 1);
     loaded(&mut client, request, RECORD_BYTES).await?;
     let start_seconds = began.elapsed().as_secs_f64();
     let after_start = usage(Some(server.pid()))?;
 
-    let began = Instant::now();
-    let loads = load_until(client, (tree.oids, RECORD_BYTES), 32, began + setup.round()).await?;
+    let load = format!("loads {RECORD_BYTES} 1 32 {}", setup.options.seconds);
+    let loads_per_second = server
+        .database
+        .generate(&setup.generator, &oids, &load)
+        .await?;
     Ok(Figures {
         records,
         record_bytes: RECORD_BYTES,
@@ -65,7 +70,7 @@ pub async fn measure(setup: &Setup<'_>, records: u64) -> Result<Figures> {
         peak_mib_while_writing: rounded(peak_mib),
         start_seconds: rounded(start_seconds),
         resident_mib_after_start: rounded(after_start.resident_mib),
-        loads_per_second: rounded(loads as f64 / began.elapsed().as_secs_f64()),
+        loads_per_second: rounded(loads_per_second),
         resident_mib_after_loads: rounded(usage(Some(server.pid()))?.resident_mib),
     })
 }

@@ -2,15 +2,14 @@
 //! `runzeo`.
 
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
-use standby_zeo_transfer::Client;
-use tokio::task::JoinSet;
+use standby_zeo_load::SMALL_RECORD_BYTES;
 
-use super::load::{Committer, Database, SMALL_RECORD_BYTES, loaded, request_load};
+use super::load::Database;
 use super::servers::{self, ServerProcess};
-use super::{Setup, failed, rounded};
+use super::{Setup, rounded};
 use crate::bench::percentile;
 use crate::error::Result;
 
@@ -24,7 +23,7 @@ pub enum Mix {
     /// Eight clients load random objects, each with this many requests in flight.
     Loads { in_flight: usize },
     /// Each client updates one object of its own.
-    Commits { clients: usize },
+    Commits { clients: u64 },
 }
 
 /// Operations per second on both servers.
@@ -68,84 +67,36 @@ pub async fn measure(setup: &Setup<'_>, mix: Mix) -> Result<Comparison> {
     let stock = ServerProcess::stock(&setup.directory).await?;
     let mut sides = Vec::new();
     for database in [&standby, &stock.database] {
-        let tree = database.fill(setup.scaled(OBJECTS), SMALL_RECORD_BYTES, 1);
-        let oids = tree.await?.oids;
+        let objects = setup.scaled(OBJECTS);
+        let oids = database
+            .fill(&setup.generator, objects, SMALL_RECORD_BYTES, 1)
+            .await?;
         // An unmeasured round warms the caches.
-        round(database, &oids, mix, setup.round() / 2).await?;
+        round(setup, database, &oids, mix, setup.round() / 2).await?;
         sides.push((database, oids));
     }
     compare(setup.options.rounds, async |side| {
         let (database, oids) = &sides[side];
-        round(database, oids, mix, setup.round()).await
+        round(setup, database, oids, mix, setup.round()).await
     })
     .await
 }
 
 /// Runs the clients for `duration`, and returns their operations per second.
 async fn round(
+    setup: &Setup<'_>,
     database: &Database,
     oids: &Range<u64>,
     mix: Mix,
     duration: Duration,
 ) -> Result<f64> {
-    let mut clients = JoinSet::new();
-    let began;
-    match mix {
-        Mix::Loads { in_flight } => {
-            let mut connections = Vec::new();
-            for _ in 0..LOAD_CLIENTS {
-                connections.push(database.connect().await?);
-            }
-            began = Instant::now();
-            for connection in connections {
-                let objects = (oids.clone(), SMALL_RECORD_BYTES);
-                clients.spawn(load_until(connection, objects, in_flight, began + duration));
-            }
-        }
-        Mix::Commits { clients: count } => {
-            let mut committers = Vec::new();
-            for _ in 0..count {
-                committers.push(Committer::open(database).await?);
-            }
-            began = Instant::now();
-            for committer in committers {
-                clients.spawn(commit_until(committer, began + duration));
-            }
-        }
-    }
-    let mut operations = 0;
-    while let Some(done) = clients.join_next().await {
-        operations += done.map_err(failed("run a client"))??;
-    }
-    Ok(operations as f64 / began.elapsed().as_secs_f64())
-}
-
-/// Loads random objects of the given size until `end`, and returns how many.
-pub async fn load_until(
-    mut client: Client,
-    (oids, record_bytes): (Range<u64>, usize),
-    in_flight: usize,
-    end: Instant,
-) -> Result<usize> {
-    let mut loads = 0;
-    let mut requests = Vec::new();
-    while Instant::now() < end {
-        for _ in 0..in_flight {
-            requests.push(request_load(&mut client, rand::random_range(oids.clone())));
-        }
-        for request in requests.drain(..) {
-            loaded(&mut client, request, record_bytes).await?;
-        }
-        loads += in_flight;
-    }
-    Ok(loads)
-}
-
-async fn commit_until(mut committer: Committer, end: Instant) -> Result<usize> {
-    let mut commits = 0;
-    while Instant::now() < end {
-        committer.commit().await?;
-        commits += 1;
-    }
-    Ok(commits)
+    let seconds = duration.as_secs_f64();
+    let (oids, load) = match mix {
+        Mix::Loads { in_flight } => (
+            oids.clone(),
+            format!("loads {SMALL_RECORD_BYTES} {LOAD_CLIENTS} {in_flight} {seconds}"),
+        ),
+        Mix::Commits { clients } => (database.allocate(clients), format!("commits {seconds}")),
+    };
+    database.generate(&setup.generator, &oids, &load).await
 }
