@@ -29,6 +29,8 @@ def copied_once(cluster: Cluster) -> None:
 
     store(40)
     cluster.wait_caught_up(replica)
+    # A checkpoint removes the stages. A restart before it would replay the last blobs.
+    wait_until("the replica has checkpointed", lambda: not any(replica.data_dir.rglob("*.stage")))
     before = _blob_files(replica)
     assert len(before) == 40
     next_entry = replica.ask("report")["applied_index"] + 1

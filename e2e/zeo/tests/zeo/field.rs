@@ -75,6 +75,7 @@ fn published_race_reproducers_pass_on_a_replicated_primary() {
 
 /// <https://github.com/zopefoundation/ZEO/issues/166>
 #[test]
+#[ignore = "nine clients follow three changes of the primary; runs with --full"]
 fn loads_do_not_race_with_invalidations_through_failovers() {
     Scenario::new("caches.races_through_failovers", 3).run();
 }
