@@ -12,7 +12,7 @@ use crate::commit::{Conflict, Refusal};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The client gets an exception, and the connection stays usable.
-    #[error("{}", describe(.0))]
+    #[error("{}", .0.message())]
     Raise(Exception),
     /// The client broke the protocol. Its connection is closed.
     #[error("{0}")]
@@ -50,15 +50,6 @@ impl From<ReplicationError> for Failure {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         Self::Raise(refusal_error(refusal, None))
-    }
-}
-
-/// Formats one of this server's exceptions for the log. Unlike a client's values, its message is not
-/// shortened.
-pub(crate) fn describe(exception: &Exception) -> String {
-    match exception.data.as_slice() {
-        Some([Value::Str(message)]) => String::from_utf8_lossy(message).into_owned(),
-        _ => exception.to_string(),
     }
 }
 

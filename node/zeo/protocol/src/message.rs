@@ -41,7 +41,7 @@ pub struct Call {
 
 /// A Python exception in an error reply.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{class}: {data}")]
+#[error("{class}: {}", self.message())]
 pub struct Exception {
     /// The class with its module, such as `ZODB.POSException.POSKeyError`.
     pub class: String,
@@ -55,6 +55,14 @@ impl Exception {
         Self {
             class: class.into(),
             data,
+        }
+    }
+
+    /// The exception's text in full, or its shortened data if that is not a single string.
+    pub fn message(&self) -> String {
+        match self.data.as_slice() {
+            Some([Value::Str(message)]) => String::from_utf8_lossy(message).into_owned(),
+            _ => self.data.to_string(),
         }
     }
 }

@@ -15,7 +15,7 @@ use super::arguments::Arguments;
 use super::draft::Draft;
 use super::undo::PENDING_SERIAL;
 use super::{Connection, NONE, Outcome, Reply};
-use crate::errors::{Failure, describe, transaction_error};
+use crate::errors::{Failure, transaction_error};
 use crate::event_log::Severity;
 use crate::limits::METADATA_BYTES_MAX;
 use crate::shared::Shared;
@@ -114,7 +114,7 @@ impl Connection {
             Err(Failure::Raise(exception)) => {
                 let message = format!(
                     "the transaction will fail at its vote: {}",
-                    describe(&exception)
+                    exception.message()
                 );
                 open.draft = Err(exception);
                 shared.log.write(Severity::Warning, &self.label, message);
