@@ -24,7 +24,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use self::arguments::Arguments;
 use self::downloads::Download;
@@ -37,8 +37,8 @@ use crate::errors::Failure;
 use crate::event_log::Severity;
 use crate::invalidations::{Mailbox, Subscription};
 use crate::limits::{
-    BACKGROUND_CALLS_MAX, BATCH_ITEMS, FINISHES_MAX, LAST_REPLIES_TIMEOUT, MESSAGE_BYTES_MAX,
-    UNREGISTERED_MESSAGE_BYTES_MAX,
+    BACKGROUND_CALLS_MAX, BATCH_ITEMS, FINISHES_MAX, INVALIDATION_DELAY, LAST_REPLIES_TIMEOUT,
+    MESSAGE_BYTES_MAX, UNREGISTERED_MESSAGE_BYTES_MAX,
 };
 use crate::shared::Shared;
 use crate::term::{Participant, TIMED_OUT, Term};
@@ -67,6 +67,8 @@ struct Connection {
     seen: Tid,
     /// The last commit taken from the subscription.
     delivered: Tid,
+    /// When the invalidations in the output must be written.
+    held_until: Option<Instant>,
     /// A call that must wait. No input is read meanwhile.
     stalled: Option<Call>,
     loads: VecDeque<QueuedLoad>,
@@ -106,6 +108,7 @@ pub(crate) async fn serve(
         writable: false,
         seen: Tid::ZERO,
         delivered: Tid::ZERO,
+        held_until: None,
         stalled: None,
         loads: VecDeque::new(),
         open: None,
@@ -139,7 +142,7 @@ impl Connection {
             let more_input = self.handle_input().await?;
             self.answer_loads().await?;
             self.continue_download().await?;
-            self.flush().await?;
+            let held_until = self.flush_or_hold().await?;
             if more_input {
                 continue;
             }
@@ -150,8 +153,10 @@ impl Connection {
                     .as_ref()
                     .is_some_and(|call| !self.must_wait(call));
             let runnable = async {
-                if !busy {
-                    pending::<()>().await;
+                match held_until {
+                    _ if busy => {}
+                    Some(deadline) => sleep_until(deadline).await,
+                    None => pending().await,
                 }
             };
             tokio::select! {
@@ -352,9 +357,7 @@ impl Connection {
                     self.shared.metrics.commits.inc();
                 }
                 Some((tid, _)) => return Err(Failure::Closed(format!("commit {tid} was skipped"))),
-                None => self
-                    .link
-                    .notify("invalidateTransaction", (commit.tid, &commit.oids[..])),
+                None => self.link.invalidate(commit.tid, &commit.oids),
             }
         }
         if self.mailbox.resized.take() {
@@ -369,7 +372,22 @@ impl Connection {
         self.link.notify("info", (Dict(&fields),));
     }
 
+    /// Writes the output, or returns until when it is held. Invalidations wait briefly for a reply
+    /// that is about to follow, which spares each commit one write for every other committer.
+    async fn flush_or_hold(&mut self) -> Outcome<Option<Instant>> {
+        let reply_follows =
+            !self.finishing.is_empty() || self.open.as_ref().is_some_and(Open::is_waiting);
+        if reply_follows && self.link.has_only_invalidations() {
+            let now = Instant::now();
+            if now < *self.held_until.get_or_insert(now + INVALIDATION_DELAY) {
+                return Ok(self.held_until);
+            }
+        }
+        self.flush().await.map(|()| None)
+    }
+
     async fn flush(&mut self) -> Outcome {
+        self.held_until = None;
         self.link.flush().await?;
         if let Some(participant) = &mut self.participant {
             participant.answered(self.finishing.len());

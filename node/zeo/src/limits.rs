@@ -93,3 +93,5 @@ pub const PACK_LOCKED_STEPS: usize = 500;
 pub const PACK_POLL: Duration = Duration::from_millis(10);
 /// The longest sleep of the pack schedule, so that it follows changes of the clock.
 pub const SCHEDULE_POLL: Duration = Duration::from_mins(1);
+/// How long invalidations may wait for the reply to a vote or a finish of the same client.
+pub const INVALIDATION_DELAY: Duration = Duration::from_millis(5);

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
+use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Oid, Tid, Value, frame};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -27,6 +27,8 @@ pub(super) struct Link {
     input: BytesMut,
     large_input: LargeInput,
     output: BytesMut,
+    /// The part of the output that is invalidations.
+    invalidation_bytes: usize,
     /// Held until the output is written.
     large_output: Option<Reservation>,
 }
@@ -54,6 +56,7 @@ impl Link {
             input: BytesMut::new(),
             large_input: LargeInput::None,
             output: BytesMut::new(),
+            invalidation_bytes: 0,
             large_output: None,
         }
     }
@@ -150,6 +153,19 @@ impl Link {
         self.encoding.one_way(&mut self.output, method, args);
     }
 
+    pub(super) fn invalidate(&mut self, tid: Tid, oids: &[Oid]) {
+        let before = self.output.len();
+        self.notify("invalidateTransaction", (tid, oids));
+        self.invalidation_bytes += self.output.len() - before;
+    }
+
+    /// Whether the output is a few invalidations and nothing else.
+    pub(super) fn has_only_invalidations(&self) -> bool {
+        self.invalidation_bytes > 0
+            && self.invalidation_bytes == self.output.len()
+            && !self.is_full()
+    }
+
     /// Whether the output should be written before more is added.
     pub(super) fn is_full(&self) -> bool {
         self.output.len() >= BATCH_BYTES
@@ -172,6 +188,7 @@ impl Link {
             written.map_err(|error| Failure::Closed(format!("cannot write: {error}")))?;
         }
         self.output.clear();
+        self.invalidation_bytes = 0;
         self.large_output = None;
         if self.output.capacity() > LARGE_MESSAGE_BYTES {
             self.output = BytesMut::new();
