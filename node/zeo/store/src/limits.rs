@@ -36,6 +36,8 @@ pub const CHECKPOINT_BACKLOG_FACTOR: u64 = 4;
 pub const CHECKPOINT_QUIET_MS: u64 = 1_000;
 /// A checkpoint starts after this long, even if changes continue.
 pub const CHECKPOINT_AGE_MS: u64 = 10_000;
+/// Background work pauses below this much free space, because running out inside the engine is fatal.
+pub const MAINTENANCE_MIN_FREE_BYTES: u64 = 16 << 20;
 /// From this many files on, a checkpoint syncs the file system instead of each file.
 pub const SYNC_FILES_MAX: usize = 64;
 /// Number of index entries that are scanned or changed in one batch.

@@ -57,6 +57,9 @@ impl Maintenance {
             }
             view.summary.pack
         };
+        if !store.has_space() {
+            return Ok(false);
+        }
         if store.durable.lock().pack != pack {
             return store.checkpoint().map(|()| true);
         }
@@ -145,11 +148,13 @@ impl Maintenance {
                 (seen, seen_at) = (progress, Instant::now());
             }
             let old = last.elapsed() >= Duration::from_millis(CHECKPOINT_AGE_MS);
-            if backlog > 0 || old || seen_at.elapsed() >= quiet {
+            let due = backlog > 0 || old || seen_at.elapsed() >= quiet;
+            let runs = due && self.0.store.has_space();
+            if runs {
                 self.checkpoint()?;
                 last = Instant::now();
             }
-            if backlog == 0 {
+            if backlog == 0 || !runs {
                 thread::park_timeout(quiet);
             }
         }

@@ -15,7 +15,7 @@ use crate::error::{Result, StoreError};
 use crate::files::{File, FileName, FileSystem};
 use crate::frame::{FILE_HEADER, Frame};
 use crate::index::{Changes, Index};
-use crate::limits::CACHE_ENTRY_BYTES;
+use crate::limits::{CACHE_ENTRY_BYTES, MAINTENANCE_MIN_FREE_BYTES};
 use crate::meta::{Meta, PackPoint};
 use crate::options::StoreOptions;
 use crate::scanner::Scanner;
@@ -86,6 +86,11 @@ impl Store {
         };
         store.discard_tail()?;
         Ok(store)
+    }
+
+    /// Whether the disk can take a write to the index. The node checks this itself before it applies.
+    pub fn has_space(&self) -> bool {
+        self.shared.index.0.free_bytes() >= MAINTENANCE_MIN_FREE_BYTES
     }
 
     /// Makes everything applied so far durable: first the files, then the index and the metadata

@@ -95,6 +95,9 @@ impl Source {
     }
 
     fn start(&mut self) -> Result<()> {
+        if !self.store.has_space() {
+            return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
+        }
         // From here on, the engine has all index entries and garbage marks of this position.
         self.store.checkpoint()?;
         self.reset = self.reset || !self.shares_history()?;

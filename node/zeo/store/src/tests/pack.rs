@@ -8,6 +8,7 @@ use standby_zeo_protocol::{Oid, Tid};
 use super::model::{Model, blob, delete, iterated, put};
 use super::node::Node;
 use crate::FileName;
+use crate::limits::{CHECKPOINT_QUIET_MS, MAINTENANCE_MIN_FREE_BYTES};
 
 /// Objects 0 and 1 survive, 2 is deleted, and 3 is garbage.
 fn packed() -> Model {
@@ -60,10 +61,27 @@ fn compaction_survives_a_crash_at_every_operation() {
 }
 
 #[test]
-fn full_disk_still_frees_blobs_and_dead_files() {
+fn completely_full_disk_is_not_written_in_the_background() {
     let model = packed();
     let node = Node::with(&model);
     node.disk.free_bytes.store(0, Relaxed);
+    node.disk.operations_left.store(0, Relaxed);
+    let (failed, failures) = std::sync::mpsc::channel();
+    let on_error = move |error| failed.send(error).unwrap();
+    node.state.maintenance().spawn(on_error).unwrap();
+    assert!(node.state.snapshot().unwrap().next_chunk().is_err());
+    let quiet = std::time::Duration::from_millis(5 * CHECKPOINT_QUIET_MS / 2);
+    assert!(failures.recv_timeout(quiet).is_err());
+    assert!(node.reader().info().compacting);
+}
+
+#[test]
+fn nearly_full_disk_still_frees_blobs_and_dead_files() {
+    let model = packed();
+    let node = Node::with(&model);
+    node.disk
+        .free_bytes
+        .store(MAINTENANCE_MIN_FREE_BYTES, Relaxed);
     node.compact();
     check_packed(&model, &node);
 }
