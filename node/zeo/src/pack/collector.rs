@@ -51,6 +51,12 @@ impl Collector {
     pub fn new(reader: Reader, tid: Tid, collect: bool) -> Result<Self, PackError> {
         // Without a root, reachability means nothing and everything would be removed.
         let collect = collect && reader.revision(Oid::ROOT, Tid::MAX)?.is_some();
+        // The references of skipped revisions are unknown here, but other nodes keep those revisions.
+        let incomplete = collect && reader.has_holes_after(tid);
+        if incomplete {
+            tracing::warn!(%tid, "packing without garbage collection: a fast recovery skipped revisions after the pack time");
+        }
+        let collect = collect && !incomplete;
         let mut collector = Self {
             reader,
             tid,
@@ -161,7 +167,7 @@ impl Collector {
         if newest.tid <= self.tid {
             self.garbage.insert(oid.0);
         } else {
-            // Written after the pack time, but not seen by the scan: just now, or in a hole.
+            // Written after the pack time just now, so the scan has not seen it.
             self.mark_record(self.reader.record(oid, newest.tid)?)?;
         }
         Ok(true)

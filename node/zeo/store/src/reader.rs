@@ -191,6 +191,12 @@ impl Reader {
         Ok(bytes.into())
     }
 
+    /// Whether a fast recovery may have skipped revisions that were current at or after `tid`.
+    pub fn has_holes_after(&self, tid: Tid) -> bool {
+        let view = self.shared().view.read();
+        view.holes.iter().any(|hole| hole.through > tid)
+    }
+
     fn in_hole(&self, tid: Tid) -> bool {
         self.shared().view.read().holes.containing(tid).is_some()
     }

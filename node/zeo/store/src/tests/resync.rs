@@ -75,6 +75,8 @@ fn fast_recovery_answers_correctly_around_its_hole() {
         Some(vec![Oid(0)])
     );
 
+    assert!(reader.has_holes_after(skipped) && !reader.has_holes_after(current));
+
     let mut third = Node::new(tiny());
     third.resync(&receiver, usize::MAX).unwrap();
     assert!(receiver.state.has_holes() && third.state.has_holes());
