@@ -6,12 +6,14 @@ import json
 import re
 import sys
 import tempfile
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
 import ZODB
 from ZEO.ClientStorage import ClientStorage
 
+from .service import start_service
 from .support import wait_until
 
 
@@ -44,10 +46,15 @@ class Cluster:
         self.nodes = [Node(number) for number in range(_ask("count 0"))]
         self.primary = self.nodes[0]
         self.standby = self.nodes[min(1, len(self.nodes) - 1)]
+        self._addresses = [node.read_write for node in self.nodes]
+        # With several addresses, ZEO 5.2 can adopt a connection attempt that it has already closed,
+        # and then never notices its loss. The manual therefore asks for one address.
+        if version("ZEO").startswith("5."):
+            self._addresses = [start_service(lambda: self.primary.read_write)]
 
     def open(self, **options: Any) -> ZODB.DB:
-        """A read-write client that knows the address of every node."""
-        return open_database([node.read_write for node in self.nodes], **options)
+        """A read-write client. ZEO 6 knows the address of every node, and ZEO 5 only one."""
+        return open_database(self._addresses, **options)
 
     def fail_over(self) -> None:
         """Kills the primary, promotes the standby, and restarts the former as the new standby."""
