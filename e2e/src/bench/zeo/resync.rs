@@ -88,7 +88,7 @@ pub async fn measure(setup: &Setup<'_>, recovery: Recovery) -> Result<Figures> {
     })
 }
 
-/// Starts node 1 and waits until it has everything. Returns whether its history has holes.
+/// Starts node 1 and waits until it is in sync. Returns whether its history has holes.
 async fn catch_up(cluster: &mut LoopbackCluster) -> anyhow::Result<bool> {
     let began = Instant::now();
     cluster.start_node(1).await?;

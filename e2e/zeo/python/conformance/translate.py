@@ -15,7 +15,7 @@ DEFAULTS: dict[str, str | None] = {
     "blobs": "false",
     "invalidation-queue-size": "100",
     # runzeo imports the application's classes to learn which cannot merge an undo with later
-    # changes. A node is told; otherwise the client tries, and raises ConflictError, not UndoError.
+    # changes. A flag says so; otherwise the client tries, and raises ConflictError, not UndoError.
     "undo-unresolvable": "persistent.*,ZODB.tests.MinPO.*,ZODB.tests.ConflictResolution.PCounter2",
 }
 

@@ -45,7 +45,7 @@ class Error:
 
 
 class _Invalidations:
-    """Stands in for the database of a client, and records what it is told."""
+    """Stands in for the database of a client, and records its invalidations."""
 
     def __init__(self) -> None:
         self.received: list[tuple[bytes, list[bytes]]] = []
