@@ -11,7 +11,7 @@ use standby_zeo_transfer::{Client, ClientOptions};
 use crate::workload::Workload;
 
 /// Timeout for anything that a node does without outside help.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection to a ZEO port.
 pub struct Zeo(pub Client);
@@ -20,7 +20,7 @@ impl Zeo {
     async fn open(address: &str, read_only: bool) -> Result<Self> {
         let options = ClientOptions {
             read_only,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             ..ClientOptions::default()
         };
         Ok(Self(Client::connect(address, &options).await?))

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::client::{PATIENCE, Zeo};
+use super::client::{TIMEOUT, Zeo};
 use crate::support::{
     SMALL_SEGMENTS, binary, catch_up, client, create_all, start, take_over, value,
 };
@@ -20,7 +20,7 @@ pub const GREETING: &[u8] = b"\0\0\0\x02Z5";
 /// The server's first message, or what arrived before it closed the connection.
 pub async fn greeting(stream: impl AsyncRead + Unpin) -> Vec<u8> {
     let (mut stream, mut received) = (stream.take(GREETING.len() as u64), Vec::new());
-    let read = timeout(PATIENCE, stream.read_to_end(&mut received)).await;
+    let read = timeout(TIMEOUT, stream.read_to_end(&mut received)).await;
     // A reset also closes the connection.
     let _ = read.expect("the server greets or closes");
     received
@@ -114,7 +114,7 @@ async fn former_primary_closes_connections_before_the_greeting_and_then_refuses_
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, refused).await.expect("the port closes");
+    timeout(TIMEOUT, refused).await.expect("the port closes");
 
     cluster.step_down(1).await.expect("step down");
     take_over(&mut cluster, 0, 1).await;

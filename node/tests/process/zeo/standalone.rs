@@ -10,7 +10,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::client::{PATIENCE, Zeo};
+use super::client::{TIMEOUT, Zeo};
 use super::ports::{GREETING, greeting};
 use crate::metrics::http_get;
 use crate::support::{SMALL_SEGMENTS, binary, create_all, value};
@@ -34,7 +34,7 @@ async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
         .expect("start");
     let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines();
     loop {
-        let line = timeout(PATIENCE, lines.next_line())
+        let line = timeout(TIMEOUT, lines.next_line())
             .await
             .expect("the node starts in time");
         let line = line.expect("read the log").expect("the node keeps running");
@@ -53,7 +53,7 @@ async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
 async fn terminate(mut node: Child) {
     let pid = node.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     kill_process(pid.expect("the node is running"), Signal::TERM).expect("send SIGTERM");
-    let exit = timeout(PATIENCE, node.wait())
+    let exit = timeout(TIMEOUT, node.wait())
         .await
         .expect("the node exits in time");
     assert!(exit.expect("an exit status").success());
@@ -115,7 +115,7 @@ async fn variable_of_the_other_interface_is_refused_by_name() {
         .env("STANDBY_QUOTA_BACKEND_BYTES", "0")
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, node).await.expect("the node exits");
+    let output = timeout(TIMEOUT, node).await.expect("the node exits");
     let message = String::from_utf8(output.expect("start").stderr).expect("text");
     let expected = "STANDBY_QUOTA_BACKEND_BYTES applies only to --interface etcd";
     assert!(message.contains(expected), "{message}");

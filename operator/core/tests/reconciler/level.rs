@@ -1,4 +1,4 @@
-//! The format level is recorded beside the view before any node is told about it.
+//! The format level is recorded beside the view before any node receives it.
 
 use standby_api::{StandbyView, StandbyViewSpec, names};
 use standby_operator_core::reconciler::{Effect, Input};
