@@ -56,3 +56,7 @@ pub const COMPACTION_RETRY_MS: u64 = 30_000;
 pub const READ_ATTEMPTS: usize = 8;
 /// Size of a snapshot chunk.
 pub const CHUNK_BYTES: usize = 256 << 10;
+/// Number of blocks, at one byte each, into which a fast resync's source divides the record files.
+pub const BLOCK_MAP_BLOCKS_MAX: u64 = 4 << 20;
+/// The source maps them only if it has at least their size divided by this to read.
+pub const BLOCK_MAP_MIN_SHARE_DIVISOR: u64 = 8;

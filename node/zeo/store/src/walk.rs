@@ -15,10 +15,12 @@ use crate::limits::{INDEX_BATCH, READ_ATTEMPTS};
 use crate::scanner::Scanner;
 use crate::view::Shared;
 
-/// A decoded frame and its stored bytes.
+/// A decoded frame, its stored bytes and their location.
 pub(crate) struct Framed<T> {
     pub value: T,
     pub frame: Bytes,
+    pub file: u32,
+    pub offset: u64,
 }
 
 /// The transaction that a walk is in.
@@ -61,6 +63,13 @@ impl Walk {
     pub fn next_record(&mut self) -> Result<Option<Framed<Record>>> {
         let record = self.read_record();
         self.shared.options.checked(record)
+    }
+
+    /// Passes over the current transaction's remaining records without reading them.
+    pub fn skip_records(&mut self) {
+        if let Some(current) = &mut self.current {
+            current.extent.len = 0;
+        }
     }
 
     fn read_transaction(&mut self) -> Result<Option<(Framed<Header>, Extent)>> {
@@ -109,7 +118,12 @@ impl Walk {
             scanner,
             has_dead: file.info.dead_bytes > 0,
         });
-        Ok(Some(Framed { value, frame }))
+        Ok(Some(Framed {
+            value,
+            frame,
+            file: extent.file,
+            offset: extent.offset,
+        }))
     }
 
     fn read_record(&mut self) -> Result<Option<Framed<Record>>> {
@@ -117,11 +131,17 @@ impl Walk {
             return Ok(None);
         };
         while current.scanner.offset() < current.extent.range().end {
+            let (file, offset) = (current.extent.file, current.scanner.offset());
             let frame = current.scanner.next_frame()?.unwrap_or_default();
             let value = Record::decode(frame.clone(), current.tid)?;
             let key = (value.oid, value.tid);
             if !current.has_dead || self.shared.first_revision(key..=key)?.is_some() {
-                return Ok(Some(Framed { value, frame }));
+                return Ok(Some(Framed {
+                    value,
+                    frame,
+                    file,
+                    offset,
+                }));
             }
         }
         Ok(None)

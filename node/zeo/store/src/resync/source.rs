@@ -1,6 +1,7 @@
 //! The sending side of a resync.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use standby_core::Position;
 use standby_interface::{MachineError, SnapshotChunk, SnapshotSource};
 use standby_zeo_protocol::{Oid, Tid};
 
+use super::block_map::BlockMap;
 use super::wire::{Cursor, Item, Start};
 use crate::command::StageId;
 use crate::error::{Result, StoreError};
@@ -40,6 +42,7 @@ pub(crate) struct Source {
     reset: bool,
     phase: Phase,
     walk: Walk,
+    blocks: Option<BlockMap>,
     /// The current transaction's header, until one of its records is sent.
     header: Option<Bytes>,
     /// The blob being sent, and the record that follows it.
@@ -68,6 +71,7 @@ impl Source {
             cursor: cursor.unwrap_or_default(),
             phase: Phase::Start,
             walk: Walk::new(&store.shared, Tid::MAX..=Tid::ZERO),
+            blocks: None,
             header: None,
             blob: None,
             unsent: Bytes::new(),
@@ -110,6 +114,10 @@ impl Source {
         }
         let (summary, after) = (self.meta.summary, self.cursor.progress.received);
         self.walk = Walk::new(&self.store.shared, after.next()..=summary.last);
+        // No compaction starts while this snapshot is open.
+        if self.cursor.fast && self.meta.compacted == summary.pack {
+            self.blocks = BlockMap::new(&self.store.shared, after, summary.last);
+        }
         let continues = match self.cursor.progress.transaction {
             Some(open) => self.skip_held_records(open)?,
             None => false,
@@ -173,7 +181,7 @@ impl Source {
             }
             // An earlier transaction may be passed over only if nothing of it would be sent.
             while let Some(record) = walk.next_record()? {
-                if self.wants(&record.value)? {
+                if self.wants(&record)? {
                     return Ok(false);
                 }
             }
@@ -183,7 +191,7 @@ impl Source {
         }
         while digest.count < open.records.count {
             match walk.next_record()? {
-                Some(record) if self.wants(&record.value)? => digest.add(record.value.oid),
+                Some(record) if self.wants(&record)? => digest.add(record.value.oid),
                 Some(_) => {}
                 None => return Ok(false),
             }
@@ -200,7 +208,15 @@ impl Source {
         tid != summary.last && (self.cursor.fast || tid < summary.pack.tid)
     }
 
-    fn wants(&self, record: &Record) -> Result<bool> {
+    fn are_current(&self, file: u32, range: Range<u64>) -> Option<bool> {
+        self.blocks.as_ref()?.are_current(file, range)
+    }
+
+    fn wants(&self, framed: &Framed<Record>) -> Result<bool> {
+        if let Some(current) = self.are_current(framed.file, framed.offset..framed.offset + 1) {
+            return Ok(current);
+        }
+        let record = &framed.value;
         let (index, summary) = (&self.store.shared.index, &self.meta.summary);
         let is_newest = |through| -> Result<bool> {
             let newest = index.newest(record.oid, through)?;
@@ -220,6 +236,10 @@ impl Source {
 
     /// Returns `false` after the last transaction.
     fn send_record(&mut self) -> Result<bool> {
+        // The scan alternates with sending, so that the receiver does not wait for all of it.
+        if let Some(blocks) = &mut self.blocks {
+            blocks.advance(&self.store.shared.index)?;
+        }
         if let Some((mut blob, record)) = self.blob.take() {
             let (Record { oid, tid, .. }, offset) = (record.value.clone(), blob.offset());
             let bytes = blob.next_chunk(self.piece_bytes())?.unwrap_or_default();
@@ -235,11 +255,14 @@ impl Source {
                 self.emit(&Item::Frame(record.frame));
             }
         } else if let Some(record) = self.walk.next_record()? {
-            if self.wants(&record.value)? {
+            if self.wants(&record)? {
                 self.send_header();
                 self.begin_record(record)?;
             }
-        } else if let Some((header, _)) = self.walk.next_transaction()? {
+        } else if let Some((header, extent)) = self.walk.next_transaction()? {
+            if self.are_current(extent.file, extent.range()) == Some(false) {
+                self.walk.skip_records();
+            }
             self.header = Some(header.frame);
             if !self.may_omit(header.value.tid) {
                 self.send_header();
