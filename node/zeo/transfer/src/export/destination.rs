@@ -23,6 +23,8 @@ pub(super) struct Destination {
     staged_blobs: Option<TempDir>,
     /// Declared after `staged_blobs`, so that it is dropped once that is removed.
     created_blob_dir: Option<RemoveIfEmpty>,
+    /// The file's directory, which may contain the blob directory.
+    _created_dir: Option<RemoveIfEmpty>,
 }
 
 struct RemoveIfEmpty(PathBuf);
@@ -47,6 +49,12 @@ impl Destination {
             }
         }
         check_unused(&blob_dir)?;
+        let created_dir = if parent(&path).exists() {
+            None
+        } else {
+            create_directory(parent(&path)).at(parent(&path))?;
+            Some(RemoveIfEmpty(parent(&path).to_owned()))
+        };
         let file = Builder::new()
             .prefix(TEMPORARY_PREFIX)
             .permissions(Permissions::from_mode(0o666))
@@ -58,6 +66,7 @@ impl Destination {
             blob_dir,
             staged_blobs: None,
             created_blob_dir: None,
+            _created_dir: created_dir,
         })
     }
 
@@ -80,7 +89,7 @@ impl Destination {
 
     fn stage_blobs(&mut self) -> io::Result<TempDir> {
         if !self.blob_dir.exists() {
-            fs::create_dir_all(&self.blob_dir)?;
+            create_directory(&self.blob_dir)?;
             self.created_blob_dir = Some(RemoveIfEmpty(self.blob_dir.clone()));
         }
         let staged = Builder::new()
@@ -163,6 +172,15 @@ fn check_unused(directory: &Path) -> Result<(), TransferError> {
         }
     }
     Ok(())
+}
+
+/// Durably creates a directory and its missing parents.
+fn create_directory(directory: &Path) -> io::Result<()> {
+    if !parent(directory).exists() {
+        create_directory(parent(directory))?;
+    }
+    fs::create_dir_all(directory)?;
+    sync(parent(directory))
 }
 
 fn move_up(staged: &Path, directory: &Path) -> io::Result<()> {

@@ -116,3 +116,17 @@ fn an_export_never_overwrites() {
         assert_eq!(target.0.path().read_dir().unwrap().count(), 1);
     }
 }
+
+#[test]
+fn an_export_creates_its_directory_and_removes_it_if_it_fails() {
+    let root = tempfile::tempdir().expect("a directory");
+    let directory = root.path().join("backups/today");
+    let options = ExportOptions {
+        file: directory.join("Data.fs"),
+        ..ExportOptions::default()
+    };
+    let export = Export::prepare(&options).expect("the destination is free");
+    assert!(directory.is_dir());
+    drop(export);
+    assert!(!directory.exists());
+}
