@@ -66,9 +66,9 @@ resources:
   limits:
     memory: 256Mi
 
-# Additional labels for the operator's pods.
+# Additional labels for the operator's pods. They override the labels that opt out of Istio.
 podLabels: {}
-# Annotations for the operator's pods.
+# Annotations for the operator's pods. They override the annotation that opts out of Linkerd.
 podAnnotations: {}
 # Name of the PriorityClass of the operator's pods.
 priorityClassName: ""
@@ -87,6 +87,9 @@ tolerations:
     tolerationSeconds: 30
 # Affinity for the operator's pods. They are always spread over hosts and zones as well.
 affinity: {}
+# Leave the second replica pending instead of sharing a host, which makes an autoscaler add one. If
+# false, the replicas share a host while only one is schedulable.
+requireTwoHosts: false
 # Additional environment variables for the operator, in the format of a container's env.
 extraEnv: []
 
@@ -97,6 +100,17 @@ podDisruptionBudget:
 # Restrict ingress to the operator's HTTP port.
 networkPolicy:
   enabled: true
+  egress:
+    # Allow egress to the API server and the storage nodes, and nothing else. For namespaces that
+    # deny egress by default.
+    enabled: false
+    # The ports of the kubernetes Service and of its endpoints.
+    apiServerPorts: [443, 6443]
+
+# Create FlowSchemas that give the operator's leader election and failovers priority on a busy API
+# server.
+flowSchema:
+  enabled: false
 
 metrics:
   # Create a Service for the operator's metrics.
@@ -115,3 +129,28 @@ metrics:
     interval: 15s
     # Additional labels, for the Prometheus selector to match.
     labels: {}
+  # Set the nodes' job label to etcd-NAMESPACE-NAME, so that the dashboards of etcd's mixin find
+  # them. Its alerts then apply too, and those that count a quorum do not fit.
+  etcdMixin: false
+  prometheusRule:
+    # Create a PrometheusRule with the alerts of files/alerts.yaml. Requires the Prometheus Operator,
+    # and a ServiceMonitor and PodMonitor like the ones above.
+    enabled: false
+    # Additional labels, for the Prometheus selector to match.
+    labels: {}
+    # Labels to set on every alert, for routing.
+    alertLabels: {}
+    # Names of alerts to leave out.
+    disabled: []
+    # Where your team can read docs/runbook.md. Each alert links to its section.
+    runbookUrl: docs/runbook.md
+  dashboard:
+    # Create a ConfigMap with the Grafana dashboard of files/dashboard.json.
+    enabled: false
+    # The ConfigMap's namespace. Defaults to the release's.
+    namespace: ""
+    # The labels by which Grafana's sidecar finds the ConfigMap.
+    labels:
+      grafana_dashboard: "1"
+    # Annotations for the ConfigMap, such as the sidecar's folder.
+    annotations: {}

@@ -168,7 +168,8 @@ fn missing(needed: &[(&str, &'static str)]) -> Vec<&'static str> {
     packages
 }
 
-fn exists(file: &str) -> bool {
+/// Whether a file exists. A relative path is resolved against the directories of PATH.
+pub fn exists(file: &str) -> bool {
     if file.starts_with('/') {
         return Path::new(file).exists();
     }

@@ -5,6 +5,7 @@ mod conformance;
 mod lint;
 mod machine;
 mod plugin;
+mod prometheus;
 mod test;
 
 use std::path::PathBuf;

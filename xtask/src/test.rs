@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::machine::{self, Needs};
-use crate::{cargo, lint};
+use crate::{cargo, lint, prometheus};
 
 /// Selects the e2e tests: `none`, `core`, `all-failures` or `full`.
 const TIER: &str = "STANDBY_E2E_TIER";
@@ -41,6 +41,7 @@ pub fn run(options: &Options) -> Result<()> {
     } else {
         Needs::Cluster
     })?;
+    prometheus::prepare()?;
     let mut steps: Vec<Step> = vec![
         ("formatting", |_| formatting()),
         ("Rust lints", |_| clippy()),

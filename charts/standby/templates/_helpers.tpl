@@ -42,8 +42,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
 {{/* The operator's permissions in watched namespaces. Server-side apply needs patch, plus create
-     for new objects. Objects that live as long as their cluster need no delete permission, because
-     Kubernetes garbage-collects them. */}}
+     for new objects. An API server that enforces owner reference permissions, as OpenShift's does,
+     also requires delete to adopt an object, for example after a restore. */}}
 {{- define "standby.rules" -}}
 # Read clusters, and keep a finalizer on them until their volumes are released.
 - apiGroups: [standby.dev]
@@ -60,7 +60,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 # Read the recorded view, replace it by compare-and-swap, and remove its finalizer.
 - apiGroups: [standby.dev]
   resources: [standbyviews]
-  verbs: [get, list, watch, create, update, patch]
+  verbs: [get, list, watch, create, update, patch, delete]
 # Create, label and replace storage pods, and watch them for failures.
 - apiGroups: [""]
   resources: [pods]
@@ -72,11 +72,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 # Create the -rw, -ro and -r Services, and recreate them immediately if they are deleted.
 - apiGroups: [""]
   resources: [services]
-  verbs: [list, watch, create, patch]
+  verbs: [list, watch, create, patch, delete]
 # Publish the endpoints, including a new primary's, and revert changes made by others.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
-  verbs: [list, watch, create, patch]
+  verbs: [list, watch, create, patch, delete]
 # OpenShift only: write pod addresses to EndpointSlices, and run as the images' user.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
@@ -88,7 +88,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 # Read and write the CA and certificates by name. RBAC cannot select Secrets by label.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create, patch]
+  verbs: [get, create, patch, delete]
 # Limit evictions of storage pods. A single-node cluster has no budget.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]

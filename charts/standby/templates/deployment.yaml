@@ -19,16 +19,15 @@ spec:
       {{- include "standby.selector" . | nindent 6 }}
   template:
     metadata:
+      {{- /* A service mesh would intercept the operator's mutual TLS with the nodes. */}}
+      {{- $meshLabels := dict "istio.io/dataplane-mode" "none" "sidecar.istio.io/inject" "false" }}
+      {{- $meshAnnotations := dict "linkerd.io/inject" "disabled" }}
       labels:
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- mergeOverwrite $meshLabels (.Values.podLabels | default dict) | toYaml | nindent 8 }}
         {{- include "standby.labels" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: operator
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- mergeOverwrite $meshAnnotations (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ include "standby.serviceAccount" . }}
       automountServiceAccountToken: true
@@ -132,11 +131,14 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Keep the replicas off a single host, which might also run a primary.
+      # Spread the replicas over the hosts that exist, because one of them might also run a primary.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          {{- if .Values.requireTwoHosts }}
+          minDomains: 2
+          {{- end }}
           nodeTaintsPolicy: Honor
           matchLabelKeys: [pod-template-hash]
           labelSelector:

@@ -64,10 +64,31 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: standby
-      app.kubernetes.io/component: node
+    matchExpressions:
+      - key: app.kubernetes.io/component
+        operator: In
+        values: [node, replica]
   podTargetLabels: [standby.dev/cluster, standby.dev/instance]
   podMetricsEndpoints:
     - port: probe
       path: /metrics
       interval: {{ .Values.metrics.podMonitor.interval }}
+      # The same labels as on the operator's metrics. The alerts and the dashboard select by them.
+      relabelings:
+        - action: replace
+          sourceLabels: [__meta_kubernetes_namespace]
+          targetLabel: cluster_namespace
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_standby_dev_cluster]
+          targetLabel: cluster_name
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_name]
+          targetLabel: cluster_node
+        {{- if .Values.metrics.etcdMixin }}
+        - action: replace
+          sourceLabels: [cluster_namespace, cluster_name]
+          separator: "-"
+          replacement: etcd-$1
+          targetLabel: job
+        {{- end }}
 {{- end }}

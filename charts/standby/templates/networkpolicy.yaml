@@ -10,8 +10,31 @@ spec:
   podSelector:
     matchLabels:
       {{- include "standby.selector" . | nindent 6 }}
-  # Egress is unrestricted: the chart does not know the addresses of the API server or storage nodes.
+  {{- if (.Values.networkPolicy.egress).enabled }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    # The API server, whose addresses the chart does not know.
+    - ports:
+        {{- range .Values.networkPolicy.egress.apiServerPorts | default (list 443 6443) }}
+        - port: {{ int . }}
+          protocol: TCP
+        {{- end }}
+    # The control port of the storage nodes.
+    - to:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/name: standby
+            matchExpressions:
+              - key: app.kubernetes.io/component
+                operator: In
+                values: [node, replica]
+      ports:
+        - port: 2381
+          protocol: TCP
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
     # Probes and metrics.
     - from:

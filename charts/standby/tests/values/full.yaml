@@ -17,6 +17,7 @@ serviceAccount:
     note: ours
 podLabels:
   team: base
+  sidecar.istio.io/inject: "true"
 podAnnotations:
   note: ours
 priorityClassName: system-cluster-critical
@@ -31,10 +32,17 @@ affinity:
           matchExpressions:
             - key: node-role.kubernetes.io/control-plane
               operator: Exists
+requireTwoHosts: true
+networkPolicy:
+  egress:
+    enabled: true
+flowSchema:
+  enabled: true
 extraEnv:
   - name: HTTPS_PROXY
     value: http://proxy.example.org:3128
 metrics:
+  etcdMixin: true
   serviceMonitor:
     enabled: true
     labels:

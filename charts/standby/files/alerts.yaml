@@ -1,0 +1,167 @@
+# Prometheus alerting rules. The chart's PrometheusRule adds a runbook_url to each alert, and Prometheus can also load
+# this file as it is. Every alert has a section in docs/runbook.md and test cases in tests/alerts.yaml.
+groups:
+  - name: standby.operator
+    rules:
+      # A comparison alone would return nothing once the last operator's series are gone.
+      - alert: StandbyOperatorDown
+        expr: absent(standby_operator_is_leader == 1)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No Standby operator is leading.
+          description: No cluster can fail over, and the alerts on the clusters' conditions are silent.
+      - alert: StandbyOperatorErrors
+        expr: sum by (namespace, step) (rate(standby_operator_reconcile_errors_total[10m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The Standby operator's reconcile step {{ $labels.step }} keeps failing.
+          description: The operator's log names the cluster and the error.
+
+  # These aggregate the reason and the operator's pod away, so that a change of either does not restart `for`.
+  - name: standby.clusters
+    rules:
+      - alert: StandbyClusterUnavailable
+        expr: |
+          max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
+            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} does not accept writes."
+          description: Writes wait or fail, or the operator cannot tell whether they work.
+      - alert: StandbyClusterStalled
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="Stalled", status="True"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} needs manual intervention."
+          description: The operator cannot continue until an administrator acts or a node returns.
+      # A single-node cluster is never safe.
+      - alert: StandbyClusterCannotFailOver
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="Safe", status="False"})
+          and on (cluster_namespace, cluster_name)
+            standby_operator_cluster_condition{condition="Available", status="True"}
+          and on (cluster_namespace, cluster_name)
+            count by (cluster_namespace, cluster_name) (standby_operator_cluster_node_healthy) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} cannot fail over."
+          description: Writes work, but no node could take over from the primary without losing some.
+      - alert: StandbyClusterNotReady
+        expr: |
+          max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
+            condition="Ready", status!="True", reason!~"Hibernated|Paused"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is not ready."
+          description: A node is unhealthy or missing, or the cluster has not started.
+      - alert: StandbyClusterPaused
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="Ready", reason="Paused"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is paused."
+          description: A paused cluster does not fail over.
+      # Unlike the counter, the timestamp also covers a failover that a new operator leader performed.
+      - alert: StandbyClusterFailedOver
+        expr: |
+          time() - max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_last_failover_timestamp_seconds) < 600
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} failed over."
+          description: The primary failed in the last 10 minutes, and another node was promoted.
+      - alert: StandbyClusterFlapping
+        expr: |
+          sum by (cluster_namespace, cluster_name) (
+            increase(standby_operator_cluster_failovers_total{kind="failover"}[1h])) > 2.5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} keeps failing over."
+          description: There were three or more failovers in the last hour.
+      - alert: StandbyReplicaLagging
+        expr: max by (cluster_namespace, cluster_name, cluster_node) (standby_operator_cluster_node_lag_entries) > 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} lags."
+          description: The node is more than 10,000 log entries behind the primary, so its reads are stale.
+      - alert: StandbyCertificateExpiring
+        expr: |
+          max by (cluster_namespace, cluster_name, secret) (
+            standby_operator_cluster_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.secret }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon."
+          description: The certificate expires within 30 days, so its renewal is overdue.
+
+  # These need the labels that the chart's PodMonitor adds. cluster_name!="" keeps out the series of a real etcd.
+  - name: standby.nodes
+    rules:
+      - alert: StandbyNodeOutOfSpace
+        expr: max by (cluster_namespace, cluster_name, cluster_node) (standby_node_disk_full) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is full."
+          description: The disk is full or the quota is reached. As primary, the node refuses writes.
+      - alert: StandbyNodeDiskFillingUp
+        expr: |
+          min by (cluster_namespace, cluster_name, cluster_node) (
+            standby_node_disk_free_bytes / standby_node_disk_size_bytes) < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is low on disk
+            space.
+          description: Less than 15 % of the volume is free.
+      - alert: StandbyNodeSlowDisk
+        expr: |
+          histogram_quantile(0.99, sum by (cluster_namespace, cluster_name, cluster_node, le) (
+            rate(etcd_disk_wal_fsync_duration_seconds_bucket{cluster_name!=""}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has a slow disk.
+          description: The 99th percentile of log syncs is above 250 ms. Writes wait for the primary and the standby.
+      - alert: StandbyQuotaFillingUp
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            etcd_mvcc_db_total_size_in_bytes{cluster_name!=""} / (etcd_server_quota_backend_bytes > 0)) > 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is near its quota."
+          description: The database has reached 80 % of the size at which writes are refused.
+      - alert: StandbyRequestsFailing
+        expr: |
+          sum by (cluster_namespace, cluster_name) (rate(grpc_server_handled_total{
+            cluster_name!="", grpc_service=~"etcdserverpb.*", grpc_type="unary",
+            grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"
+          }[5m]))
+          / sum by (cluster_namespace, cluster_name) (rate(grpc_server_handled_total{
+            cluster_name!="", grpc_service=~"etcdserverpb.*", grpc_type="unary"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests to {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} fail.
+          description: More than 5 % of the etcd requests end with a server error.
+      - alert: StandbyPackFailing
+        expr: sum by (cluster_namespace, cluster_name) (increase(standby_zeo_pack_failures_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A pack of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} failed.
+          description: The ZEO database keeps growing until a pack succeeds.

@@ -1,0 +1,318 @@
+# Cases for `promtool test rules`, run by operator/core/tests/chart/alerts.rs on the rendered PrometheusRule. The
+# cluster "bad" must raise the alert, and the others must not.
+rule_files: [rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: no operator runs, or only that of another release
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_is_leader{namespace="standby-system"}', values: 1x10 stale}
+      - {series: 'standby_operator_is_leader{namespace="other"}', values: 1x20}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: StandbyOperatorDown}
+      - eval_time: 14m
+        alertname: StandbyOperatorDown
+        exp_alerts:
+          - exp_labels: {namespace: standby-system, severity: critical}
+            exp_annotations:
+              summary: No Standby operator is leading.
+              description: No cluster can fail over, and the alerts on the clusters' conditions are silent.
+              runbook_url: docs/runbook.md#standbyoperatordown
+
+  - name: operators run, but none leads
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_is_leader{namespace="standby-system"}'
+        values: 0x5
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (namespace) (ALERTS{alertname="StandbyOperatorDown", alertstate="firing"})
+        exp_samples: [{labels: '{namespace="standby-system"}', value: 1}]
+
+  - name: a step fails for long, and another once
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_reconcile_errors_total{step="objects"}'
+        values: 0+1x40
+      - series: 'standby_operator_reconcile_errors_total{step="status"}'
+        values: 0x20 1x20
+    promql_expr_test:
+      - eval_time: 35m
+        expr: count by (step) (ALERTS{alertname="StandbyOperatorErrors", alertstate="firing"})
+        exp_samples: [{labels: '{step="objects"}', value: 1}]
+
+  - name: an outage names the cluster, although its reason changes
+    interval: 1m
+    input_series:
+      - series: >-
+          standby_operator_cluster_condition{cluster_namespace="shop", cluster_name="bad",
+          condition="Available", status="False", reason="Starting"}
+        values: 1 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_namespace="shop", cluster_name="bad",
+          condition="Available", status="False", reason="FailoverBlocked"}
+        values: _ 1x5
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: StandbyClusterUnavailable
+        exp_alerts:
+          - exp_labels: {cluster_namespace: shop, cluster_name: bad, severity: critical}
+            exp_annotations:
+              summary: shop/bad does not accept writes.
+              description: Writes wait or fail, or the operator cannot tell whether they work.
+              runbook_url: docs/runbook.md#standbyclusterunavailable
+
+  - name: a failover, hibernation and creation are no outage
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Available", status="Unknown"}'
+        values: 1x5
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Available", status="True"}'
+        values: 1x5
+      - series: 'standby_operator_cluster_condition{cluster_name="brief", condition="Available", status="False"}'
+        values: _ _ 1 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="off",
+          condition="Available", status="False", reason="Hibernated"}
+        values: 1x5
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="new",
+          condition="Available", status="False", reason="AwaitingNodes"}
+        values: 1x5
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterUnavailable", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 3m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterUnavailable", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: stalled
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Stalled", status="True"}'
+        values: 1x5
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Stalled", status="False"}'
+        values: 1x5
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterStalled", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: only a serving cluster with several nodes is expected to be safe
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Safe", status="False"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Available", status="True"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="bad", cluster_node="bad-1"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="bad", cluster_node="bad-2"}'
+        values: 0x9
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Safe", status="True"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Available", status="True"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="good", cluster_node="good-1"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="good", cluster_node="good-2"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="single", condition="Safe", status="False"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="single", condition="Available", status="True"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="single", cluster_node="single-1"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="off", condition="Safe", status="False"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_condition{cluster_name="off", condition="Available", status="False"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="off", cluster_node="off-1"}'
+        values: 1x9
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="off", cluster_node="off-2"}'
+        values: 0x9
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterCannotFailOver", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: not ready, and paused
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Ready", status="False"}'
+        values: 1x70
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Ready", status="True"}'
+        values: 1x70
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="off",
+          condition="Ready", status="False", reason="Hibernated"}
+        values: 1x70
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="paused",
+          condition="Ready", status="False", reason="Paused"}
+        values: 1x70
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterNotReady", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 50m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterPaused", alertstate="firing"})
+      - eval_time: 61m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterPaused", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="paused"}', value: 1}]
+
+  - name: a failover is reported for ten minutes
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_last_failover_timestamp_seconds{cluster_name="bad"}'
+        values: _x5 290x20
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterFailedOver", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterFailedOver", alertstate="firing"})
+
+  - name: three failovers are flapping, also under two leaders; switchovers are not
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_failovers_total{cluster_name="bad", kind="failover", pod="a"}'
+        values: 0x20 1x9 2x9 stale
+      - series: 'standby_operator_cluster_failovers_total{cluster_name="bad", kind="failover", pod="b"}'
+        values: _x41 0x9 1x9
+      - series: 'standby_operator_cluster_failovers_total{cluster_name="twice", kind="failover"}'
+        values: 0x20 1x9 2x30
+      - series: 'standby_operator_cluster_failovers_total{cluster_name="rolled", kind="switchover"}'
+        values: 0+1x60
+    promql_expr_test:
+      - eval_time: 60m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterFlapping", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: lag
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_node_lag_entries{cluster_name="bad"}'
+        values: 20000x20
+      - series: 'standby_operator_cluster_node_lag_entries{cluster_name="resyncing"}'
+        values: 90000-10000x9 0x10
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyReplicaLagging", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: certificates that expire in 10 and in 120 days
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_certificate_expiry_timestamp_seconds{cluster_name="bad"}'
+        values: 864000x70
+      - series: 'standby_operator_cluster_certificate_expiry_timestamp_seconds{cluster_name="good"}'
+        values: 10368000x70
+    promql_expr_test:
+      - eval_time: 61m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyCertificateExpiring", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: disk space
+    interval: 1m
+    input_series:
+      - series: 'standby_node_disk_full{cluster_name="bad"}'
+        values: 1x20
+      - series: 'standby_node_disk_full{cluster_name="good"}'
+        values: 0x20
+      - series: 'standby_node_disk_free_bytes{cluster_name="bad"}'
+        values: 10x20
+      - series: 'standby_node_disk_size_bytes{cluster_name="bad"}'
+        values: 100x20
+      - series: 'standby_node_disk_free_bytes{cluster_name="good"}'
+        values: 20x20
+      - series: 'standby_node_disk_size_bytes{cluster_name="good"}'
+        values: 100x20
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeOutOfSpace", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeDiskFillingUp", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: a slow disk, but not a real etcd's
+    interval: 1m
+    input_series:
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{cluster_name="bad", le="0.256"}'
+        values: 0+90x20
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{cluster_name="bad", le="+Inf"}'
+        values: 0+100x20
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{cluster_name="good", le="0.128"}'
+        values: 0+100x20
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{cluster_name="good", le="+Inf"}'
+        values: 0+100x20
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", le="0.256"}'
+        values: 0+90x20
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", le="+Inf"}'
+        values: 0+100x20
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeSlowDisk", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: quota
+    interval: 1m
+    input_series:
+      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="bad"}'
+        values: 85x20
+      - series: 'etcd_server_quota_backend_bytes{cluster_name="bad"}'
+        values: 100x20
+      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="good"}'
+        values: 75x20
+      - series: 'etcd_server_quota_backend_bytes{cluster_name="good"}'
+        values: 100x20
+      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="unlimited"}'
+        values: 85x20
+      - series: 'etcd_server_quota_backend_bytes{cluster_name="unlimited"}'
+        values: 0x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyQuotaFillingUp", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: server errors count, and the client's mistakes do not
+    interval: 1m
+    input_series:
+      - series: >-
+          grpc_server_handled_total{cluster_name="bad",
+          grpc_service="etcdserverpb.KV", grpc_type="unary", grpc_code="OK"}
+        values: 0+90x20
+      - series: >-
+          grpc_server_handled_total{cluster_name="bad",
+          grpc_service="etcdserverpb.KV", grpc_type="unary", grpc_code="Unavailable"}
+        values: 0+10x20
+      - series: >-
+          grpc_server_handled_total{cluster_name="good",
+          grpc_service="etcdserverpb.KV", grpc_type="unary", grpc_code="OK"}
+        values: 0+50x20
+      - series: >-
+          grpc_server_handled_total{cluster_name="good",
+          grpc_service="etcdserverpb.KV", grpc_type="unary", grpc_code="NotFound"}
+        values: 0+50x20
+      - series: >-
+          grpc_server_handled_total{cluster_name="good",
+          grpc_service="etcdserverpb.KV", grpc_type="unary", grpc_code="Unavailable"}
+        values: 0+1x20
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyRequestsFailing", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: pack
+    interval: 1m
+    input_series:
+      - series: 'standby_zeo_pack_failures_total{cluster_name="bad"}'
+        values: 0x5 1x5
+      - series: 'standby_zeo_pack_failures_total{cluster_name="good"}'
+        values: 1x11
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyPackFailing", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
