@@ -7,3 +7,5 @@ pub const LEVELS: &str = "levels";
 pub const RESUMABLE_SNAPSHOT: &str = "resumable-snapshot";
 /// The node can serve ZEO.
 pub const ZEO: &str = "zeo";
+/// The node serves the feed, takes `PushView.feed`, and knows `--never-promote` and `--site-dir`.
+pub const FEED: &str = "feed";

@@ -14,6 +14,11 @@ pub use convert::ConvertError;
 
 /// The DNS name in the operator's client certificate. The control port admits no other client.
 pub const OPERATOR_IDENTITY: &str = "operator.standby.dev";
+/// The server name that another site asks the feed port for. It selects `feed.crt`, `feed.key` and
+/// `feed-ca.crt` in `--tls-dir`.
+pub const FEED_IDENTITY: &str = "feed.standby.dev";
+/// Follows the site's name in the DNS name of a site's certificate, which opens only the feed port.
+pub const SITE_IDENTITY_SUFFIX: &str = ".feed.standby.dev";
 
 /// The port a node serves clients on.
 pub const CLIENT_PORT: u16 = 2379;
@@ -27,3 +32,5 @@ pub const PEER_PORT: u16 = 2380;
 pub const CONTROL_PORT: u16 = 2381;
 /// The plain HTTP port for the kubelet's probes and for metrics.
 pub const PROBE_PORT: u16 = 2382;
+/// The port on which a node serves committed entries to replica groups and other sites.
+pub const FEED_PORT: u16 = 2383;

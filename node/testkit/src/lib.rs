@@ -467,6 +467,7 @@ impl LoopbackCluster {
                 .unwrap_or_default(),
             peers,
             level: 0,
+            feed: None,
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };

@@ -80,6 +80,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands) -> v1::PushVie
         peers: commands.peers.iter().map(peer).collect(),
         client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
         level: commands.level.unwrap_or_default(),
+        feed: None,
     }
 }
 
