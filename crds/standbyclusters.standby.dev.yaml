@@ -415,6 +415,158 @@ spec:
                 - Leased
                 - Confirmed
                 type: string
+              replicaGroups:
+                description: Additional nodes with their own placement, usually in other locations.
+                items:
+                  description: Additional nodes with their own placement, usually in another location.
+                  properties:
+                    instances:
+                      default: 1
+                      description: Number of nodes. Each holds a full copy.
+                      format: int32
+                      maximum: 9.0
+                      minimum: 1.0
+                      type: integer
+                    name:
+                      description: Name of the group. Its pods are NAME-GROUP-N, and its Service is NAME-GROUP-ro.
+                      maxLength: 15
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - messageExpression: '''name must start with a letter and contain only a-z, 0-9 and -, was "'' + self + ''"'''
+                        rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+                    placement:
+                      default:
+                        spread:
+                          hosts: Required
+                          zones: Preferred
+                      description: Pod scheduling constraints. Nothing is inherited from spec.placement.
+                      properties:
+                        nodeSelector:
+                          additionalProperties:
+                            maxLength: 63
+                            type: string
+                          description: Labels that a host must have, as in a pod spec.
+                          maxProperties: 32
+                          type: object
+                        priorityClassName:
+                          description: PriorityClass of the pods.
+                          maxLength: 253
+                          type: string
+                        spread:
+                          default:
+                            hosts: Required
+                            zones: Preferred
+                          description: How strictly the pods are spread over hosts and zones.
+                          properties:
+                            hosts:
+                              default: Required
+                              description: 'Spread across hosts. Required: a pod stays pending rather than share a host while another host is eligible. Preferred: best effort.'
+                              enum:
+                              - Required
+                              - Preferred
+                              type: string
+                            zones:
+                              default: Preferred
+                              description: 'Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
+                              enum:
+                              - Required
+                              - Preferred
+                              type: string
+                          type: object
+                        tolerations:
+                          description: Tolerations, as in a pod spec.
+                          items:
+                            properties:
+                              effect:
+                                enum:
+                                - NoSchedule
+                                - PreferNoSchedule
+                                - NoExecute
+                                type: string
+                              key:
+                                maxLength: 316
+                                type: string
+                              operator:
+                                enum:
+                                - Exists
+                                - Equal
+                                type: string
+                              tolerationSeconds:
+                                format: int64
+                                type: integer
+                              value:
+                                maxLength: 63
+                                type: string
+                            type: object
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      type: object
+                    promotion:
+                      default: Never
+                      description: 'Never: the nodes receive only committed writes, are never waited for, and never take over. Candidate: they are ordinary nodes that may become standby or primary. Immutable.'
+                      enum:
+                      - Never
+                      - Candidate
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'promotion is immutable: add a group with another name, then remove this one'
+                        rule: self == oldSelf
+                    recovery:
+                      description: What a node copies when it resyncs.
+                      enum:
+                      - Full
+                      - Fast
+                      type: string
+                    resources:
+                      description: Compute resources of each node. Defaults to spec.resources.
+                      properties:
+                        limits:
+                          additionalProperties:
+                            pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          description: Resource limits, as in a container spec.
+                          maxProperties: 32
+                          type: object
+                        requests:
+                          additionalProperties:
+                            pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
+                            x-kubernetes-int-or-string: true
+                          description: Resource requests, as in a container spec.
+                          maxProperties: 32
+                          type: object
+                      type: object
+                    storage:
+                      default: {}
+                      description: The persistent volume of each node.
+                      properties:
+                        size:
+                          description: Size of each volume; at least 1Gi. Defaults to spec.storage.size.
+                          maxLength: 32
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - messageExpression: '''size must be a quantity of at least 1Gi, such as 10Gi, was "'' + self + ''"'''
+                            rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
+                        storageClassName:
+                          description: Storage class of the volumes. Defaults to spec.storage.storageClassName. Immutable.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .storageClassName
+                        message: 'storageClassName is immutable: add a group with another name, then remove this one'
+                        rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+                  required:
+                  - name
+                  type: object
+                maxItems: 6
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               resources:
                 default: {}
                 description: Compute resources of each node.
@@ -566,11 +718,20 @@ spec:
             - fieldPath: .zeo
               message: 'zeo needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.zeo)
+            - fieldPath: .replicaGroups
+              message: 'recovery needs interface: Zeo'
+              rule: self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))
+            - fieldPath: .replicaGroups
+              message: 'at most 9 nodes may take over: instances plus the instances of all Candidate groups'
+              rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == ''Candidate'' ? g.instances : 0).sum() <= 9'
+            - fieldPath: .replicaGroups
+              message: 'a cluster has at most 30 nodes: instances plus the instances of all groups'
+              rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30'
           status:
             description: The observed state of the cluster.
             properties:
               conditions:
-                description: The conditions Ready, Available, Safe, Reconciling and Stalled.
+                description: The conditions Ready, Available, Safe, Reconciling, Stalled and GroupsInSync.
                 items:
                   properties:
                     lastTransitionTime:
@@ -740,7 +901,7 @@ spec:
                 maxItems: 16
                 type: array
               nodes:
-                description: The state of each node.
+                description: The state of each node that may take over.
                 items:
                   description: The state of one node.
                   properties:
@@ -907,6 +1068,120 @@ spec:
                 description: Number of healthy pods that are the primary or replicate from it.
                 format: int32
                 type: integer
+              replicaGroups:
+                description: The state of each replica group.
+                items:
+                  description: The state of one replica group.
+                  properties:
+                    inSync:
+                      description: Whether every node is reachable and caught up.
+                      type: boolean
+                    instances:
+                      description: Desired number of nodes; 0 while the group is being removed.
+                      format: int32
+                      type: integer
+                    lagBytes:
+                      description: The highest lagBytes of the nodes in the Service.
+                      format: int64
+                      type: integer
+                    lagMs:
+                      description: The highest lagMs of the nodes in the Service.
+                      format: int64
+                      type: integer
+                    message:
+                      description: The state in one sentence.
+                      maxLength: 1024
+                      type: string
+                    name:
+                      description: Name of the group.
+                      maxLength: 63
+                      type: string
+                    nodes:
+                      description: The state of each node.
+                      items:
+                        description: The state of one node of a replica group.
+                        properties:
+                          appliedIndex:
+                            description: Index of the last log entry applied, as last reported.
+                            format: int64
+                            type: integer
+                          host:
+                            description: The Kubernetes Node that the pod runs on.
+                            maxLength: 253
+                            type: string
+                          lagBytes:
+                            description: Size of the committed writes that the node lacks. Estimated while it is cut off.
+                            format: int64
+                            type: integer
+                          lagMs:
+                            description: Age of the node's data in milliseconds. For an unreachable node, an upper bound.
+                            format: int64
+                            type: integer
+                          name:
+                            description: Name of the pod.
+                            maxLength: 63
+                            type: string
+                          reachable:
+                            description: Whether the operator receives the node's reports.
+                            type: boolean
+                          reason:
+                            description: What the node is doing, or what is wrong with it.
+                            maxLength: 1024
+                            type: string
+                          serving:
+                            description: Whether the node is in the group's Service.
+                            type: boolean
+                          source:
+                            description: The node that it replicates from.
+                            maxLength: 253
+                            type: string
+                          time:
+                            description: When lagMs was computed.
+                            format: date-time
+                            type: string
+                          zone:
+                            description: The zone of the host.
+                            maxLength: 63
+                            type: string
+                        required:
+                        - name
+                        - reachable
+                        - reason
+                        - serving
+                        type: object
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - name
+                      x-kubernetes-list-type: map
+                    promotion:
+                      description: Whether its nodes may take over.
+                      enum:
+                      - Never
+                      - Candidate
+                      type: string
+                    readyInstances:
+                      description: Number of nodes in the group's Service.
+                      format: int32
+                      type: integer
+                    reason:
+                      description: The state as a CamelCase value, as in the GroupsInSync condition.
+                      maxLength: 64
+                      type: string
+                  required:
+                  - inSync
+                  - instances
+                  - message
+                  - name
+                  - promotion
+                  - readyInstances
+                  - reason
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               replicas:
                 default: 0
                 description: Number of pods.

@@ -1,5 +1,7 @@
 //! Prometheus metrics, in a dedicated registry.
 
+mod groups;
+
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use prometheus::{
 };
 use standby_api::StandbyClusterStatus;
 
+use self::groups::GroupMetrics;
 use crate::context::Key;
 use crate::k8s::priority_limiter::Priority;
 
@@ -74,6 +77,8 @@ pub struct Metrics {
     pub views_recorded: IntCounter,
     /// Failed reconcile steps, by step.
     pub reconcile_errors: IntCounterVec,
+    /// The size and lag of replica groups.
+    pub groups: GroupMetrics,
     failover_steps: HistogramVec,
     clusters: IntGaugeVec,
     conditions: Mutex<BTreeMap<Key, Vec<(String, String)>>>,
@@ -131,6 +136,7 @@ impl Metrics {
             prometheus::process_collector::ProcessCollector::for_self(),
         ))?;
         Ok(Self {
+            groups: GroupMetrics::new(&registry)?,
             registry,
             is_leader,
             failovers,
@@ -155,6 +161,7 @@ impl Metrics {
     /// Stops counting a cluster.
     pub fn forget(&self, key: &Key) {
         self.conditions.lock().remove(key);
+        self.groups.record(key, &[]);
     }
 
     /// Records when a failover step completed.
@@ -168,6 +175,7 @@ impl Metrics {
 
     /// Renders the metrics in the Prometheus text format.
     pub fn text(&self) -> Result<String, prometheus::Error> {
+        self.groups.refresh();
         self.clusters.reset();
         for conditions in self.conditions.lock().values() {
             for (condition, status) in conditions {

@@ -22,6 +22,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::group::ReplicaGroup;
 use crate::placement::Placement;
 use crate::status::StandbyClusterStatus;
 use crate::zeo::ZeoOptions;
@@ -104,6 +105,15 @@ use crate::zeo::ZeoOptions;
     ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
         "zeo needs interface: Zeo"
+    ),
+    validation = Rule::new("self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))").field_path(".replicaGroups").message(
+        "recovery needs interface: Zeo"
+    ),
+    validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == 'Candidate' ? g.instances : 0).sum() <= 9").field_path(".replicaGroups").message(
+        "at most 9 nodes may take over: instances plus the instances of all Candidate groups"
+    ),
+    validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30").field_path(".replicaGroups").message(
+        "a cluster has at most 30 nodes: instances plus the instances of all groups"
     )
 )]
 pub struct StandbyClusterSpec {
@@ -145,6 +155,11 @@ pub struct StandbyClusterSpec {
     /// Pod scheduling constraints.
     #[serde(default)]
     pub placement: Placement,
+    /// Additional nodes with their own placement, usually in other locations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 6))]
+    pub replica_groups: Vec<ReplicaGroup>,
     /// Endpoint selection for the cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
@@ -195,6 +210,7 @@ impl StandbyClusterSpec {
             resources: Resources::default(),
             tls: Tls::default(),
             placement: Placement::default(),
+            replica_groups: Vec::new(),
             services: ServiceOptions::default(),
             network_policy: NetworkPolicyOptions::default(),
             image: None,

@@ -9,6 +9,7 @@
 
 pub mod cluster;
 pub mod crds;
+pub mod group;
 pub mod names;
 pub mod orders;
 pub mod placement;
@@ -27,6 +28,7 @@ pub use cluster::{
     StandbyClusterSpec, Storage, Tls,
 };
 pub use crds::crds;
+pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use placement::{Placement, Spread, SpreadPolicy};
 pub use status::{
     DataLoss, FailoverStatus, FailoverSteps, NextStep, NodeRole, NodeStatus, OptionStatus,

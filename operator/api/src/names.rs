@@ -9,6 +9,8 @@ pub const VERSION: &str = "v1alpha1";
 pub const LABEL_CLUSTER: &str = "standby.dev/cluster";
 /// Label: the node (pod name) an object belongs to.
 pub const LABEL_INSTANCE: &str = "standby.dev/instance";
+/// Label: the replica group an object belongs to.
+pub const LABEL_GROUP: &str = "standby.dev/group";
 /// Pod label: `primary`, `synchronous` or `replica`. Informational; no selector uses it.
 pub const LABEL_ROLE: &str = "standby.dev/role";
 
@@ -16,8 +18,10 @@ pub const LABEL_ROLE: &str = "standby.dev/role";
 pub const APP_NAME: &str = "standby";
 /// Value of `app.kubernetes.io/managed-by` and of `endpointslice.kubernetes.io/managed-by`.
 pub const MANAGED_BY: &str = "standby-operator";
-/// Value of `app.kubernetes.io/component` on everything that belongs to storage nodes.
+/// Value of `app.kubernetes.io/component` on everything that belongs to nodes that may take over.
 pub const COMPONENT_NODE: &str = "node";
+/// Value of `app.kubernetes.io/component` on everything that belongs to nodes that never take over.
+pub const COMPONENT_REPLICA: &str = "replica";
 /// Value of `app.kubernetes.io/component` on the operator itself.
 pub const COMPONENT_OPERATOR: &str = "operator";
 
@@ -73,8 +77,17 @@ pub const FINALIZER_VIEW: &str = "standby.dev/view";
 
 /// Maximum length of a `StandbyCluster` name; pod names and label values are derived from it.
 pub const CLUSTER_NAME_LENGTH_MAX: usize = 40;
-/// Maximum number of nodes in a cluster.
+/// Maximum number of nodes that may take over, and of nodes in one replica group.
 pub const INSTANCES_MAX: i32 = 9;
+/// Maximum number of nodes in a cluster, including its replica groups.
+pub const NODES_MAX: i32 = 30;
+/// Maximum number of replica groups.
+pub const GROUPS_MAX: i32 = 6;
+/// Maximum length of a replica group's name.
+pub const GROUP_NAME_LENGTH_MAX: usize = 15;
+/// Maximum length of `status.replicaGroups`, which includes groups that are being removed, and of
+/// each group's `nodes`.
+pub const GROUP_ROWS_MAX: usize = 16;
 /// Maximum length of `status.failovers`.
 pub const FAILOVERS_MAX: usize = 10;
 /// Maximum length of `status.next`.
@@ -97,3 +110,6 @@ pub const CONDITION_SAFE: &str = "Safe";
 pub const CONDITION_RECONCILING: &str = "Reconciling";
 /// Condition: the operator cannot make progress without manual intervention.
 pub const CONDITION_STALLED: &str = "Stalled";
+/// Condition: every node of every replica group is reachable and caught up. It does not affect
+/// `Ready`, and is absent without groups.
+pub const CONDITION_GROUPS_IN_SYNC: &str = "GroupsInSync";

@@ -45,10 +45,12 @@ macro_rules! string_enum {
 mod condition;
 mod event;
 mod fault;
+mod group;
 
 pub use condition::{ConditionReason, Phase};
 pub use event::{EventReason, EventType};
 pub use fault::Fault;
+pub use group::GroupReason;
 
 /// A string that matches no variant of the enum it was parsed as.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,9 +1,9 @@
 //! The status of a `StandbyCluster`.
 //!
 //! The operator bases its decisions on the `StandbyView` and on node reports, not on the status. A
-//! new leader reads back only two fields that may exist nowhere else: `dataLoss`, which is pushed
-//! with every view and survives the loss of the view object, and `failovers`, which feeds the
-//! failover rate limit.
+//! new leader reads back only what may exist nowhere else: `dataLoss`, which is pushed with every
+//! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
+//! and `replicaGroups`, which has the last known state of unreachable groups.
 
 #![allow(
     clippy::doc_markdown,
@@ -16,11 +16,13 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::group::GroupStatus;
+
 /// The observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbyClusterStatus {
-    /// The conditions Ready, Available, Safe, Reconciling and Stalled.
+    /// The conditions Ready, Available, Safe, Reconciling, Stalled and GroupsInSync.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
@@ -84,11 +86,16 @@ pub struct StandbyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub selector: Option<String>,
-    /// The state of each node.
+    /// The state of each node that may take over.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 32))]
     pub nodes: Vec<NodeStatus>,
+    /// The state of each replica group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 16))]
+    pub replica_groups: Vec<GroupStatus>,
     /// The last ten failovers and switchovers, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]

@@ -323,3 +323,66 @@ fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
         assert_known(&sample["spec"], &json!(spec));
     }
 }
+
+fn with_groups(groups: &Value) -> Value {
+    cluster(&json!({ "storage": { "size": "1Gi" }, "replicaGroups": groups }))
+}
+
+#[test]
+fn groups_up_to_the_node_totals_are_accepted() {
+    let groups = json!([
+        { "name": "near", "instances": 6, "promotion": "Candidate" },
+        { "name": "eu", "instances": 9, "storage": { "size": "2Gi" } },
+        { "name": "us", "instances": 9 },
+        { "name": "asia", "instances": 3 },
+    ]);
+    assert_eq!(validate(None, &with_groups(&groups)), "");
+    assert_eq!(validate(None, &with_groups(&json!([]))), "");
+}
+
+#[test]
+fn bad_groups_are_rejected() {
+    let nine = |name| json!({ "name": name, "instances": 9 });
+    for (groups, expected) in [
+        (json!([{ "name": "EU" }]), "was \"EU\""),
+        (
+            json!([{ "name": "eu", "recovery": "Fast" }]),
+            "needs interface: Zeo",
+        ),
+        (
+            json!([{ "name": "eu", "storage": { "size": "1Mi" } }]),
+            "at least 1Gi",
+        ),
+        (
+            json!([{ "name": "eu", "instances": 7, "promotion": "Candidate" }]),
+            "at most 9 nodes may take over",
+        ),
+        (
+            json!([nine("a"), nine("b"), nine("c"), { "name": "d" }]),
+            "at most 30 nodes",
+        ),
+    ] {
+        assert_rejected(None, &with_groups(&groups), expected);
+    }
+}
+
+/// The API server enforces these without CEL.
+#[test]
+fn group_names_are_unique_and_bounded() {
+    let schema = schema_of("StandbyCluster");
+    let groups = &schema["properties"]["spec"]["properties"]["replicaGroups"];
+    assert_eq!(groups["x-kubernetes-list-type"], "map");
+    assert_eq!(groups["x-kubernetes-list-map-keys"], json!(["name"]));
+    assert_eq!(groups["maxItems"], standby_api::names::GROUPS_MAX);
+    let name = &groups["items"]["properties"]["name"];
+    assert_eq!(name["maxLength"], standby_api::names::GROUP_NAME_LENGTH_MAX);
+}
+
+#[test]
+fn promotion_and_storage_class_of_a_group_are_immutable() {
+    let old = with_groups(&json!([{ "name": "eu" }]));
+    let new = with_groups(&json!([{ "name": "eu", "promotion": "Candidate" }]));
+    assert_rejected(Some(&old), &new, "promotion is immutable");
+    let new = with_groups(&json!([{ "name": "eu", "storage": { "storageClassName": "fast" } }]));
+    assert_rejected(Some(&old), &new, "storageClassName is immutable");
+}

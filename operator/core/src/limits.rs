@@ -92,3 +92,15 @@ pub const LEASE_DOUBLINGS_MAX: u32 = 4;
 pub const LEASE_QUICK_WRITES: u32 = 10;
 /// How long after a write timeout a non-leader keeps the election's timing doubled.
 pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;
+/// A silent member leaves its group's Service once another member has been heard this much later.
+/// `detection.silenceMinMs` applies instead if it is longer.
+pub const MEMBER_SILENT_MS: u64 = 3_000;
+/// Requeue interval while a silent member is still in the Service of a reachable group.
+pub const MEMBER_SILENT_POLL_MS: u64 = 1_000;
+/// Maximum age of a group member's data that counts as caught up.
+pub const MEMBER_LAG_MAX_MS: u64 = 5_000;
+/// A member leaves its group's Service once its data is this much older than another member's. It
+/// exceeds the 10 s after which a node abandons a silent source.
+pub const MEMBER_STALE_MS: u64 = 30_000;
+/// Maximum interval between reconciles of a cluster with replica groups, whose lag wakes nothing.
+pub const GROUP_REPLAN_MS: u64 = 5_000;

@@ -24,6 +24,28 @@ fn forgotten_cluster_is_not_counted() {
     assert!(!metrics.text().expect("text").contains(line));
 }
 
+fn lagging_group() -> standby_api::GroupStatus {
+    standby_api::GroupStatus {
+        name: "eu".into(),
+        lag_ms: Some(61_500),
+        lag_bytes: Some(4_096),
+        ..Default::default()
+    }
+}
+
+#[test]
+fn group_lag_is_exported_until_the_group_is_removed() {
+    let metrics = Metrics::new().expect("metrics register");
+    let key = crate::test_support::key();
+    metrics.groups.record(&key, &[lagging_group()]);
+    let labels = r#"{cluster_name="db",cluster_namespace="shop",group="eu"}"#;
+    let text = metrics.text().expect("text");
+    assert!(text.contains(&format!("group_lag_seconds{labels} 61.5")));
+    assert!(text.contains(&format!("group_lag_bytes{labels} 4096")));
+    metrics.groups.record(&key, &[]);
+    assert!(!metrics.text().expect("text").contains(labels));
+}
+
 /// The operator metric names that the manual mentions, without labels.
 fn documented() -> std::collections::BTreeSet<String> {
     include_str!("../../../docs/monitoring.md")
@@ -44,6 +66,10 @@ fn manual_lists_exactly_the_registered_metrics() {
         .inc();
     metrics.record_step("detected", Some(1));
     metrics.clusters.with_label_values(&["Ready", "True"]).inc();
+    metrics
+        .groups
+        .record(&crate::test_support::key(), &[lagging_group()]);
+    metrics.groups.refresh();
     CALLS.queued(Priority::Background, Duration::ZERO);
     CALLS.duration(Priority::Background, Duration::ZERO);
     let families = metrics.registry.gather();

@@ -3,7 +3,8 @@
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
+    Capabilities, FeedFailure, FeedReport, FeedState, LinkState, NodeReport, NodeRole, Peer,
+    PrimaryLink, Subscription, WriteStall,
 };
 
 /// A malformed report.
@@ -70,6 +71,46 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         level: report.level,
         has_holes: report.has_holes,
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
+        feed: FeedReport {
+            subscription: report
+                .feed
+                .and_then(|feed| feed.subscription)
+                .map(subscription),
+            committed_bytes: report.committed_bytes,
+        },
+    })
+}
+
+fn subscription(feed: v1::Subscription) -> Subscription {
+    Subscription {
+        state: match feed.state() {
+            v1::FeedState::Connecting => FeedState::Connecting,
+            v1::FeedState::Streaming => FeedState::Streaming,
+            v1::FeedState::Resyncing => FeedState::Resyncing,
+        },
+        failure: feed_failure(feed.failure()),
+        source: feed.source,
+        lag: Micros::from_millis(feed.lag_ms),
+        lag_unknown: feed.lag_unknown,
+        lag_bytes: feed.lag_bytes,
+        attached: feed.attached,
+        readable: feed.readable,
+        failure_message: feed.failure_message,
+    }
+}
+
+fn feed_failure(failure: v1::FeedFailure) -> Option<FeedFailure> {
+    Some(match failure {
+        v1::FeedFailure::None => return None,
+        v1::FeedFailure::Unreachable => FeedFailure::Unreachable,
+        v1::FeedFailure::Behind => FeedFailure::Behind,
+        v1::FeedFailure::Diverged => FeedFailure::Diverged,
+        v1::FeedFailure::OtherCluster => FeedFailure::OtherCluster,
+        v1::FeedFailure::OtherInterface => FeedFailure::OtherInterface,
+        v1::FeedFailure::NewerFormat => FeedFailure::NewerFormat,
+        v1::FeedFailure::SiteNotListed => FeedFailure::SiteNotListed,
+        v1::FeedFailure::CertificateRejected => FeedFailure::CertificateRejected,
+        v1::FeedFailure::CertificateExpired => FeedFailure::CertificateExpired,
     })
 }
 

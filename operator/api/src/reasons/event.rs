@@ -85,6 +85,8 @@ string_enum! {
         InterfaceMismatch = "InterfaceMismatch",
         /// A node refused a command from the operator.
         CommandRefused = "CommandRefused",
+        /// A replica group is unreachable, cut off from its sources, or diverged.
+        GroupOutOfSync = "GroupOutOfSync",
     }
 }
 
@@ -132,6 +134,7 @@ impl EventReason {
             | Self::UnsupportedImage
             | Self::InterfaceMismatch
             | Self::CommandRefused
+            | Self::GroupOutOfSync
             | Self::Invalid => &[Warning],
         }
     }

@@ -25,6 +25,9 @@ impl Mismatch {
         if message.contains(OTHER_INTERFACE_MESSAGE) {
             return Some(Self::Volume(message.clone()));
         }
+        if message.contains("unexpected argument '--never-promote'") {
+            return Some(Self::Image("replica groups".into()));
+        }
         let interface = observation.cluster.profile().name;
         let usage_error = format!("invalid value '{interface}' for '--interface");
         message

@@ -123,6 +123,21 @@ impl Action {
         }
     }
 
+    /// The node whose pod or PVC this changes, if it concerns a single one.
+    #[must_use]
+    pub fn node(&self) -> Option<&str> {
+        match self {
+            Self::CreatePvc { node }
+            | Self::CreatePod { node }
+            | Self::DeletePod { node, .. }
+            | Self::DeletePvc { node, .. }
+            | Self::ExpandPvc { node, .. }
+            | Self::OwnPvc { node }
+            | Self::LabelPod { node, .. } => Some(node),
+            _ => None,
+        }
+    }
+
     /// Whether this only recreates the pod of a node that already has a PVC. That is done even
     /// under an invalid spec, because the cluster may need the node.
     #[must_use]
@@ -131,7 +146,7 @@ impl Action {
             return false;
         };
         observation
-            .node(node)
+            .any_node(node)
             .is_some_and(|facts| facts.pvc.is_some())
     }
 

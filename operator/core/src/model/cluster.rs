@@ -7,6 +7,7 @@ use standby_core::{ClusterId, Micros};
 
 use crate::limits;
 use crate::resources::{meta, pod};
+use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
 use crate::spec::validate::ValidatedCluster;
@@ -23,8 +24,11 @@ pub struct ClusterFacts {
     pub id: ClusterId,
     /// The object's `metadata.generation`.
     pub generation: i64,
-    /// The names of the pods that should exist, in ordinal order.
+    /// The names of the pods that should exist and may take over: the cluster's own in ordinal
+    /// order, then those of `Candidate` groups.
     pub wanted: Vec<String>,
+    /// The replica groups.
+    pub groups: Vec<GroupFacts>,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -52,6 +56,19 @@ pub struct ClusterFacts {
     pub desired: DesiredResources,
 }
 
+/// The desired state of a replica group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupFacts {
+    /// The group's name.
+    pub name: String,
+    /// Its nodes never take over (V12).
+    pub never_promoted: bool,
+    /// The names of the pods that should exist, in ordinal order.
+    pub members: Vec<String>,
+    /// What its pods and PVCs should match.
+    pub desired: DesiredResources,
+}
+
 /// What pods and PVCs should match under the current spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredResources {
@@ -70,6 +87,20 @@ impl ClusterFacts {
     pub(crate) fn profile(&self) -> &'static Profile {
         self.desired.interface.profile()
     }
+
+    /// The group that the pod name `node` implies. Empty for the cluster's own nodes.
+    #[must_use]
+    pub fn group_name_of<'a>(&self, node: &'a str) -> &'a str {
+        member_of(&self.name, node).map_or("", |(group, _)| group)
+    }
+
+    /// What the pod and PVC of `node` should match.
+    #[must_use]
+    pub fn desired_for(&self, node: &str) -> &DesiredResources {
+        let name = self.group_name_of(node);
+        let group = self.groups.iter().find(|group| group.name == name);
+        group.map_or(&self.desired, |group| &group.desired)
+    }
 }
 
 /// Combines `cluster`, the last valid spec, with the current metadata and status of `object`.
@@ -79,13 +110,19 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
     // Honor `Retain` even in an edit that is invalid elsewhere: its author relies on it, and
     // deleting a volume cannot be undone.
     let retain = object.spec.storage.deletion_policy == Deletion::Retain;
+    let candidates = cluster.groups.iter().filter(|group| !group.never_promoted);
     ClusterFacts {
         name: cluster.name.clone(),
         namespace: cluster.namespace.clone(),
         id: cluster.id.clone(),
         // An invalid spec counts as observed too.
         generation: object.metadata.generation.unwrap_or_default(),
-        wanted: pod_names(cluster),
+        wanted: [cluster]
+            .into_iter()
+            .chain(candidates)
+            .flat_map(pod_names)
+            .collect(),
+        groups: cluster.groups.iter().map(group_facts).collect(),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         may_go_alone: cluster.durability == Durability::Available,
@@ -105,20 +142,34 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             .status
             .as_ref()
             .is_none_or(|status| status.epoch.is_some()),
-        desired: DesiredResources {
-            built_from: pod::built_from(cluster),
-            storage_bytes: cluster.storage.size_bytes,
-            interface: cluster.interface,
-            // No field of the spec needs a later format yet.
-            level: limits::LEVEL_FIRST,
-        },
+        desired: desired(cluster),
+    }
+}
+
+fn group_facts(group: &ValidatedCluster) -> GroupFacts {
+    GroupFacts {
+        name: group.group.clone().unwrap_or_default(),
+        never_promoted: group.never_promoted,
+        members: pod_names(group),
+        desired: desired(group),
+    }
+}
+
+fn desired(cluster: &ValidatedCluster) -> DesiredResources {
+    DesiredResources {
+        built_from: pod::built_from(cluster),
+        storage_bytes: cluster.storage.size_bytes,
+        interface: cluster.interface,
+        // No field of the spec needs a later format yet.
+        level: limits::LEVEL_FIRST,
     }
 }
 
 fn pod_names(cluster: &ValidatedCluster) -> Vec<String> {
+    let prefix = cluster.prefix();
     (1_u32..)
         .take(cluster.instances)
-        .map(|ordinal| meta::pod_name(&cluster.name, ordinal))
+        .map(|ordinal| meta::pod_name(&prefix, ordinal))
         .collect()
 }
 

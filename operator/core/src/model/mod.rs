@@ -4,6 +4,7 @@
 mod action;
 mod cluster;
 mod event;
+mod feed;
 mod kubernetes;
 mod moment;
 mod observation;
@@ -12,8 +13,9 @@ mod precondition;
 mod report;
 
 pub use action::{Action, Deferred, PlannedAction};
-pub use cluster::{ClusterFacts, DesiredResources, cluster_facts};
+pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, cluster_facts};
 pub use event::Event;
+pub use feed::{FEATURE_FEED, FeedFailure, FeedReport, FeedState, Subscription};
 pub use kubernetes::{Container, HostFacts, PodFacts, PvcFacts};
 pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};

@@ -7,7 +7,8 @@ use standby_api::DataLoss;
 use standby_core::detect::Loss;
 use standby_core::{Micros, NodeId, View};
 
-use super::cluster::ClusterFacts;
+use super::cluster::{ClusterFacts, GroupFacts};
+use super::feed::Subscription;
 use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
 use super::report::NodeReport;
 use crate::limits;
@@ -45,6 +46,8 @@ pub struct NodeFacts {
     /// The PVC was created for this `StandbyCluster` object, not adopted from an earlier one
     /// (annotation `standby.dev/cluster-id`).
     pub pvc_created_for_cluster: bool,
+    /// The pod, or the PVC if there is no pod, was created for a node that never takes over.
+    pub never_promoted: bool,
     /// The pod's host.
     pub host: HostFacts,
     /// The control stream to the node.
@@ -61,6 +64,12 @@ impl NodeFacts {
             Stream::Alive => self.report.as_ref(),
             Stream::None | Stream::Lost(_) => None,
         }
+    }
+
+    /// The feed as the node last reported it, if its process never takes over.
+    #[must_use]
+    pub fn subscription(&self) -> Option<&Subscription> {
+        self.report.as_ref()?.feed.subscription.as_ref()
     }
 
     /// The pod, unless it is being deleted.
@@ -129,8 +138,10 @@ pub struct Observation {
     pub losses: Vec<DataLoss>,
     /// The highest format level seen beside the recorded view. Zero means the first.
     pub recorded_level: u32,
-    /// Every node that exists or should exist, by pod name.
+    /// Every existing node that may take over, by pod name.
     pub nodes: BTreeMap<String, NodeFacts>,
+    /// Every existing node that never takes over, by pod name (V12).
+    pub replicas: BTreeMap<String, NodeFacts>,
 }
 
 /// The role that `view` assigns to the node `name`.
@@ -146,6 +157,64 @@ pub fn role_in(view: Option<&View>, name: &str) -> standby_api::NodeRole {
 }
 
 impl Observation {
+    /// Moves the nodes that never take over from `nodes` to `replicas`. What a pod was created as
+    /// decides, not the current spec. A volume without a pod may pass to a candidate, since it holds
+    /// only committed entries.
+    #[must_use]
+    pub fn with_replicas_apart(mut self) -> Self {
+        let is_replica = |name: &String, facts: &NodeFacts| {
+            let is_needed = self.wanted(name) || self.view().is_some_and(|view| view.needs(name));
+            facts.subscription().is_some()
+                || (facts.never_promoted && (facts.pod.is_some() || !is_needed))
+        };
+        let nodes = self.nodes.iter().filter(|(name, it)| is_replica(name, it));
+        let names: Vec<String> = nodes.map(|(name, _)| name.clone()).collect();
+        let moved = names
+            .iter()
+            .filter_map(|name| self.nodes.remove_entry(name));
+        self.replicas.extend(moved);
+        self
+    }
+
+    /// An observation whose only nodes are those of `group`, which never takes over.
+    pub(crate) fn of_group(&self, group: &GroupFacts) -> Self {
+        let replicas = self.replicas.iter();
+        let nodes = replicas.filter(|(name, _)| self.cluster.group_name_of(name) == group.name);
+        Self {
+            cluster: ClusterFacts {
+                wanted: group.members.clone(),
+                ..self.cluster.clone()
+            },
+            wall: self.wall,
+            recorded: self.recorded.clone(),
+            losses: Vec::new(),
+            recorded_level: self.level(),
+            nodes: nodes.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            replicas: BTreeMap::new(),
+        }
+    }
+
+    /// The node with this pod name, whether or not it may take over.
+    #[must_use]
+    pub fn any_node(&self, name: &str) -> Option<&NodeFacts> {
+        self.node(name).or_else(|| self.replicas.get(name))
+    }
+
+    /// Every node, whether or not it may take over.
+    pub fn all_nodes(&self) -> impl Iterator<Item = (&String, &NodeFacts)> {
+        self.nodes.iter().chain(&self.replicas)
+    }
+
+    /// Whether `name` is, or is to be created as, a node that never takes over.
+    #[must_use]
+    pub fn is_never_promoted(&self, name: &str) -> bool {
+        let lists = |group: &GroupFacts| {
+            group.never_promoted && group.members.iter().any(|member| member == name)
+        };
+        self.replicas.contains_key(name)
+            || (self.node(name).is_none() && self.cluster.groups.iter().any(lists))
+    }
+
     /// The recorded view, if there is one.
     #[must_use]
     pub fn view(&self) -> Option<&View> {
@@ -165,7 +234,7 @@ impl Observation {
             .fold(self.recorded_level.max(limits::LEVEL_FIRST), u32::max)
     }
 
-    /// The node with this pod name.
+    /// The node with this pod name, if it may take over.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&NodeFacts> {
         self.nodes.get(name)
@@ -253,7 +322,7 @@ impl Observation {
         }
     }
 
-    /// Whether the node `name` is within `spec.instances`.
+    /// Whether the node `name` is within `spec.instances` or a `Candidate` group.
     #[must_use]
     pub fn wanted(&self, name: &str) -> bool {
         self.cluster.wanted.iter().any(|wanted| wanted == name)

@@ -2,6 +2,7 @@
 
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
+use super::feed::FeedReport;
 use crate::limits;
 
 /// The role that a node reports for itself.
@@ -172,6 +173,8 @@ pub struct NodeReport {
     /// Why the node refused a command. On the wire only the answer to that command says so;
     /// [`NodeLink`](crate::reconciler::NodeLink) keeps it until the node accepts its commands.
     pub refused_command: Option<String>,
+    /// The node's part in the feed.
+    pub feed: FeedReport,
 }
 
 impl NodeReport {
@@ -247,6 +250,7 @@ impl NodeReport {
         // The first applied entry is significant: it makes the node eligible for the read Services.
         report.applied = report.applied.min(Index(1));
         report.disk_free_bytes = 0;
+        report.feed.clear_progress();
         report.link = report.link.map(|link| PrimaryLink {
             state: link.state,
             ..Default::default()

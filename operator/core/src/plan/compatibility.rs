@@ -5,7 +5,7 @@ use standby_core::View;
 
 use super::planner::Planner;
 use crate::health::compatibility::mismatches;
-use crate::model::{Observation, Precondition};
+use crate::model::{NodeFacts, Observation, Precondition};
 use crate::rules::rollout;
 
 impl Planner<'_> {
@@ -59,5 +59,14 @@ fn check_all_support(observation: &Observation, level: u32) -> Result<(), String
             return Err(format!("{name}, whose pod is about to be replaced"));
         }
     }
-    Ok(())
+    // An unreachable node that never takes over is not waited for: the feed refuses it until its
+    // pod is updated.
+    let mut replicas = observation.replicas.values().filter_map(NodeFacts::live);
+    match replicas.find(|report| !report.supports_level(level)) {
+        Some(old) => Err(format!(
+            "{}, whose image does not support it",
+            old.node.name
+        )),
+        None => Ok(()),
+    }
 }

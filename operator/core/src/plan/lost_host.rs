@@ -153,7 +153,7 @@ impl Planner<'_> {
 
     /// A process that is blocked on its disk cannot be killed, and no other process can use the
     /// volume meanwhile.
-    fn warn_pod_stuck_terminating(&mut self, name: &str, pod: &PodFacts, since: Micros) {
+    pub(super) fn warn_pod_stuck_terminating(&mut self, name: &str, pod: &PodFacts, since: Micros) {
         if self.wait_since(since, limits::POD_STUCK_MS)
             && let Some(host) = &pod.host
         {

@@ -3,6 +3,7 @@
 
 mod compatibility;
 mod endpoint;
+mod groups;
 mod lost_host;
 mod options;
 mod output;
@@ -17,6 +18,7 @@ mod volumes;
 
 use standby_core::Micros;
 
+pub use self::groups::GroupPlan;
 pub use self::options::{ManualAction, ManualOption};
 pub use self::output::Plan;
 use self::planner::Planner;
@@ -25,6 +27,7 @@ use crate::assess::assess;
 use crate::model::Observation;
 use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
+pub use crate::rules::groups::Member;
 pub use crate::rules::rollout::RolloutStep;
 use crate::tracker::Tracker;
 
@@ -44,8 +47,9 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.warn_about_compatibility();
     planner.defer_view_changes_after_takeover();
     planner.plan_pods_and_volumes();
-    // These two steps filter the actions planned above.
+    // This step filters the actions planned above.
     planner.protect_pods_holding_deleted_pvcs();
+    planner.plan_groups();
     planner.withhold_actions_if_paused();
     // The remaining steps only report.
     planner.emit_action_events();

@@ -5,6 +5,7 @@ use std::fmt;
 use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View};
 
+use super::groups::GroupPlan;
 use super::options::ManualOption;
 use super::requests::RequestVerdict;
 use crate::limits;
@@ -40,6 +41,8 @@ pub struct Plan {
     pub rollout: RolloutStep,
     /// The number of pods that a drain must leave ready. `None` means no limit.
     pub min_available: Option<usize>,
+    /// The state of each replica group. Their actions are in `actions`.
+    pub groups: Vec<GroupPlan>,
     /// Reconcile again after this long even if nothing changes.
     pub requeue_after: Micros,
 }
@@ -59,6 +62,7 @@ impl Plan {
             options: Vec::new(),
             rollout: RolloutStep::Done,
             min_available: None,
+            groups: Vec::new(),
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
         }
     }
@@ -75,6 +79,14 @@ impl Plan {
 
     pub(super) fn defer(&mut self, what: String, why: String) {
         self.deferred.push(Deferred { what, why });
+    }
+
+    /// Appends the steps that were planned for a replica group.
+    pub(super) fn absorb(&mut self, group: Self) {
+        self.actions.extend(group.actions);
+        self.events.extend(group.events);
+        self.deferred.extend(group.deferred);
+        self.requeue_within(group.requeue_after);
     }
 
     /// Requeues after `delay` at the latest.
@@ -142,6 +154,9 @@ impl fmt::Display for Plan {
         for option in &self.options {
             let node = option.node.as_deref().unwrap_or("-");
             writeln!(f, "? {} {node}: {}", option.action, option.cost)?;
+        }
+        for group in &self.groups {
+            writeln!(f, "group {}: {}: {}", group.name, group.state, group.why)?;
         }
         for verdict in &self.candidates {
             let mark = if verdict.promotable { "+" } else { "-" };

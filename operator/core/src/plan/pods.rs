@@ -20,7 +20,9 @@ impl Planner<'_> {
             _ => {}
         }
         let missing = NodeFacts::default();
-        for name in &observation.cluster.wanted {
+        // A pod that never takes over may still hold the name. Its group's plan deletes it.
+        let wanted = observation.cluster.wanted.iter();
+        for name in wanted.filter(|name| !observation.replicas.contains_key(*name)) {
             let facts = observation.node(name).unwrap_or(&missing);
             self.ensure_node(name, facts);
             self.replace_stuck_pod(name, facts);
@@ -37,8 +39,7 @@ impl Planner<'_> {
     fn release_cluster(&mut self) {
         let observation = self.ctx.observation;
         let nodes: Vec<String> = observation
-            .nodes
-            .iter()
+            .all_nodes()
             .filter(|(_, facts)| facts.pvc.is_some() && must_retain(observation, facts))
             .map(|(name, _)| name.clone())
             .collect();
@@ -77,13 +78,7 @@ impl Planner<'_> {
     /// Ensures that a node has a usable PVC and a pod that can run.
     fn ensure_node(&mut self, name: &str, facts: &NodeFacts) {
         let Some(pvc) = &facts.pvc else {
-            let node = name.to_owned();
-            self.plan
-                .act(Action::CreatePvc { node }, "the node has no PVC");
-            if facts.pod.is_none() {
-                self.create_pod(name, "the node has no pod");
-            }
-            return;
+            return self.create_node(name, facts);
         };
         if !pvc.is_usable() {
             return self.replace_lost_volume(name, facts, pvc);
@@ -95,20 +90,42 @@ impl Planner<'_> {
         };
         if pod.deleting_since.is_some() {
             self.await_termination(name, facts);
-        } else if pod.finished {
-            self.plan.act(Action::delete_pod(name, pod), POD_FINISHED);
-        } else if has_stale_volume_affinity(pod, pvc) {
-            let why =
-                "it is unschedulable, and was created for another volume or before it had one";
-            self.plan.act(Action::delete_pod(name, pod), why);
-        } else {
+        } else if !self.replace_pod_that_cannot_run(name, pod, pvc) {
             self.handle_refused_volume(name, facts);
             self.warn_pod_stuck_starting(name, pod);
             self.handle_lost_host(name, facts, pod);
         }
     }
 
-    fn create_pod(&mut self, name: &str, why: &str) {
+    /// Creates the missing PVC of a node, and its pod if that is missing too.
+    pub(super) fn create_node(&mut self, name: &str, facts: &NodeFacts) {
+        let node = name.to_owned();
+        self.plan
+            .act(Action::CreatePvc { node }, "the node has no PVC");
+        if facts.pod.is_none() {
+            self.create_pod(name, "the node has no pod");
+        }
+    }
+
+    /// Deletes a pod that will never run, and returns whether it is one.
+    pub(super) fn replace_pod_that_cannot_run(
+        &mut self,
+        name: &str,
+        pod: &PodFacts,
+        pvc: &PvcFacts,
+    ) -> bool {
+        let why = if pod.finished {
+            POD_FINISHED
+        } else if has_stale_volume_affinity(pod, pvc) {
+            "it is unschedulable, and was created for another volume or before it had one"
+        } else {
+            return false;
+        };
+        self.plan.act(Action::delete_pod(name, pod), why);
+        true
+    }
+
+    pub(super) fn create_pod(&mut self, name: &str, why: &str) {
         let node = name.to_owned();
         self.plan.act(Action::CreatePod { node }, why);
     }
@@ -229,7 +246,7 @@ impl Planner<'_> {
     }
 
     /// Makes the PVC's owner reference match `storage.deletionPolicy`.
-    fn apply_deletion_policy(&mut self, name: &str, facts: &NodeFacts) {
+    pub(super) fn apply_deletion_policy(&mut self, name: &str, facts: &NodeFacts) {
         let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting) else {
             return;
         };

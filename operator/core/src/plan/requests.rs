@@ -86,6 +86,17 @@ pub(super) fn verdicts(ctx: Context<'_>, situation: &Situation) -> Vec<RequestVe
 fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdict> {
     let observation = ctx.observation;
     let requests = &observation.cluster.requests;
+    let target = match name {
+        "switchover" => requests.switchover.as_ref().map(|request| &request.node),
+        "promote" => requests.promote.as_ref().map(|request| &request.node),
+        "accept-data-loss" => requests.accept_data_loss.as_ref().map(|it| &it.node),
+        _ => None,
+    };
+    if let Some(node) = target.filter(|node| observation.is_never_promoted(node)) {
+        return Some(refused(format!(
+            "{node} never takes over: its group has promotion: Never"
+        )));
+    }
     Some(match name {
         "switchover" => switchover(ctx, situation, requests.switchover.as_ref()?),
         "promote" => promote(ctx, situation, requests.promote.as_ref()?),
@@ -265,7 +276,7 @@ fn fence(observation: &Observation) -> Verdict {
     let unknown: Vec<&str> = fenced
         .iter()
         .map(String::as_str)
-        .filter(|name| observation.node(name).is_none())
+        .filter(|name| observation.any_node(name).is_none())
         .collect();
     if !unknown.is_empty() {
         return refused(format!("there is no node {}", unknown.join(", ")));
@@ -298,7 +309,10 @@ fn restart(observation: &Observation) -> Verdict {
         .requests
         .restart
         .iter()
-        .filter(|(name, uid)| observation.pod(name).is_some_and(|pod| pod.uid == *uid))
+        .filter(|(name, uid)| {
+            let pod = observation.any_node(name).and_then(|it| it.pod.as_ref());
+            pod.is_some_and(|pod| pod.uid == *uid)
+        })
         .map(|(name, _)| name.as_str())
         .collect();
     if remaining.is_empty() {

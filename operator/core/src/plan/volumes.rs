@@ -119,7 +119,7 @@ impl Planner<'_> {
     /// Expands a PVC that requests less than `storage.size`.
     pub(super) fn expand_pvc(&mut self, name: &str, pvc: &PvcFacts) {
         let (bytes, current) = (
-            self.ctx.observation.cluster.desired.storage_bytes,
+            self.ctx.observation.cluster.desired_for(name).storage_bytes,
             pvc.requested_bytes,
         );
         if current == 0 || current >= bytes {

@@ -7,7 +7,7 @@ use super::limits::{CACHE_LAG_MS, RETRY_MAX_MS};
 use super::retry::Retry;
 use super::round::Round;
 use super::spec::ActiveSpec;
-use crate::model::PlannedAction;
+use crate::model::{Action, PlannedAction};
 
 /// Runs at most one batch of background work at a time, with backoff after failures.
 #[derive(Debug)]
@@ -61,20 +61,25 @@ impl BackgroundWork {
         spec: &ActiveSpec,
         now: Micros,
     ) -> Vec<PlannedAction> {
-        let recent = self.recently_executed(now).map(|(actions, _)| actions);
-        let recent = recent.unwrap_or_default();
         let deleting = plan.phase == Phase::Deleting;
         plan.actions
             .iter()
             .filter(|planned| !planned.action.is_on_failover_path())
-            .filter(|planned| recent.iter().all(|done| done.action != planned.action))
+            .filter(|planned| !self.just_executed(&planned.action, now))
             .filter(|planned| deleting || spec.suffices_for(&planned.action, observation))
             .cloned()
             .collect()
     }
 
+    /// Whether the last batch executed `action` so recently that the caches may not show it yet.
+    #[must_use]
+    pub fn just_executed(&self, action: &Action, now: Micros) -> bool {
+        self.recently_executed(now)
+            .is_some_and(|(actions, _)| actions.iter().any(|done| done.action == *action))
+    }
+
     /// Time until a deferred batch may start, or until a suppressed action may be repeated.
-    pub(super) fn retry_in(&mut self, now: Micros) -> Option<Micros> {
+    pub fn retry_in(&mut self, now: Micros) -> Option<Micros> {
         let batch = self.retry.take_deferred(now).filter(|_| !self.running);
         let repeat = self.recently_executed(now);
         let repeat = repeat.map(|(_, until)| until.since(now).plus(Micros::from_millis(1)));

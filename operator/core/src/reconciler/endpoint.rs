@@ -46,7 +46,7 @@ impl Endpoint {
 /// A node as an endpoint, or `None` if its pod has no valid IP address.
 #[must_use]
 pub fn endpoint_target(observation: &Observation, name: &str) -> Option<Target> {
-    let pod = observation.node(name)?.pod.as_ref()?;
+    let pod = observation.any_node(name)?.pod.as_ref()?;
     Some(Target {
         pod: name.to_owned(),
         address: pod.ip.as_ref()?.parse().ok()?,
@@ -60,9 +60,9 @@ pub fn endpoint_target(observation: &Observation, name: &str) -> Option<Target> 
 /// The address family of the cluster's pods.
 #[must_use]
 pub fn address_family(observation: &Observation) -> Family {
-    let mut names = observation.nodes.keys();
-    names
-        .find_map(|name| endpoint_target(observation, name))
+    observation
+        .all_nodes()
+        .find_map(|(name, _)| endpoint_target(observation, name))
         .map(|target| endpoint_slice::family(target.address))
         .unwrap_or_default()
 }

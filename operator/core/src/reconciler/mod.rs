@@ -13,6 +13,7 @@ mod api_timeout;
 mod background;
 mod endpoint;
 mod events;
+mod feed;
 pub mod limits;
 mod messages;
 mod node_commands;
@@ -35,6 +36,7 @@ pub use self::api_call::{ApiFailure, FailureKind, Urgency};
 pub use self::api_timeout::ApiTimeout;
 pub use self::background::BackgroundWork;
 pub use self::endpoint::{CachedSlices, Endpoint, EndpointWrite, address_family, endpoint_target};
+pub use self::feed::{FeedConfig, Source};
 pub use self::messages::{Effect, Input, Report, Requeue, Step};
 pub use self::node_commands::{Commands, NodeCommands};
 pub use self::record::{RecordError, ViewRecord, ViewWrite, prepare_write};
@@ -145,6 +147,7 @@ impl Reconciler {
     }
 
     /// Completes the driver's facts into the observation that [`Effect::Observe`] asks for.
+    /// `nodes` includes those that never take over.
     #[must_use]
     pub fn observation(
         &self,
@@ -162,7 +165,9 @@ impl Reconciler {
             losses: merge_losses(self.record.losses(), in_status),
             recorded_level: self.record.level(),
             nodes,
+            replicas: BTreeMap::new(),
         }
+        .with_replicas_apart()
     }
 
     /// Computes the cluster's status at the end of a pass.

@@ -1,9 +1,10 @@
 //! Extracts from a plan the commands to send to each node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use standby_core::{Epoch, NodeId, View};
 
+use super::feed::{self, FeedConfig};
 use super::round::Round;
 use crate::limits::LEVEL_FIRST;
 use crate::model::Action;
@@ -20,15 +21,21 @@ pub struct NodeCommands {
     pub previous_stopped: bool,
     /// The recorded format level, unless it is still the first.
     pub level: Option<u32>,
-    /// The name and IP address of every pod that has one.
+    /// The name and IP address of every candidate that has one.
     pub peers: Vec<(String, String)>,
+    /// Each node's part in the feed. A node that is not listed closes its feed port.
+    pub feed: BTreeMap<String, FeedConfig>,
+    /// The nodes that get no commands, because it is unknown whether they support the feed. A push
+    /// without it would make them forget their sources.
+    unreported: BTreeSet<String>,
     /// The node that must step down, and in which epoch.
     step_down: Option<(String, Epoch)>,
 }
 
 impl NodeCommands {
     /// `None` if the plan pushes no view, in which case the streams keep their current commands.
-    pub(super) fn from_round(Round { observation, plan }: &Round) -> Option<Self> {
+    pub(super) fn from_round(round: &Round) -> Option<Self> {
+        let Round { observation, plan } = round;
         let actions = || plan.actions.iter().map(|planned| &planned.action);
         let (await_nodes, previous_stopped) = actions().find_map(|action| match action {
             Action::PushView {
@@ -49,7 +56,13 @@ impl NodeCommands {
         let peers = nodes
             .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
             .collect();
+        let has_feed = plan.groups.iter().any(|group| group.never_promoted);
+        let unreported = observation
+            .all_nodes()
+            .filter(|(_, facts)| has_feed && facts.report.is_none());
         Some(Self {
+            feed: feed::configs(round),
+            unreported: unreported.map(|(name, _)| name.clone()).collect(),
             view,
             await_nodes,
             previous_stopped,
@@ -59,12 +72,19 @@ impl NodeCommands {
         })
     }
 
+    /// The view to push to one node. A node that never takes over gets none (V12).
+    #[must_use]
+    pub fn view_for(&self, name: &str) -> Option<&View> {
+        let is_replica = self.feed.get(name).is_some_and(|it| it.never_promoted);
+        self.view.as_ref().filter(|_| !is_replica)
+    }
+
     /// The commands for one node. `push` is the driver's encoding of this value's public fields.
     #[must_use]
     pub fn for_node<P>(&self, name: &str, push: P) -> Commands<P> {
         let step_down = self.step_down.as_ref().filter(|(node, _)| node == name);
         Commands {
-            push: Some(push),
+            push: (!self.unreported.contains(name)).then_some(push),
             step_down: step_down.map(|(_, epoch)| *epoch),
         }
     }

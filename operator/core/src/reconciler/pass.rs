@@ -327,7 +327,7 @@ impl Reconciler {
             self.background.retry_in(now),
         ];
         let retries = retries.into_iter().flatten();
-        let nodes = round.observation.nodes.iter();
+        let nodes = round.observation.all_nodes();
         let alive = nodes.filter(|(_, facts)| facts.stream == Stream::Alive);
         self.effects.push(Effect::Requeue(Requeue {
             after: retries.fold(round.plan.requeue_after, Micros::min),

@@ -6,9 +6,11 @@ use standby_api::StandbyCluster;
 use standby_core::ClusterId;
 
 use crate::model::{Action, Observation};
-use crate::spec::validate::{Settings, ValidatedCluster, validate, validate_for_failover};
+use crate::spec::validate::{
+    Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
+};
 
-/// What validation needs in addition to the resource. The closures are called only while no valid spec is known.
+/// What validation needs in addition to the resource.
 pub struct SpecContext<'a> {
     /// The operator's settings.
     pub settings: &'a Settings,
@@ -16,6 +18,8 @@ pub struct SpecContext<'a> {
     pub adopted_id: &'a dyn Fn() -> Option<ClusterId>,
     /// Returns the highest serial number among the existing pods and PVCs.
     pub highest_serial: &'a dyn Fn() -> u32,
+    /// Returns the other cluster that has the object names with this prefix, if any.
+    pub name_conflict: &'a dyn Fn(&str) -> Option<String>,
 }
 
 /// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
@@ -63,7 +67,8 @@ impl ActiveSpec {
             Some(known) => Some(known.id.clone()),
             None => (context.adopted_id)(),
         };
-        match validate(resource, context.settings, id) {
+        let validated = validate(resource, context.settings, id);
+        match validated.and_then(|cluster| check_names(cluster, context)) {
             Ok(cluster) => {
                 (self.error, self.partial) = (None, false);
                 if self.cluster.as_deref() != Some(&cluster) {
@@ -92,5 +97,32 @@ impl ActiveSpec {
     /// Whether enough of the spec is known to execute `action`.
     pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
         !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
+    }
+}
+
+/// Group `eu` of cluster `db` would have the same pods and Service as a cluster named `db-eu`.
+fn check_names(
+    cluster: ValidatedCluster,
+    context: &SpecContext<'_>,
+) -> Result<ValidatedCluster, InvalidCluster> {
+    let conflict = |spec: &ValidatedCluster| {
+        let prefix = spec.prefix();
+        let owner = (context.name_conflict)(&prefix)?;
+        let field = match &spec.group {
+            Some(group) => format!("spec.replicaGroups[{group}]"),
+            None => "metadata.name".to_owned(),
+        };
+        Some(Invalid::NameTaken {
+            field,
+            prefix,
+            owner,
+        })
+    };
+    let all = [&cluster].into_iter().chain(&cluster.groups);
+    let errors: Vec<Invalid> = all.filter_map(conflict).collect();
+    if errors.is_empty() {
+        Ok(cluster)
+    } else {
+        Err(InvalidCluster(errors))
     }
 }

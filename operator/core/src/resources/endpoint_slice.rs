@@ -116,6 +116,12 @@ pub fn read(
     slice(cluster, access, slice_family, selected)
 }
 
+/// Builds the slice of a replica group's Service, from the nodes that the plan has serving.
+#[must_use]
+pub fn group(group: &ValidatedCluster, slice_family: Family, serving: &[Target]) -> EndpointSlice {
+    slice(group, Access::ReadOnly, slice_family, serving.iter())
+}
+
 fn slice<'a>(
     cluster: &ValidatedCluster,
     access: Access,
@@ -125,7 +131,7 @@ fn slice<'a>(
     let mut labels = meta::labels(cluster);
     labels.insert(
         "kubernetes.io/service-name".to_owned(),
-        service::name(&cluster.name, access),
+        service::name(&cluster.prefix(), access),
     );
     labels.insert(
         "endpointslice.kubernetes.io/managed-by".to_owned(),
@@ -138,7 +144,11 @@ fn slice<'a>(
     // Sort, so that reordered targets cause no update and no work for kube-proxy.
     endpoints.sort_by(|one, other| one.addresses.cmp(&other.addresses));
     EndpointSlice {
-        metadata: meta::owned(cluster, name(&cluster.name, access, slice_family), labels),
+        metadata: meta::owned(
+            cluster,
+            name(&cluster.prefix(), access, slice_family),
+            labels,
+        ),
         address_type: match slice_family {
             Family::V4 => "IPv4",
             Family::V6 => "IPv6",

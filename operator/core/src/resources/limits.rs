@@ -16,6 +16,8 @@ pub const PORT_PEER: u16 = 2380;
 pub const PORT_CONTROL: u16 = 2381;
 /// Probes and metrics, plain HTTP.
 pub const PORT_PROBE: u16 = 2382;
+/// Port on which a node serves committed entries to nodes that never take over.
+pub const PORT_FEED: u16 = 2383;
 
 /// A terminating primary switches over and finishes in-flight writes almost immediately. A node
 /// that cannot, for example because its disk hangs, is killed after this period.

@@ -9,6 +9,7 @@ use crate::spec::validate::ValidatedCluster;
 
 /// The label that identifies a release.
 pub(super) const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
+const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 
 /// The name of the pod and PVC with this serial number. Serial numbers start at 1.
 #[must_use]
@@ -25,21 +26,41 @@ pub fn serial_of(cluster: &str, pod: &str) -> Option<u32> {
     (number > 0 && number.to_string() == serial).then_some(number)
 }
 
-/// The labels that select a cluster's pods. They never change.
+/// The labels that select the pods that may take over. They never change.
 #[must_use]
 pub fn selector_labels(cluster: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
         (names::LABEL_CLUSTER.to_owned(), cluster.to_owned()),
-        (
-            "app.kubernetes.io/component".to_owned(),
-            names::COMPONENT_NODE.to_owned(),
-        ),
+        (LABEL_COMPONENT.to_owned(), names::COMPONENT_NODE.to_owned()),
     ])
 }
 
-pub(super) fn selector(cluster: &str) -> LabelSelector {
+/// Whether an object with these labels belongs to nodes that never take over (V12).
+#[must_use]
+pub fn is_never_promoted(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(LABEL_COMPONENT).map(String::as_str) == Some(names::COMPONENT_REPLICA)
+}
+
+/// The labels of the pods that are spread and disrupted together: all that may take over, or else
+/// those of one group.
+fn peer_labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
+    let mut labels = selector_labels(&cluster.name);
+    if cluster.never_promoted {
+        let component = names::COMPONENT_REPLICA.to_owned();
+        labels.insert(LABEL_COMPONENT.to_owned(), component);
+        labels.extend(group_label(cluster));
+    }
+    labels
+}
+
+fn group_label(cluster: &ValidatedCluster) -> Option<(String, String)> {
+    Some((names::LABEL_GROUP.to_owned(), cluster.group.clone()?))
+}
+
+/// Selects the pods that are spread and disrupted together.
+pub(super) fn selector(cluster: &ValidatedCluster) -> LabelSelector {
     LabelSelector {
-        match_labels: Some(selector_labels(cluster)),
+        match_labels: Some(peer_labels(cluster)),
         ..LabelSelector::default()
     }
 }
@@ -47,7 +68,8 @@ pub(super) fn selector(cluster: &str) -> LabelSelector {
 /// The labels on every object of a cluster.
 #[must_use]
 pub fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
-    let mut labels = selector_labels(&cluster.name);
+    let mut labels = peer_labels(cluster);
+    labels.extend(group_label(cluster));
     for (key, value) in [
         ("app.kubernetes.io/name", names::APP_NAME),
         (LABEL_RELEASE, &cluster.name),
@@ -62,7 +84,7 @@ pub fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
 /// The labels on the objects that belong to one node.
 #[must_use]
 pub fn instance_labels(cluster: &ValidatedCluster, pod: &str) -> BTreeMap<String, String> {
-    let mut labels = labels(cluster);
+    let mut labels = labels(cluster.for_node(pod));
     labels.insert(names::LABEL_INSTANCE.to_owned(), pod.to_owned());
     labels
 }

@@ -4,6 +4,7 @@
 
 pub mod ca_rotation;
 pub mod endpoint_slice;
+pub mod group;
 pub mod limits;
 pub mod meta;
 pub mod network_policy;

@@ -14,13 +14,19 @@ use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
-/// because mutual TLS already authenticates them.
+/// because mutual TLS already authenticates them. A group that never takes over has its own policy.
 #[must_use]
 pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let sources = cluster.network_policy.as_ref()?;
-    let nodes = NetworkPolicyPeer {
-        pod_selector: Some(meta::selector(&cluster.name)),
+    let pods = |labels| NetworkPolicyPeer {
+        pod_selector: Some(matching(labels)),
         ..NetworkPolicyPeer::default()
+    };
+    let candidates = pods(meta::selector_labels(&cluster.name));
+    let nodes = if cluster.serves_feed() {
+        pods([(names::LABEL_CLUSTER.to_owned(), cluster.name.clone())].into())
+    } else {
+        candidates.clone()
     };
     let profile = cluster.profile();
     let client_ports = [profile.read_write_port]
@@ -33,17 +39,21 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         namespace_selector: Some(LabelSelector::default()),
         ..NetworkPolicyPeer::default()
     };
+    let rules = [
+        Some(allow(client_ports, clients)),
+        (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
+        Some(allow([limits::PORT_CONTROL], Some(vec![operator(cluster)]))),
+        Some(allow([limits::PORT_PROBE], Some(vec![all_namespaces]))),
+        cluster
+            .serves_feed()
+            .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
+    ];
     Some(NetworkPolicy {
-        metadata: meta::owned(cluster, cluster.name.clone(), meta::labels(cluster)),
+        metadata: meta::owned(cluster, cluster.prefix(), meta::labels(cluster)),
         spec: Some(NetworkPolicySpec {
-            pod_selector: Some(meta::selector(&cluster.name)),
+            pod_selector: Some(meta::selector(cluster)),
             policy_types: Some(vec!["Ingress".to_owned()]),
-            ingress: Some(vec![
-                allow(client_ports, clients),
-                allow([limits::PORT_PEER], Some(vec![nodes])),
-                allow([limits::PORT_CONTROL], Some(vec![operator(cluster)])),
-                allow([limits::PORT_PROBE], Some(vec![all_namespaces])),
-            ]),
+            ingress: Some(rules.into_iter().flatten().collect()),
             egress: None,
         }),
     })

@@ -16,10 +16,10 @@ pub fn pod_disruption_budget(
 ) -> PodDisruptionBudget {
     let min_available = i32::try_from(min_available).unwrap_or(i32::MAX);
     PodDisruptionBudget {
-        metadata: meta::owned(cluster, cluster.name.clone(), meta::labels(cluster)),
+        metadata: meta::owned(cluster, cluster.prefix(), meta::labels(cluster)),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(min_available)),
-            selector: Some(meta::selector(&cluster.name)),
+            selector: Some(meta::selector(cluster)),
             unhealthy_pod_eviction_policy: Some("IfHealthyBudget".to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),

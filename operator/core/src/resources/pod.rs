@@ -17,6 +17,7 @@ use standby_api::{
 };
 
 use super::{limits, meta, secret};
+use crate::spec::groups::member_of;
 use crate::spec::quantity::thousandths;
 use crate::spec::validate::ValidatedCluster;
 
@@ -41,6 +42,7 @@ const HOST_TAINTS: [&str; 2] = [
 /// label. The `standby.dev/built-from` annotation holds the hash of the spec.
 #[must_use]
 pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
+    let cluster = cluster.for_node(name);
     let mut labels = cluster.pod_labels.clone();
     labels.extend(meta::instance_labels(cluster, name));
     if let Some(role) = role {
@@ -112,6 +114,10 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
         "spreadZones",
         unless_default(&cluster.spread.zones, &Spread::default().zones),
     );
+    set(
+        "neverPromoted",
+        unless_default(&cluster.never_promoted, &false),
+    );
     set("pullPolicy", json!(cluster.image_pull_policy));
     set("pullSecrets", json!(cluster.image_pull_secrets));
     set(
@@ -164,6 +170,10 @@ fn hash(parts: &BTreeMap<&str, Value>) -> String {
 }
 
 fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
+    // The view may still need a node of a removed group, whose volume is not where the cluster's
+    // own pods run.
+    let is_in_removed_group = cluster.group.is_none() && member_of(&cluster.name, name).is_some();
+    let has_selector = !cluster.node_selector.is_empty() && !is_in_removed_group;
     PodSpec {
         // Nodes never talk to the Kubernetes API (V9).
         automount_service_account_token: Some(false),
@@ -173,7 +183,7 @@ fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
             let reference = |name: &String| LocalObjectReference { name: name.clone() };
             cluster.image_pull_secrets.iter().map(reference).collect()
         }),
-        node_selector: (!cluster.node_selector.is_empty()).then(|| cluster.node_selector.clone()),
+        node_selector: has_selector.then(|| cluster.node_selector.clone()),
         priority_class_name: cluster.priority_class_name.clone(),
         restart_policy: Some("Always".to_owned()),
         security_context: Some(PodSecurityContext {
@@ -289,6 +299,9 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     if cluster.reads == Reads::Confirmed {
         arguments.push("--reads=confirmed".to_owned());
     }
+    if cluster.never_promoted {
+        arguments.push("--never-promote".to_owned());
+    }
     arguments.extend_from_slice(&cluster.interface_options.optional_flags);
     arguments
 }
@@ -338,7 +351,7 @@ fn spread(cluster: &ValidatedCluster) -> Vec<TopologySpreadConstraint> {
             SpreadPolicy::Preferred => "ScheduleAnyway",
         }
         .to_owned(),
-        label_selector: Some(meta::selector(&cluster.name)),
+        label_selector: Some(meta::selector(cluster)),
         // Ignore lost and cordoned hosts. Counting them would leave replacement pods unschedulable.
         node_taints_policy: Some("Honor".to_owned()),
         node_affinity_policy: Some("Honor".to_owned()),

@@ -53,12 +53,16 @@ pub fn port(cluster: &ValidatedCluster, access: Access) -> u16 {
     read_only.unwrap_or(profile.read_write_port)
 }
 
-/// A cluster's Service.
+/// A cluster's Service. A replica group has only the read-only one.
 #[must_use]
 pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
     let port = port(cluster, access).into();
     Service {
-        metadata: meta::owned(cluster, name(&cluster.name, access), meta::labels(cluster)),
+        metadata: meta::owned(
+            cluster,
+            name(&cluster.prefix(), access),
+            meta::labels(cluster),
+        ),
         spec: Some(ServiceSpec {
             type_: Some("ClusterIP".to_owned()),
             ports: Some(vec![ServicePort {

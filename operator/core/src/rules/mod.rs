@@ -1,11 +1,12 @@
 //! Side-effect-free queries about a cluster, shared by the assessment and the planner.
 //!
-//! The modules depend on each other in this order: `context`; `longest_log`, `rollout`,
+//! The modules depend on each other in this order: `context`; `groups`, `longest_log`, `rollout`,
 //! `takeover_grace`; `candidates`; `switchover`; `sync_standby`, `data_loss`; `volume_discard`.
 
 pub(crate) mod candidates;
 mod context;
 pub(crate) mod data_loss;
+pub(crate) mod groups;
 pub(crate) mod longest_log;
 pub(crate) mod rollout;
 pub(crate) mod switchover;

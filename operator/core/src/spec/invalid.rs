@@ -125,6 +125,55 @@ pub enum Invalid {
         /// The limit.
         limit: String,
     },
+    /// A group's name is not usable in pod and Service names.
+    #[error(
+        "spec.replicaGroups: a name must start with a letter, contain only a-z, 0-9 and -, and \
+         have at most {max} characters, was {given:?}",
+        max = names::GROUP_NAME_LENGTH_MAX
+    )]
+    GroupName {
+        /// The rejected name.
+        given: String,
+    },
+    /// Two groups have the same name.
+    #[error("spec.replicaGroups: the name {given:?} is used twice")]
+    DuplicateGroup {
+        /// The repeated name.
+        given: String,
+    },
+    /// A setting of one group is invalid.
+    #[error("spec.replicaGroups[{group}]: {problem}")]
+    Group {
+        /// The group's name.
+        group: String,
+        /// The error, with field paths relative to the group.
+        problem: String,
+    },
+    /// Another cluster has the names that this cluster or one of its groups needs.
+    #[error(
+        "{field}: the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another \
+         name, or delete that cluster and its PVCs"
+    )]
+    NameTaken {
+        /// The field that the names are derived from.
+        field: String,
+        /// What the names start with.
+        prefix: String,
+        /// The other cluster.
+        owner: String,
+    },
+}
+
+impl Invalid {
+    /// Restates an error about the cluster's field as one about the group's field of that name.
+    pub(super) fn in_group(&self, group: &str) -> Self {
+        let message = self.to_string();
+        let problem = message.strip_prefix("spec.").unwrap_or(&message);
+        Self::Group {
+            group: group.to_owned(),
+            problem: problem.to_owned(),
+        }
+    }
 }
 
 /// Appends an error unless `given` is within `min..=max`. Returns `given`, or 0 if it is negative.

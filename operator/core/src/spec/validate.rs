@@ -13,11 +13,12 @@ use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::profile::Profile;
 use standby_api::{
-    Client, Deletion, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkSource, Reads,
-    Spread, StandbyCluster, names,
+    Client, Deletion, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkSource,
+    Promotion, Reads, Spread, StandbyCluster, names,
 };
 use standby_core::{ClusterId, Micros};
 
+use super::groups;
 use super::interface::{self, InterfaceOptions};
 use super::invalid::check_range;
 use super::quantity;
@@ -41,7 +42,7 @@ pub struct Settings {
     pub version: String,
 }
 
-/// A cluster whose spec has passed validation.
+/// A cluster whose spec has passed validation, or one of its replica groups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedCluster {
     /// The cluster's name.
@@ -56,7 +57,13 @@ pub struct ValidatedCluster {
     pub generation: i64,
     /// The protocol that clients speak.
     pub interface: Interface,
-    /// The number of nodes.
+    /// The replica group that this value describes, or `None` for the cluster itself.
+    pub group: Option<String>,
+    /// The nodes never take over (V12).
+    pub never_promoted: bool,
+    /// The replica groups, each with the cluster's settings except for those it overrides.
+    pub groups: Vec<ValidatedCluster>,
+    /// The number of nodes, without those of `groups`.
     pub instances: usize,
     /// Whether writes wait when no synchronous standby is left (V7).
     pub durability: Durability,
@@ -114,6 +121,36 @@ impl ValidatedCluster {
     pub fn profile(&self) -> &'static Profile {
         self.interface.profile()
     }
+
+    /// The replica group with this name.
+    #[must_use]
+    pub fn find_group(&self, name: &str) -> Option<&Self> {
+        let mut all = self.groups.iter();
+        all.find(|group| group.group.as_deref() == Some(name))
+    }
+
+    /// The settings of the node `name`: those of its group, or else the cluster's.
+    #[must_use]
+    pub fn for_node(&self, name: &str) -> &Self {
+        let member = groups::member_of(&self.name, name);
+        let group = member.and_then(|(group, _)| self.find_group(group));
+        group.unwrap_or(self)
+    }
+
+    /// What the names of the pods, PVCs and Services start with.
+    #[must_use]
+    pub fn prefix(&self) -> String {
+        match &self.group {
+            Some(group) => groups::prefix(&self.name, group),
+            None => self.name.clone(),
+        }
+    }
+
+    /// Whether any node replicates through the feed port.
+    #[must_use]
+    pub fn serves_feed(&self) -> bool {
+        self.never_promoted || self.groups.iter().any(|group| group.never_promoted)
+    }
 }
 
 /// The failure detection thresholds.
@@ -153,10 +190,12 @@ pub fn validate(
 ) -> Result<ValidatedCluster, InvalidCluster> {
     let mut validator = Validator::default();
     let checked = validator.check(cluster);
+    let mut validated = assemble(checked, cluster, settings, adopted);
+    validated.groups = validator.groups(cluster, settings, &validated.id);
     if !validator.0.is_empty() {
         return Err(InvalidCluster(validator.0));
     }
-    Ok(assemble(checked, cluster, settings, adopted))
+    Ok(validated)
 }
 
 /// Salvages enough of an invalid resource to keep failover working, for an operator that has seen
@@ -202,14 +241,19 @@ pub fn validate_for_failover(
     // The default policy requests no optional switchovers.
     checked.policy = Policy::default();
     let mut salvaged = assemble(checked, cluster, settings, adopted);
-    // The API server rejects a pod whose requests exceed its limits.
-    if let Some(limits) = &mut salvaged.resources.limits {
+    drop_exceeded_limits(&mut salvaged, &validator.0);
+    salvaged.groups = validator.groups(cluster, settings, &salvaged.id);
+    Some(salvaged)
+}
+
+/// The API server rejects a pod whose requests exceed its limits.
+fn drop_exceeded_limits(cluster: &mut ValidatedCluster, errors: &[Invalid]) {
+    if let Some(limits) = &mut cluster.resources.limits {
         limits.retain(|name, _| {
             let exceeded = |invalid: &Invalid| matches!(invalid, Invalid::Resources { name: of, .. } if of == name);
-            !validator.0.iter().any(exceeded)
+            !errors.iter().any(exceeded)
         });
     }
-    Some(salvaged)
 }
 
 /// The fields that validation parsed.
@@ -239,6 +283,9 @@ fn assemble(
         uid: checked.uid,
         generation: cluster.metadata.generation.unwrap_or_default(),
         interface: spec.interface,
+        group: None,
+        never_promoted: false,
+        groups: Vec::new(),
         instances: checked.instances,
         durability: spec.durability,
         reads: spec.reads,
@@ -328,6 +375,36 @@ impl Validator {
             ),
             policy,
         }
+    }
+
+    /// Checks the replica groups, after the cluster itself. The result is usable even with errors,
+    /// to recreate pods.
+    fn groups(
+        &mut self,
+        cluster: &StandbyCluster,
+        settings: &Settings,
+        id: &ClusterId,
+    ) -> Vec<ValidatedCluster> {
+        let max_instances = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
+        let mut validated = Vec::new();
+        for group in groups::check_list(&cluster.spec, &mut self.0) {
+            let mut object = StandbyCluster::new("", groups::overlay(&cluster.spec, group));
+            object.metadata.clone_from(&cluster.metadata);
+            let mut own = Self::default();
+            let checked = own.check(&object);
+            let mut spec = assemble(checked, &object, settings, Some(id.clone()));
+            spec.group = Some(group.name.clone());
+            spec.never_promoted = group.promotion == Promotion::Never;
+            spec.instances = spec.instances.min(max_instances);
+            drop_exceeded_limits(&mut spec, &own.0);
+            validated.push(spec);
+            // Errors in inherited settings are reported once, for the cluster.
+            own.0
+                .retain(|error| *error != Invalid::SingleStrict && !self.0.contains(error));
+            self.0
+                .extend(own.0.iter().map(|error| error.in_group(&group.name)));
+        }
+        validated
     }
 
     fn policy(

@@ -88,7 +88,18 @@ pub(super) fn conditions(
 }
 
 fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
-    let status = state.status.as_str();
+    let (status, reason) = (state.status.as_str(), state.reason.as_str());
+    build_condition(inputs, kind, status, reason, &state.message)
+}
+
+/// Builds a condition, keeping its transition time while its status is unchanged.
+pub(super) fn build_condition(
+    inputs: Inputs<'_>,
+    kind: &str,
+    status: &str,
+    reason: &str,
+    message: &str,
+) -> Condition {
     let last_transition_time = inputs
         .previous
         .and_then(|previous| {
@@ -104,8 +115,8 @@ fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
     Condition {
         type_: kind.to_owned(),
         status: status.to_owned(),
-        reason: state.reason.as_str().to_owned(),
-        message: truncate_text(&state.message),
+        reason: reason.to_owned(),
+        message: truncate_text(message),
         last_transition_time,
         observed_generation: Some(inputs.observation.cluster.generation),
     }

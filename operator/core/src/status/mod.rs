@@ -8,6 +8,7 @@
 mod conditions;
 mod failovers;
 mod fields;
+mod groups;
 mod headline;
 mod inputs;
 mod nodes;
@@ -62,8 +63,10 @@ pub fn status(
         .flat_map(|view| &view.synchronous)
         .map(|node| node.name.clone())
         .collect();
+    let mut conditions = conditions::conditions(inputs, healthy, spec_error);
+    conditions.extend(groups::condition(inputs));
     StandbyClusterStatus {
-        conditions: conditions::conditions(inputs, healthy, spec_error),
+        conditions,
         observed_generation: Some(cluster.generation),
         phase: Some(headline::headline(inputs, &unhealthy)),
         why: Some(truncate_text(&plan.why)),
@@ -84,6 +87,7 @@ pub fn status(
         nodes_ready: Some(format!("{healthy}/{wanted}")),
         selector: Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name)),
         nodes,
+        replica_groups: groups::rows(inputs),
         failovers: failovers::rows(inputs),
     }
 }

@@ -38,6 +38,15 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
         row.reason = strip_numbers(&row.reason);
         row.promotable_reason = strip_numbers(&row.promotable_reason);
     }
+    for group in &mut status.replica_groups {
+        (group.lag_ms, group.lag_bytes) = (None, None);
+        group.message = strip_numbers(&group.message);
+        for row in &mut group.nodes {
+            (row.lag_ms, row.lag_bytes) = (None, None);
+            (row.applied_index, row.time) = (None, None);
+            row.reason = strip_numbers(&row.reason);
+        }
+    }
     for condition in &mut status.conditions {
         condition.message = strip_numbers(&condition.message);
     }

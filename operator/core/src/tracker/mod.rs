@@ -5,6 +5,7 @@ mod blocked_rollout;
 mod committed;
 mod failover;
 mod read_leases;
+mod replicas;
 mod timers;
 
 use std::collections::BTreeMap;
@@ -17,12 +18,13 @@ pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::read_leases::ReadLeases;
+use self::replicas::Replicas;
 pub(crate) use self::timers::Timer;
 use self::timers::Timers;
 use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
 use crate::limits;
-use crate::model::{Moment, NodeReport, NodeRole, Observation, PhaseExt};
+use crate::model::{Moment, NodeFacts, NodeReport, NodeRole, Observation, PhaseExt};
 
 /// Maximum number of suspicion-based failovers kept. It exceeds any allowed `failover.limit`.
 const SUSPICION_FAILOVERS_MAX: usize = 32;
@@ -69,6 +71,7 @@ pub struct Tracker {
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
     pub(crate) committed: Committed,
     pub(crate) read_leases: ReadLeases,
+    pub(crate) replicas: Replicas,
     pub(crate) timers: Timers,
 }
 
@@ -76,6 +79,7 @@ impl Tracker {
     /// Updates the tracker from an observation. Call this before every [`plan`](crate::plan::plan).
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
+        self.replicas.observe(observation, now);
         let Some(view) = observation.view() else {
             return;
         };
@@ -94,6 +98,11 @@ impl Tracker {
             }
             let acknowledged = report.highest_possibly_acknowledged(view);
             self.highest_acknowledged = self.highest_acknowledged.max(acknowledged);
+        }
+        // A node that never takes over is still a witness of what a forced promotion loses.
+        let witnesses = observation.replicas.values().filter_map(NodeFacts::live);
+        for report in witnesses.filter(|report| report.cluster_id == view.cluster_id) {
+            self.highest_acknowledged = self.highest_acknowledged.max(report.commit);
         }
         self.committed.mark_intact_runs(observation, view);
         self.observe_refusals(observation, view);
@@ -118,6 +127,7 @@ impl Tracker {
             .filter_map(|row| u64::try_from(row.commit_index?).ok())
             .map(Index)
             .fold(self.highest_acknowledged, Index::max);
+        self.replicas.restore(status, moment);
         self.suspicion_failovers.clear();
         for row in &status.failovers {
             let fault = row.fault.parse::<Fault>().ok();

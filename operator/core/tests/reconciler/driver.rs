@@ -107,6 +107,7 @@ impl Driver {
             },
             adopted_id: &|| None,
             highest_serial: &|| 3,
+            name_conflict: &|_| None,
         };
         let moment = self.moment();
         self.reconciler

@@ -48,6 +48,7 @@ impl Sim {
             nodes,
             losses: Vec::new(),
             recorded_level: 0,
+            replicas: BTreeMap::new(),
             wall: jiff::Timestamp::UNIX_EPOCH,
         }
     }

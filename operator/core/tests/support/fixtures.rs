@@ -7,9 +7,9 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
-    Action, Capabilities, ClusterFacts, Container, DesiredResources, HostFacts, LinkState,
-    NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded,
-    Stream,
+    Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
+    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts,
+    Recorded, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -45,6 +45,7 @@ pub fn cluster_facts() -> ClusterFacts {
         policy: Policy::default(),
         hibernated: false,
         had_view: false,
+        groups: Vec::new(),
         desired: DesiredResources {
             built_from: TEMPLATE.into(),
             ..DesiredResources::default()
@@ -111,6 +112,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         level: 0,
         has_holes: false,
         refused_command: None,
+        feed: FeedReport::default(),
         version: "0.1.0".into(),
     }
 }
@@ -182,6 +184,7 @@ pub fn observed(view: Option<View>) -> Observation {
                 }),
                 pvc: Some(pvc(serial)),
                 pvc_created_for_cluster: true,
+                never_promoted: false,
                 host: HostFacts::Ready,
                 stream: Stream::Alive,
                 report: Some(report),
@@ -194,6 +197,7 @@ pub fn observed(view: Option<View>) -> Observation {
         wall: Timestamp::UNIX_EPOCH,
         losses: Vec::new(),
         recorded_level: 0,
+        replicas: BTreeMap::new(),
         recorded,
         nodes,
     }

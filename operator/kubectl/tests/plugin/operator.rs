@@ -9,8 +9,9 @@ use standby_api::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, Container, HostFacts, LinkState, Moment, NodeFacts, NodeReport, NodeRole,
-    Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts, role_in,
+    Capabilities, Container, FeedReport, HostFacts, LinkState, Moment, NodeFacts, NodeReport,
+    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts,
+    role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
@@ -128,6 +129,7 @@ impl Operator {
                     ..PvcFacts::default()
                 }),
                 pvc_created_for_cluster: true,
+                never_promoted: false,
                 ..self.node(name, &cluster.desired.built_from)
             };
             (name.to_owned(), facts)
@@ -138,6 +140,7 @@ impl Operator {
             recorded: Recorded::View(self.view.clone()),
             losses: self.losses.clone(),
             recorded_level: 0,
+            replicas: std::collections::BTreeMap::new(),
             nodes: nodes.into(),
         }
     }
@@ -237,6 +240,7 @@ impl Operator {
             level: 0,
             has_holes: false,
             refused_command: None,
+            feed: FeedReport::default(),
             version: "0.1.0".into(),
         }
     }

@@ -11,9 +11,9 @@ use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
 use standby_operator_core::model::{
-    Action, Capabilities, ClusterFacts, Container, DesiredResources, HostFacts, LinkState,
-    NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition, PrimaryLink,
-    PvcFacts, Recorded, Stream, WriteStall, check_record,
+    Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
+    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
+    PrimaryLink, PvcFacts, Recorded, Stream, WriteStall, check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -41,6 +41,7 @@ fn cluster(available: bool) -> ClusterFacts {
         deleting: false,
         hibernated: false,
         had_view: true,
+        groups: Vec::new(),
         desired: DesiredResources::default(),
         retain_volumes: false,
         may_go_alone: available,
@@ -68,6 +69,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         in_snapshot: peer.in_snapshot,
         lag_bytes: 0,
     };
+    let refusal = status.refusal.map(|refusal| refusal.to_string());
     NodeReport {
         at: world.now,
         pod_uid: format!("pod-{at}"),
@@ -105,10 +107,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
             local_disk: stall.local_disk,
             nodes: stall.nodes,
         }),
-        refusal: status
-            .refusal
-            .map(|refusal| refusal.to_string())
-            .unwrap_or_default(),
+        refusal: refusal.unwrap_or_default(),
         view: status.view,
         refuses_view: false,
         log_unconfirmed: status.log_unconfirmed,
@@ -121,6 +120,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         level: 0,
         has_holes: false,
         refused_command: None,
+        feed: FeedReport::default(),
         applying: Micros(0),
         syncing: Micros(0),
         version: String::new(),
@@ -169,6 +169,7 @@ impl Operator {
                     ..PvcFacts::default()
                 }),
                 pvc_created_for_cluster: true,
+                never_promoted: false,
                 host: HostFacts::Ready,
                 stream: if lost {
                     Stream::Lost(Loss::Refused)
@@ -185,6 +186,7 @@ impl Operator {
             recorded: recorded.cloned().map_or(Recorded::Absent, Recorded::View),
             losses: Vec::new(),
             recorded_level: 0,
+            replicas: BTreeMap::new(),
             nodes,
         }
     }

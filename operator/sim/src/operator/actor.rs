@@ -100,6 +100,7 @@ impl Actor {
             },
             adopted_id: &|| None,
             highest_serial: &|| 0,
+            name_conflict: &|_| None,
         };
         self.reconciler.load_spec(&resource, None, &context, moment);
         let cluster = self.reconciler.spec().cluster();

@@ -10,7 +10,7 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
+    Capabilities, FeedReport, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -200,6 +200,7 @@ impl<W: Workload> World<W> {
             level: 0,
             has_holes: process.state.has_holes(),
             refused_command: None,
+            feed: FeedReport::default(),
             applying: Micros(0),
             syncing: Micros(0),
             version: String::new(),

@@ -52,13 +52,23 @@ impl Actor {
         round: &Round,
         actions: Vec<PlannedAction>,
     ) -> Option<Micros> {
+        let is_replica = |node: &str| round.observation.is_never_promoted(node);
+        let (for_groups, actions) = actions
+            .into_iter()
+            .partition(|planned| planned.action.node().is_some_and(is_replica));
         let work = self.collect_work(round, actions);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
             let (context, key) = (self.context.clone(), self.key.clone());
             self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
         }
-        self.written.objects.wait(now)
+        let groups = self.schedule_groups(round, for_groups);
+        self.written
+            .objects
+            .wait(now)
+            .into_iter()
+            .chain(groups)
+            .min()
     }
 
     pub(super) fn on_work_done(&mut self, done: WorkDone) {
@@ -113,6 +123,8 @@ impl Actor {
         let (cluster, moment) = (self.cluster(), self.context.clock.moment());
         let (now, interval) = (moment.now, self.reapply_interval());
         let status = self.reconciler.update_status(round, moment);
+        let groups = &self.context.metrics.groups;
+        groups.record(&self.key, &status.replica_groups);
         let objects_due = self.objects_are_due(&cluster, interval, now);
 
         // Nothing is built from an invalid spec, so it counts as a pause.
@@ -130,8 +142,8 @@ impl Actor {
             cluster,
             tls: self.tls.borrow().clone(),
             actions,
-            renewals: (paused && renewals_due).then(|| observation.wanted_or_running()),
-            objects: (may_apply && objects_due).then(|| observation.wanted_or_running()),
+            renewals: (paused && renewals_due).then(|| pods_with_certificates(observation)),
+            objects: (may_apply && objects_due).then(|| pods_with_certificates(observation)),
             slices: (may_apply && !slices.changed.is_empty()).then_some(slices),
             budget: (may_apply && budget_due).then_some(budget),
             volumes: self.volumes_to_look_up(observation),
@@ -170,7 +182,7 @@ impl Actor {
     /// Volumes whose node affinity is unknown but now matters, because their host is down or cordoned or their pod
     /// is unscheduled.
     fn volumes_to_look_up(&self, observation: &Observation) -> Vec<String> {
-        let may_move = |facts: &NodeFacts| {
+        let may_move = |_: &str, facts: &NodeFacts| {
             let pod = facts.pod.as_ref();
             let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
             let is_down = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
@@ -188,8 +200,8 @@ impl Actor {
     /// Unknown storage classes of PVCs that need to expand. With `recheck`, also classes that did not allow
     /// expansion, since an administrator may have changed that.
     fn classes_to_look_up(&self, observation: &Observation, recheck: bool) -> Vec<String> {
-        let desired = observation.cluster.desired.storage_bytes;
-        let too_small = |facts: &NodeFacts| {
+        let too_small = |name: &str, facts: &NodeFacts| {
+            let desired = observation.cluster.desired_for(name).storage_bytes;
             let pvc = facts.pvc.as_ref();
             pvc.is_some_and(|pvc| pvc.requested_bytes < desired)
         };
@@ -209,14 +221,23 @@ impl Actor {
     fn pvcs_where(
         &self,
         observation: &Observation,
-        predicate: impl Fn(&NodeFacts) -> bool,
+        predicate: impl Fn(&str, &NodeFacts) -> bool,
     ) -> Vec<Arc<PersistentVolumeClaim>> {
         let mut pvcs = self.context.caches.pvcs(&self.key);
         pvcs.retain(|pvc| {
-            let name = pvc.metadata.name.as_ref();
-            name.and_then(|name| observation.node(name))
-                .is_some_and(&predicate)
+            let name = pvc.metadata.name.as_deref().unwrap_or_default();
+            let facts = observation.any_node(name);
+            facts.is_some_and(|facts| predicate(name, facts))
         });
         pvcs
     }
+}
+
+/// The pods whose certificates are kept current. A replica gets its first one with its pod.
+fn pods_with_certificates(observation: &Observation) -> Vec<String> {
+    let replicas = observation.replicas.iter();
+    let running = replicas.filter(|(_, facts)| facts.active_pod().is_some());
+    let mut pods = observation.wanted_or_running();
+    pods.extend(running.map(|(name, _)| name.clone()));
+    pods
 }

@@ -17,7 +17,9 @@ use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, ms};
 /// The Event for an error that needs manual intervention. `None` if a retry may succeed.
 pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
     match error {
-        StepError::NameTaken { .. } => Some(Event::new(EventReason::NameTaken, error.to_string())),
+        StepError::NameTaken { .. } | StepError::GroupNameTaken { .. } => {
+            Some(Event::new(EventReason::NameTaken, error.to_string()))
+        }
         StepError::LeftOver { .. } => {
             Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
         }

@@ -4,6 +4,7 @@
 mod apply_schedule;
 mod background;
 mod events;
+mod groups;
 mod pass;
 mod streams;
 mod telemetry;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span};
 
 use self::background::Written;
+use self::groups::{GroupWork, GroupsDone};
 use self::work::WorkDone;
 use crate::context::{Context, Key};
 use crate::controller::apply::finalizers;
@@ -41,6 +43,7 @@ pub struct Actor {
     first_seen: FirstSeen,
     volumes: Volumes,
     written: Written,
+    groups: GroupWork,
     done_sender: mpsc::Sender<Done>,
     done: mpsc::Receiver<Done>,
 }
@@ -51,6 +54,8 @@ enum Done {
     Endpoint(Result<Option<String>, ApiError>),
     /// A batch of background work.
     Work(Box<WorkDone>),
+    /// A batch of background work for replica groups.
+    Groups(Box<GroupsDone>),
 }
 
 impl Actor {
@@ -68,6 +73,7 @@ impl Actor {
             first_seen: FirstSeen::default(),
             volumes: Volumes::default(),
             written: Written::default(),
+            groups: GroupWork::default(),
             done_sender,
             done,
         }
@@ -145,6 +151,7 @@ impl Actor {
                 }
             }
             Done::Work(done) => self.on_work_done(*done),
+            Done::Groups(done) => self.on_groups_done(*done),
         }
     }
 

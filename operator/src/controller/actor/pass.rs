@@ -104,6 +104,7 @@ impl Actor {
             settings: &context.settings,
             adopted_id: &|| observe::adopted_id(context, key, &resource.uid().unwrap_or_default()),
             highest_serial: &|| observe::highest_serial(context, key),
+            name_conflict: &|prefix| observe::name_conflict(context, key, prefix),
         };
         let (error, moment) = (decode_error.as_deref(), context.clock.moment());
         self.reconciler

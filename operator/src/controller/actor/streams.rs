@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_control::{CONTROL_PORT, PEER_PORT, v1};
+use standby_control::{CONTROL_PORT, FEED_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
-use standby_operator_core::reconciler::{NodeCommands, Requeue};
+use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Requeue, Source};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
@@ -53,14 +53,15 @@ impl Actor {
 
     /// Hands every stream its commands. A stream sends them only if they changed.
     pub(super) fn command_nodes(&self, commands: &NodeCommands) {
-        let push = Arc::new(push_view(&self.cluster(), commands));
+        let cluster = self.cluster();
         for (name, stream) in &self.streams {
-            stream.set_commands(commands.for_node(name, push.clone()));
+            let push = Arc::new(push_view(&cluster, commands, name));
+            stream.set_commands(commands.for_node(name, push));
         }
     }
 }
 
-fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands) -> v1::PushView {
+fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) -> v1::PushView {
     let port = service::port(cluster, Access::ReadWrite);
     let client_url = |host: &str| {
         cluster
@@ -74,13 +75,33 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands) -> v1::PushVie
     };
     let service = service::name(&cluster.name, Access::ReadWrite);
     v1::PushView {
-        view: commands.view.as_ref().map(Into::into),
+        view: commands.view_for(node).map(Into::into),
         await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
         previous_primary_stopped: commands.previous_stopped,
         peers: commands.peers.iter().map(peer).collect(),
         client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
         level: commands.level.unwrap_or_default(),
-        feed: None,
+        feed: commands.feed.get(node).map(feed_config),
+    }
+}
+
+fn feed_config(config: &FeedConfig) -> v1::FeedConfig {
+    let source = |source: &Source| {
+        let kind = if source.is_member {
+            v1::FeedSourceKind::Member
+        } else {
+            v1::FeedSourceKind::Home
+        };
+        let address = source.ip.as_ref().map(|ip| host_port(ip, FEED_PORT));
+        v1::FeedSource {
+            name: source.name.clone(),
+            address: address.unwrap_or_default(),
+            kind: kind.into(),
+        }
+    };
+    v1::FeedConfig {
+        sources: config.sources.iter().map(source).collect(),
+        ..v1::FeedConfig::default()
     }
 }
 

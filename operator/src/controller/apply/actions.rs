@@ -321,7 +321,7 @@ async fn expand_pvc(
     let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let patch = Patch::Merge(json!({"spec": {"resources": {"requests": {
-        "storage": cluster.storage.size
+        "storage": cluster.for_node(node).storage.size
     }}}}));
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
@@ -409,7 +409,7 @@ async fn delete_pvc(
     )?)
 }
 
-fn exactly(uid: &str) -> Preconditions {
+pub(super) fn exactly(uid: &str) -> Preconditions {
     Preconditions {
         uid: Some(uid.to_owned()),
         resource_version: None,
@@ -417,7 +417,7 @@ fn exactly(uid: &str) -> Preconditions {
 }
 
 /// Treats a missing or replaced object as success.
-fn ignore_gone<T>(result: Result<T, ApiError>) -> Result<(), ApiError> {
+pub(super) fn ignore_gone<T>(result: Result<T, ApiError>) -> Result<(), ApiError> {
     match result {
         Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
         other => other.map(|_| ()),

@@ -5,6 +5,7 @@
 pub mod actions;
 pub mod endpoints;
 pub mod finalizers;
+pub mod groups;
 pub mod pki;
 pub mod status;
 pub mod view;
@@ -42,6 +43,17 @@ label it standby.dev/cluster={cluster}"
         node: String,
         /// The cluster's name.
         cluster: String,
+    },
+    /// A foreign object has the name that a replica group needs.
+    #[error(
+        "cannot create {kind} {name}: one exists that does not belong to this cluster, and the operator leaves it \
+alone. Delete it if it is unused, or rename the group"
+    )]
+    GroupNameTaken {
+        /// The kind of the foreign object.
+        kind: String,
+        /// Its name.
+        name: String,
     },
     /// A Secret of an earlier cluster with the same name still exists.
     #[error(

@@ -20,19 +20,29 @@ pub fn mark_movable(
     cluster: &ValidatedCluster,
     nodes: &mut BTreeMap<String, NodeFacts>,
 ) {
-    let pods = || nodes.values().filter_map(|facts| facts.pod.as_ref());
-    if !pods().any(|pod| pod.cordoned) {
+    let mut pods = nodes.values().filter_map(|facts| facts.pod.as_ref());
+    if !pods.any(|pod| pod.cordoned) {
         return;
     }
-    let one_per_host = cluster.spread.hosts == SpreadPolicy::Required;
-    let used: BTreeSet<String> = pods().filter_map(|pod| pod.host.clone()).collect();
-    let mut hosts = hosts();
-    hosts.retain(|host| {
-        is_schedulable(host, cluster) && !(one_per_host && used.contains(&host.name_any()))
-    });
-    for pvc in nodes.values_mut().filter_map(|facts| facts.pvc.as_mut()) {
-        let volume = pvc.volume.as_deref();
-        pvc.schedulable_elsewhere = hosts.iter().any(|host| volumes.fits(volume, host));
+    // Candidates are spread together, and each other group by itself.
+    let peers = |name: &str| {
+        let spec = cluster.for_node(name);
+        spec.group.clone().filter(|_| spec.never_promoted)
+    };
+    let used: BTreeSet<(Option<String>, String)> = nodes
+        .iter()
+        .filter_map(|(name, facts)| Some((peers(name), facts.pod.as_ref()?.host.clone()?)))
+        .collect();
+    let hosts = hosts();
+    for (name, facts) in nodes {
+        let Some(pvc) = &mut facts.pvc else { continue };
+        let spec = cluster.for_node(name);
+        let one_per_host = spec.spread.hosts == SpreadPolicy::Required;
+        pvc.schedulable_elsewhere = hosts.iter().any(|host| {
+            is_schedulable(host, spec)
+                && !(one_per_host && used.contains(&(peers(name), host.name_any())))
+                && volumes.fits(pvc.volume.as_deref(), host)
+        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! Derives the planner's facts about pods, PVCs and hosts from the caches.
 
 mod hosts;
+mod name_owner;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -17,12 +18,14 @@ use standby_api::{StandbyView, names};
 use standby_core::{ClusterId, Micros};
 use standby_operator_core::model::{Container, HostFacts, NodeFacts, PodFacts, PvcFacts};
 use standby_operator_core::resources::{meta, pod::CONTAINER};
+use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
 
 use crate::context::{Context, Key};
 use crate::k8s::host::{cordons, host_ready};
 
 pub use hosts::mark_movable;
+pub use name_owner::name_conflict;
 pub use volumes::Volumes;
 
 /// The host label that names its zone.
@@ -89,7 +92,8 @@ fn identity(
     }
     let mut ids: Vec<String> = pvcs
         .iter()
-        .filter(|pvc| meta::serial_of(cluster, &pvc.name_any()).is_some())
+        // An empty cluster must not take the ID of the history that a `Never` group retains.
+        .filter(|pvc| is_candidate_pvc(cluster, pvc))
         .filter(|pvc| ours(owner(&***pvc)))
         .filter_map(|pvc| pvc.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned())
         .collect();
@@ -104,7 +108,18 @@ fn identity(
     }
 }
 
-/// The highest serial number among the cluster's pods and PVCs, or zero if there are none.
+/// Whether `name` is that of a node of `cluster` or of one of its groups.
+fn is_node_name(cluster: &str, name: &str) -> bool {
+    meta::serial_of(cluster, name).is_some() || member_of(cluster, name).is_some()
+}
+
+fn is_candidate_pvc(cluster: &str, pvc: &PersistentVolumeClaim) -> bool {
+    let name = pvc.name_any();
+    meta::serial_of(cluster, &name).is_some()
+        || (is_node_name(cluster, &name) && !meta::is_never_promoted(pvc.labels()))
+}
+
+/// The highest serial number among the cluster's own pods and PVCs, or zero if there are none.
 #[must_use]
 pub fn highest_serial(context: &Context, key: &Key) -> u32 {
     let pvcs = context.caches.pvcs(key);
@@ -129,7 +144,7 @@ pub fn nodes(
     let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
     for pvc in context.caches.pvcs(key) {
         let name = pvc.name_any();
-        if meta::serial_of(&key.name, &name).is_some() {
+        if is_node_name(&key.name, &name) {
             let mut facts = pvc_facts(&pvc, uid, volumes);
             let volume_host = facts.bound_to_host.as_deref();
             let object = volume_host
@@ -138,12 +153,13 @@ pub fn nodes(
             let cluster_id = pvc.annotations().get(names::ANNOTATION_CLUSTER_ID);
             let node = nodes.entry(name).or_default();
             node.pvc_created_for_cluster = cluster_id.is_some_and(|id| id == uid);
+            node.never_promoted = meta::is_never_promoted(pvc.labels());
             node.pvc = Some(facts);
         }
     }
     for object in context.caches.pods(key) {
         let name = object.name_any();
-        if meta::serial_of(&key.name, &name).is_none() {
+        if !is_node_name(&key.name, &name) {
             continue;
         }
         let spec = object.spec.as_ref();
@@ -161,6 +177,7 @@ pub fn nodes(
         pod.built_from = pod.built_from.filter(|_| owner(&*object).is_some());
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
         pod.zone = host.and_then(|host| host.labels().get(LABEL_ZONE).cloned());
+        facts.never_promoted = meta::is_never_promoted(object.labels());
         facts.pod = Some(pod);
     }
     let pods = nodes.values().filter_map(|facts| facts.pod.as_ref());

@@ -120,6 +120,8 @@ pub struct Caches {
     hosts: Store<Node>,
     pods_of: NameIndex,
     pvcs_of: NameIndex,
+    /// Only the Services of replica groups.
+    services_of: NameIndex,
     watermarks: ViewWatermarks,
     /// Counts relevant changes to hosts.
     hosts_version: Arc<AtomicU64>,
@@ -159,6 +161,7 @@ impl Caches {
         };
         let (pods_of, pvcs_of) = (NameIndex::default(), NameIndex::default());
         let (pods, pvcs) = (pods_of.clone(), pvcs_of.clone());
+        let services_of = NameIndex::default();
         let (cluster_watermarks, view_watermarks) = (watermarks.clone(), watermarks.clone());
         let hosts_version = Arc::new(AtomicU64::new(0));
         let clusters = watch.scoped(
@@ -198,9 +201,10 @@ impl Caches {
             pods: watch.scoped(&labeled, &Arc::default(), move |o, gone| pods.saw(o, gone)),
             pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
             hosts: watch.hosts(hosts_version.clone()),
-            services: services(&watch, &labeled),
+            services: services(&watch, &labeled, services_of.clone()),
             pods_of,
             pvcs_of,
+            services_of,
             watermarks,
             hosts_version,
             changes,
@@ -336,6 +340,22 @@ impl Caches {
         self.pvcs_of.objects(key, &self.pvcs)
     }
 
+    /// The cluster that a PVC is labeled with.
+    #[must_use]
+    pub fn cluster_of_pvc(&self, namespace: &str, name: &str) -> Option<String> {
+        Some(cluster_of(&*self.pvcs.get(namespace, name)?)?.name)
+    }
+
+    /// The replica groups of a cluster that have a Service.
+    #[must_use]
+    pub fn groups_with_service(&self, key: &Key) -> Vec<String> {
+        let services = self.services_of.objects(key, &self.services);
+        let labels = services.iter().map(|service| service.labels());
+        labels
+            .filter_map(|labels| labels.get(names::LABEL_GROUP).cloned())
+            .collect()
+    }
+
     /// The host with this name.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<Arc<Node>> {
@@ -367,13 +387,15 @@ impl Caches {
 
 /// Watches Services without making readiness depend on it: a hand-written role for an earlier
 /// version may not allow listing them, and the operator works without this cache.
-fn services(watch: &Watch<'_>, labeled: &watcher::Config) -> Scoped<Service> {
+fn services(watch: &Watch<'_>, labeled: &watcher::Config, of_groups: NameIndex) -> Scoped<Service> {
     let watch = Watch {
         synced: &SyncTracker::default(),
         ..*watch
     };
-    watch.scoped(labeled, &Arc::default(), |service: &Service, _| {
-        cluster_of_service(service)
+    watch.scoped(labeled, &Arc::default(), move |service: &Service, gone| {
+        of_groups
+            .saw(service, gone)
+            .or_else(|| cluster_of_service(service))
     })
 }
 

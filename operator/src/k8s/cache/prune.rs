@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::core::DeserializeGuard;
 use serde::de::DeserializeOwned;
-use standby_api::{StandbyCluster, StandbyView};
+use standby_api::{StandbyCluster, StandbyView, names};
 
 /// An object that can be cached.
 pub(super) trait Prune:
@@ -67,10 +67,14 @@ impl Prune for EndpointSlice {
     }
 }
 
-/// Keeps the name, and the operator-managed fields that clients depend on.
+/// Keeps the name, and the operator-managed fields that clients depend on. A group's Service also
+/// keeps the labels that name its cluster and group, which its own name leaves ambiguous.
 impl Prune for Service {
     fn prune(&mut self) {
+        let mut labels = self.metadata.labels.take().unwrap_or_default();
+        labels.retain(|key, _| key == names::LABEL_CLUSTER || key == names::LABEL_GROUP);
         self.metadata = ObjectMeta {
+            labels: labels.contains_key(names::LABEL_GROUP).then_some(labels),
             name: self.metadata.name.take(),
             namespace: self.metadata.namespace.take(),
             ..ObjectMeta::default()

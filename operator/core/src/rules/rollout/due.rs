@@ -56,6 +56,11 @@ impl Due<'_> {
         }
     }
 
+    /// Whether the replacement waits for a maintenance window.
+    pub(crate) fn waits_for_window(&self) -> bool {
+        self.cause.waits_for_window()
+    }
+
     /// Whether nothing runs in the pod or will start by itself, so that replacing it disrupts
     /// nothing.
     pub(crate) fn is_dead(&self) -> bool {
@@ -71,7 +76,7 @@ pub(crate) fn is_due(observation: &Observation, name: &str) -> bool {
 
 /// Whether the pod `name` was created from an older spec.
 pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
-    let current = Some(&observation.cluster.desired.built_from);
+    let current = Some(&observation.cluster.desired_for(name).built_from);
     observation
         .pod(name)
         .is_some_and(|pod| pod.built_from.as_ref() != current)
@@ -129,8 +134,8 @@ fn may_leave_host(observation: &Observation, facts: &NodeFacts) -> bool {
 /// Whether another pod with the current spec is failing for a reason other than its host. A spec
 /// that stalls the rollout must not spread to pods whose container exited only briefly.
 fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
-    let current = Some(&observation.cluster.desired.built_from);
-    let is_failing = |facts: &NodeFacts| {
+    let is_failing = |other: &str, facts: &NodeFacts| {
+        let current = Some(&observation.cluster.desired_for(other).built_from);
         let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
         let pod = facts.active_pod().filter(|_| facts.is_active());
         let is_updated = pod.is_some_and(|pod| pod.built_from.as_ref() == current);
@@ -139,7 +144,7 @@ fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
     observation
         .nodes
         .iter()
-        .any(|(other, facts)| other != name && is_failing(facts))
+        .any(|(other, facts)| other != name && is_failing(other, facts))
 }
 
 /// Whether the volume was expanded under a running pod and the online resize has timed out. A pod

@@ -10,6 +10,6 @@ mod due;
 mod step;
 
 pub(crate) use availability::{check_may_disrupt, min_available};
-pub(crate) use due::{due, is_due, is_outdated};
+pub(crate) use due::{Due, due, is_due, is_outdated};
 pub use step::RolloutStep;
 pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};

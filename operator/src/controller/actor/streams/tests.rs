@@ -59,7 +59,7 @@ fn pushed_urls_follow_the_interface_and_the_tls_mode() {
             client_tls,
             ..with_heartbeat(250)
         };
-        let push = push_view(&cluster, &commands);
+        let push = push_view(&cluster, &commands, "db-1");
         assert_eq!(push.client_url, format!("{scheme}://db-rw.shop.svc:{port}"));
         assert_eq!(
             push.peers[0].client_url,

@@ -1,0 +1,88 @@
+//! `status.replicaGroups` and the `GroupsInSync` condition.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::reasons::GroupReason;
+use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
+
+use super::conditions::build_condition;
+use super::fields::{saturating_i32, saturating_i64, truncate_text};
+use super::inputs::Inputs;
+use crate::plan::{GroupPlan, Member};
+
+/// The groups that have a row, once each: a name can be both in the spec and being removed.
+fn listed(inputs: Inputs<'_>) -> Vec<&GroupPlan> {
+    let mut groups: Vec<&GroupPlan> = Vec::new();
+    for group in &inputs.plan.groups {
+        if !group.name.is_empty() && groups.iter().all(|other| other.name != group.name) {
+            groups.push(group);
+        }
+    }
+    groups.truncate(names::GROUP_ROWS_MAX);
+    groups
+}
+
+pub(super) fn rows(inputs: Inputs<'_>) -> Vec<GroupStatus> {
+    let groups = listed(inputs).into_iter();
+    groups.map(|group| row(inputs, group)).collect()
+}
+
+fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
+    let members = group.members.iter().take(names::GROUP_ROWS_MAX);
+    let nodes: Vec<GroupNodeStatus> = members.map(|it| node_row(inputs, it)).collect();
+    let serving = nodes.iter().filter(|node| node.serving).count();
+    // With an empty Service, the lag of the stopped nodes is still worth knowing.
+    let counted = || nodes.iter().filter(|node| node.serving || serving == 0);
+    GroupStatus {
+        name: group.name.clone(),
+        promotion: if group.never_promoted {
+            Promotion::Never
+        } else {
+            Promotion::Candidate
+        },
+        instances: saturating_i32(group.instances),
+        ready_instances: saturating_i32(serving),
+        in_sync: group.state == GroupReason::InSync,
+        reason: group.state.as_str().to_owned(),
+        message: truncate_text(&group.why),
+        lag_ms: counted().filter_map(|node| node.lag_ms).max(),
+        lag_bytes: counted().filter_map(|node| node.lag_bytes).max(),
+        nodes,
+    }
+}
+
+fn node_row(inputs: Inputs<'_>, member: &Member) -> GroupNodeStatus {
+    let facts = inputs.observation.any_node(&member.name);
+    let pod = facts.and_then(|facts| facts.pod.as_ref());
+    GroupNodeStatus {
+        name: member.name.clone(),
+        host: pod.and_then(|pod| pod.host.clone()),
+        zone: pod.and_then(|pod| pod.zone.clone()),
+        reachable: member.reachable,
+        serving: member.serving,
+        source: member.source.clone(),
+        applied_index: member.applied.map(|index| saturating_i64(index.0)),
+        lag_ms: member.lag.map(|lag| saturating_i64(lag.as_millis())),
+        lag_bytes: member.lag_bytes.map(saturating_i64),
+        time: Some(Time(inputs.moment.wall)),
+        reason: truncate_text(&member.why),
+    }
+}
+
+/// `GroupsInSync`, if the cluster has groups. Its reason is that of the worst one.
+pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
+    let groups = listed(inputs);
+    let worst = groups.iter().map(|group| group.state).max()?;
+    let problems: Vec<String> = groups
+        .iter()
+        .filter(|group| group.state != GroupReason::InSync)
+        .map(|group| format!("group {}: {}", group.name, group.why))
+        .collect();
+    let (status, message) = if problems.is_empty() {
+        ("True", "every group is caught up".to_owned())
+    } else {
+        ("False", problems.join("; "))
+    };
+    let kind = names::CONDITION_GROUPS_IN_SYNC;
+    let reason = worst.as_str();
+    Some(build_condition(inputs, kind, status, reason, &message))
+}

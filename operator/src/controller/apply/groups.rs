@@ -1,0 +1,140 @@
+//! Writes and removes the Service, endpoints, disruption budget and policy of a replica group.
+
+use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::ResourceExt;
+use kube::api::{Api, DeleteParams};
+use standby_api::names;
+use standby_operator_core::resources::endpoint_slice::{self, Family};
+use standby_operator_core::resources::group::GroupObjects;
+use standby_operator_core::resources::service::{self, Access};
+use standby_operator_core::resources::{meta, secret};
+use standby_operator_core::spec::validate::ValidatedCluster;
+use tracing::info;
+
+use super::StepError;
+use super::actions::{exactly, ignore_gone};
+use crate::context::Context;
+use crate::k8s::call::{ApiError, BACKGROUND, apply, call_api};
+
+/// A kind whose objects live in the cluster's namespace.
+trait Object:
+    kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
+    + serde::Serialize
+    + serde::de::DeserializeOwned
+    + Clone
+    + std::fmt::Debug
+{
+}
+
+impl Object for Service {}
+impl Object for EndpointSlice {}
+impl Object for PodDisruptionBudget {}
+impl Object for NetworkPolicy {}
+impl Object for Secret {}
+
+/// Writes the objects that differ from `written`, or all of them if that is `None`. Nothing is
+/// written if the Service belongs to somebody else, whose clients would be routed to the group.
+pub async fn write(
+    context: &Context,
+    group: &ValidatedCluster,
+    wanted: &GroupObjects,
+    written: Option<&GroupObjects>,
+) -> Result<(), StepError> {
+    if written.is_none_or(|it| it.service != wanted.service) {
+        apply_own(context, group, &wanted.service).await?;
+    }
+    if written.is_none_or(|it| it.slice != wanted.slice) {
+        apply(&context.client, &wanted.slice, BACKGROUND).await?;
+    }
+    let mut outcome = Ok(());
+    if written.is_none_or(|it| it.budget != wanted.budget) {
+        outcome = set(context, group, wanted.budget.as_ref()).await;
+    }
+    if written.is_none_or(|it| it.policy != wanted.policy) {
+        outcome = outcome.and(set(context, group, wanted.policy.as_ref()).await);
+    }
+    outcome
+}
+
+/// Deletes the objects of a group that has no pods any more. The Service goes last, because it is
+/// how a removed group is found.
+pub async fn remove(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    prefix: &str,
+) -> Result<(), StepError> {
+    info!(prefix, "deleting the objects of a removed group");
+    delete_own::<PodDisruptionBudget>(context, cluster, prefix).await?;
+    delete_own::<NetworkPolicy>(context, cluster, prefix).await?;
+    for family in [Family::V4, Family::V6] {
+        let name = endpoint_slice::name(prefix, Access::ReadOnly, family);
+        delete_own::<EndpointSlice>(context, cluster, &name).await?;
+    }
+    for serial in 1..=names::INSTANCES_MAX.unsigned_abs() {
+        let name = secret::node_name(&meta::pod_name(prefix, serial));
+        delete_own::<Secret>(context, cluster, &name).await?;
+    }
+    let name = service::name(prefix, Access::ReadOnly);
+    Ok(delete_own::<Service>(context, cluster, &name).await?)
+}
+
+/// Applies the object that is named after the group, or deletes it if it is `None`.
+async fn set<K: Object>(
+    context: &Context,
+    group: &ValidatedCluster,
+    object: Option<&K>,
+) -> Result<(), StepError> {
+    match object {
+        Some(object) => apply_own(context, group, object).await,
+        None => Ok(delete_own::<K>(context, group, &group.prefix()).await?),
+    }
+}
+
+/// The UID of an existing object, and whether it is labeled as the cluster's.
+async fn find<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<(String, bool)>, ApiError> {
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let what = format!("read {} {name}", K::kind(&()));
+    let found = call_api(BACKGROUND, what, api.get_metadata_opt(name)).await?;
+    Ok(found.map(|found| {
+        let is_ours = found.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name);
+        (found.uid().unwrap_or_default(), is_ours)
+    }))
+}
+
+async fn apply_own<K: Object>(
+    context: &Context,
+    group: &ValidatedCluster,
+    object: &K,
+) -> Result<(), StepError> {
+    let name = object.name_any();
+    if let Some((_, false)) = find::<K>(context, group, &name).await? {
+        let kind = K::kind(&()).into_owned();
+        return Err(StepError::GroupNameTaken { kind, name });
+    }
+    apply(&context.client, object, BACKGROUND).await?;
+    Ok(())
+}
+
+async fn delete_own<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<(), ApiError> {
+    let Some((uid, true)) = find::<K>(context, cluster, name).await? else {
+        return Ok(());
+    };
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let params = DeleteParams::default().preconditions(exactly(&uid));
+    let what = format!("delete {} {name}", K::kind(&()));
+    ignore_gone(call_api(BACKGROUND, what, api.delete(name, &params)).await)
+}
+
+#[cfg(test)]
+mod tests;

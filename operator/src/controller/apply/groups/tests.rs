@@ -1,0 +1,94 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::Method;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use standby_operator_core::resources::group::group_objects;
+
+use super::*;
+use crate::test_support::{cluster, context, context_of, failure, mock_client};
+
+/// The mock API server's objects, by `plural/name`.
+type Store = Arc<Mutex<BTreeMap<String, Value>>>;
+
+fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
+    let objects = existing.iter().map(|(at, it)| ((*at).into(), it.clone()));
+    let store = Store::new(Mutex::new(objects.collect()));
+    let all = store.clone();
+    let client = mock_client(move |method, uri, sent| {
+        let path = uri.split('?').next()?.split_once("/shop/")?.1.to_owned();
+        let mut all = all.lock();
+        if method == Method::PATCH {
+            all.insert(path.clone(), sent);
+        }
+        let found = match *method {
+            Method::DELETE => all.remove(&path),
+            _ => all.get(&path).cloned(),
+        };
+        Some(found.map_or_else(|| (404, failure(404, "NotFound")), |found| (200, found)))
+    });
+    (context_of(client, context().0.caches), store)
+}
+
+fn group() -> (ValidatedCluster, GroupObjects) {
+    let group = ValidatedCluster {
+        group: Some("eu".into()),
+        never_promoted: true,
+        ..cluster()
+    };
+    let objects = group_objects(&group, Family::V4, &[], Some(2));
+    (group, objects)
+}
+
+fn labeled(cluster: &str) -> Value {
+    json!({"metadata": {"labels": {names::LABEL_CLUSTER: cluster}}})
+}
+
+fn names_in(store: &Store) -> Vec<String> {
+    store.lock().keys().cloned().collect()
+}
+
+#[tokio::test]
+async fn removal_deletes_what_was_written_and_nothing_else() {
+    let (context, store) = storing_context(&[
+        ("secrets/db-eu-1-tls", labeled("db")),
+        ("secrets/db-eu-2-tls", labeled("db-eu")),
+    ]);
+    let (group, objects) = group();
+    write(&context, &group, &objects, None).await.unwrap();
+    assert_eq!(
+        names_in(&store),
+        [
+            "endpointslices/db-eu-ro",
+            "networkpolicies/db-eu",
+            "poddisruptionbudgets/db-eu",
+            "secrets/db-eu-1-tls",
+            "secrets/db-eu-2-tls",
+            "services/db-eu-ro",
+        ]
+    );
+    remove(&context, &cluster(), "db-eu").await.unwrap();
+    assert_eq!(names_in(&store), ["secrets/db-eu-2-tls"]);
+}
+
+#[tokio::test]
+async fn foreign_service_is_left_alone_and_gets_no_endpoints() {
+    let (context, store) = storing_context(&[("services/db-eu-ro", labeled("db-eu"))]);
+    let (group, objects) = group();
+    let error = write(&context, &group, &objects, None).await.unwrap_err();
+    assert!(error.to_string().contains("Service db-eu-ro"), "{error}");
+    assert_eq!(names_in(&store), ["services/db-eu-ro"]);
+    assert_eq!(store.lock()["services/db-eu-ro"], labeled("db-eu"));
+}
+
+#[tokio::test]
+async fn unchanged_objects_are_not_written_again() {
+    let (context, store) = storing_context(&[]);
+    let (group, before) = group();
+    let objects = group_objects(&group, Family::V4, &[], Some(1));
+    write(&context, &group, &objects, Some(&before))
+        .await
+        .unwrap();
+    assert_eq!(names_in(&store), ["poddisruptionbudgets/db-eu"]);
+}
