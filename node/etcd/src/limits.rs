@@ -84,6 +84,11 @@ pub const RECLAIM_MIN_BYTES: u64 = 8 * 1024 * 1024;
 pub const RECLAIMS_MAX: usize = 3;
 /// Target size of a snapshot chunk.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
+/// Maximum number of records that a chunk names as already held by the receiver. Part of snapshot
+/// format 2, because the receiver rejects more.
+pub const SNAPSHOT_HELD_RECORDS_MAX: usize = 32_768;
+/// A chunk ends once those records reach this size. Both sides read them to compare a digest.
+pub const SNAPSHOT_HELD_BYTES: usize = 16 * 1024 * 1024;
 /// Keys in the first message of a streamed range. Later messages grow toward the request size
 /// limit.
 pub const RANGE_STREAM_FIRST_KEYS: i64 = 10;

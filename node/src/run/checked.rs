@@ -154,6 +154,19 @@ impl Engine for Checked {
         self.engine.write_resync(batch)
     }
 
+    /// Unchecked, because damage here does not affect the state.
+    fn resync_range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.engine.resync_range(from, to)
+    }
+
+    fn abort_resync(&self) {
+        self.engine.abort_resync();
+    }
+
+    fn discard_current(&self) {
+        self.engine.discard_current();
+    }
+
     fn finish_resync(&self) -> Result<(), EngineError> {
         self.engine.finish_resync()
     }

@@ -6,6 +6,7 @@ use std::fs;
 use std::ops::Bound;
 use std::path::Path;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use standby_store::engine::{
     Batch, Engine, EngineSnapshot, FjallEngine, FjallOptions, MemoryEngine, PairIter, Reclaimed,
@@ -264,6 +265,55 @@ fn kill_during_resync_leaves_the_old_or_the_new_contents() {
     }
     drop(engine);
     assert_eq!(keys(&open_with_hot_keys(&path, Some(b"m"))), ["b", "z"]);
+}
+
+fn resync_keys(engine: &dyn Engine) -> Vec<Bytes> {
+    let pairs = engine.resync_range(Bound::Unbounded, Bound::Unbounded);
+    pairs.map(|pair| pair.unwrap().0).collect()
+}
+
+#[test]
+fn unfinished_resync_continues_after_a_restart() {
+    for discards_current in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path());
+        engine.write(one("old")).unwrap();
+        engine.begin_resync().unwrap();
+        engine.write_resync(one("a")).unwrap();
+        if discards_current {
+            engine.discard_current();
+        }
+        drop(engine);
+        drop(open(dir.path()));
+        let engine = open(dir.path());
+        assert_eq!(keys(&engine).is_empty(), discards_current);
+        assert_eq!(resync_keys(&engine), ["a"]);
+        engine.write_resync(one("b")).unwrap();
+        engine.finish_resync().unwrap();
+        drop(engine);
+        assert_eq!(keys(&open(dir.path())), ["a", "b"]);
+    }
+}
+
+#[test]
+fn aborted_or_damaged_resync_is_removed_and_the_contents_stay() {
+    for is_damaged in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path());
+        engine.write(one("old")).unwrap();
+        engine.begin_resync().unwrap();
+        engine.write_resync(one("a")).unwrap();
+        if is_damaged {
+            fs::write(dir.path().join("2/version"), "damaged").unwrap();
+        } else {
+            engine.abort_resync();
+        }
+        drop(engine);
+        let engine = open(dir.path());
+        assert_eq!(keys(&engine), ["old"]);
+        assert!(resync_keys(&engine).is_empty());
+        assert!(!dir.path().join("2").exists());
+    }
 }
 
 #[test]

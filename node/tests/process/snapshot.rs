@@ -1,7 +1,7 @@
 //! A node that falls behind the retained log resyncs from a snapshot, even if either side is killed
 //! during the transfer.
 
-use standby_testkit::{Interface, LoopbackCluster};
+use standby_testkit::LoopbackCluster;
 
 use crate::support::{SMALL_SEGMENTS, catch_up, client, start_with, take_over};
 use crate::workload::Workload;
@@ -88,16 +88,8 @@ async fn new_primary_resends_a_snapshot_whose_sender_was_killed<W: Workload>() {
     in_snapshot(&cluster).await;
     cluster.kill(0).expect("the node is running");
     cluster.promote(1, true).await.expect("promote");
-    let mut restarts = 0;
-    while let Err(error) = cluster.pair_with(2).await {
-        // An interrupted restore exits an etcd node, because its state is unusable.
-        assert!(W::INTERFACE == Interface::Etcd && restarts < 3, "{error}");
-        assert!(error.to_string().contains("node-2 exited"), "{error}");
-        cluster.wait_for_exit(2).expect("the node exits");
-        let started = cluster.start_node(2).await;
-        started.expect("restart after a partial restore");
-        restarts += 1;
-    }
+    let paired = cluster.pair_with(2).await;
+    paired.unwrap_or_else(|error| panic!("{error}; node-2: {}", cluster.node(2).log_tail()));
     cluster.wait_serving(1).await.expect("the primary serves");
     assert_all_keys::<W>(&cluster, 1).await;
     cluster.kill(1).expect("the node is running");

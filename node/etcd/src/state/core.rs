@@ -46,7 +46,7 @@ pub(crate) struct Core {
     /// A snapshot is replacing the state, which cannot be read. `readable` and `applied` keep their
     /// previous values until it finishes.
     pub restoring: bool,
-    /// Number of restores started. Readers that bypass the index compare it to detect a concurrent
+    /// Number of times that a restore replaced the state. Readers that bypass the index compare it to detect a concurrent
     /// restore.
     pub restores: u64,
 }

@@ -33,6 +33,7 @@ use prost::Message as _;
 use standby_core::{Entry, EntryKind, Position};
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
+use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
 use self::core::{Core, Shared};
 use self::responses::Responses;
@@ -80,7 +81,9 @@ pub struct EtcdState {
     head: Head,
     applied: Position,
     sink: Option<Arc<dyn EventSink>>,
-    restore: Option<snapshot::Restore>,
+    restore: snapshot::Restore,
+    /// The state was dropped to make disk space for the restore in progress.
+    discarded: bool,
     groups: u32,
 }
 
@@ -94,6 +97,7 @@ impl EtcdState {
         let applied = core.applied;
         let space = Space::new(engine.disk_bytes());
         let history = AtomicU64::new(open::history(&*engine)?);
+        let restore = snapshot::Restore::load(&*engine);
         let shared = Arc::new(Shared {
             core: RwLock::new(core),
             engine,
@@ -105,7 +109,8 @@ impl EtcdState {
             head,
             applied,
             sink: None,
-            restore: None,
+            restore,
+            discarded: false,
             groups: 0,
         })
     }
@@ -180,6 +185,8 @@ impl EtcdState {
                 break;
             }
         }
+        self.restore
+            .discard_if_passed(&*self.shared.engine, self.applied);
         self.groups = self.groups.wrapping_add(1);
         if self
             .groups
@@ -188,6 +195,35 @@ impl EtcdState {
             self.shared.refresh_size();
         }
         Ok(outcomes)
+    }
+
+    /// Frees the in-memory state, and fails reads until a restore finishes.
+    fn block_reads(&self) {
+        let mut core = self.shared.core.write();
+        *core = Core {
+            // Keep reporting the old position, so that clients never see it go backward.
+            readable: core.readable,
+            applied: core.applied,
+            restoring: true,
+            restores: core.restores + 1,
+            ..Core::empty()
+        };
+    }
+
+    /// Drops the old state if the disk cannot hold it next to the restored one.
+    fn discard_if_low_on_space(&mut self) {
+        let engine = &self.shared.engine;
+        if self.applied == Position::START || engine.free_bytes() >= ENGINE_RESYNC_RESERVE_BYTES {
+            return;
+        }
+        tracing::warn!(
+            "not enough disk space for both the old and the new state; discarding the old state \
+             before the resync is complete"
+        );
+        self.block_reads();
+        engine.discard_current();
+        (self.head, self.applied) = (Head::EMPTY, Position::START);
+        self.discarded = true;
     }
 }
 
@@ -213,43 +249,43 @@ impl StateMachine for EtcdState {
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
-        Ok(Box::new(snapshot::Source::new(
-            self.shared.engine.image(),
-            self.applied,
-        )))
+        self.snapshot_after(&[])
+    }
+
+    fn snapshot_cursor(&self) -> Bytes {
+        self.restore.cursor()
+    }
+
+    fn snapshot_after(&self, cursor: &[u8]) -> Result<Box<dyn SnapshotSource>, MachineError> {
+        Ok(Box::new(snapshot::Source::open(self, cursor)?))
+    }
+
+    fn suspend_restore(&mut self) -> Result<bool, MachineError> {
+        self.restore.suspend(&*self.shared.engine);
+        self.shared.core.write().restoring = self.discarded;
+        Ok(!self.discarded)
     }
 
     fn begin_restore(&mut self) -> Result<(), MachineError> {
-        // Block reads until the restore finishes, because an empty result would be wrong.
-        {
-            let mut core = self.shared.core.write();
-            *core = Core {
-                // Keep reporting the old position, so that clients never see it go backward.
-                readable: core.readable,
-                applied: core.applied,
-                restoring: true,
-                restores: core.restores + 1,
-                ..Core::empty()
-            };
+        self.restore.suspend(&*self.shared.engine);
+        // An old state gives stale results, but an empty one would give wrong ones.
+        if self.applied == Position::START {
+            self.block_reads();
         }
-        let restore = snapshot::Restore::begin(&*self.shared.engine)?;
-        self.head = Head::EMPTY;
-        self.applied = Position::START;
-        self.restore = Some(restore);
         Ok(())
     }
 
     fn restore_chunk(&mut self, chunk: Bytes) -> Result<(), MachineError> {
-        let restore = self.restore.as_mut().expect("begin_restore was called");
-        restore.take(&*self.shared.engine, chunk)
+        self.restore.take(&*self.shared.engine, chunk)?;
+        self.discard_if_low_on_space();
+        Ok(())
     }
 
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError> {
-        assert!(
-            self.restore.take().is_some(),
-            "finish_restore needs begin_restore first"
-        );
-        snapshot::Restore::finish(&*self.shared.engine, position)?;
+        // The old and the new index need not fit in memory together.
+        self.block_reads();
+        let resumed = self.restore.finish(&*self.shared.engine, position)?;
+        self.discarded = false;
         let (core, head) = open::load(&*self.shared.engine)?;
         self.applied = core.applied;
         self.head = head;
@@ -260,7 +296,11 @@ impl StateMachine for EtcdState {
         }
         let history = open::history(&*self.shared.engine)?;
         self.shared.history.store(history, Ordering::Relaxed);
-        self.shared.record_merged_size();
+        if resumed {
+            self.shared.forget_merged_size();
+        } else {
+            self.shared.record_merged_size();
+        }
         if let Some(sink) = &self.sink {
             sink.restored(head.revision);
         }

@@ -45,8 +45,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     }
     core.readable = head.revision;
     core.compacted = head.compacted;
-    let swept = number(engine, records::META_SWEPT)?.unwrap_or(NOT_COMPACTED);
-    if swept != head.compacted {
+    if swept(engine)? != head.compacted {
         core.sweep = Some(Sweep {
             revision: head.compacted,
             after: None,
@@ -64,6 +63,11 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
 pub(super) fn history(engine: &dyn Engine) -> Result<u64, MachineError> {
     let epoch = number(engine, records::META_HISTORY)?.unwrap_or(0);
     Ok(u64::try_from(epoch).unwrap_or(0))
+}
+
+/// Reads the revision of the last compaction whose deletions are complete.
+pub(super) fn swept(engine: &dyn Engine) -> Result<i64, MachineError> {
+    Ok(number(engine, records::META_SWEPT)?.unwrap_or(NOT_COMPACTED))
 }
 
 fn number(engine: &dyn Engine, name: &'static [u8]) -> Result<Option<i64>, MachineError> {

@@ -69,6 +69,12 @@ impl Shared {
         self.space.merged.store(used, Ordering::Relaxed);
     }
 
+    /// Records that any part of the state may be dead data, and starts a merge if it is worthwhile.
+    pub fn forget_merged_size(self: &Arc<Self>) {
+        self.space.merged.store(0, Ordering::Relaxed);
+        self.reclaim_if_due();
+    }
+
     /// Sets the quota. Also starts a merge that a previous process exited before finishing.
     pub fn set_quota(self: &Arc<Self>, quota: u64) {
         self.space.quota.store(quota, Ordering::Relaxed);

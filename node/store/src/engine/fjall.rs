@@ -137,12 +137,12 @@ impl FjallEngine {
     /// it from the log or from a peer.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         finish_removal(dir).map_err(io_error)?;
-        let current = resync::open_current(dir, options)?;
+        let (current, resync) = resync::open(dir, options)?;
         Ok(Self {
             dir: dir.to_owned(),
             options: options.clone(),
             current: RwLock::new(Arc::new(current)),
-            resync: Mutex::default(),
+            resync: Mutex::new(resync),
         })
     }
 
@@ -191,8 +191,10 @@ fn finish_removal(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Keeps `store`, and so its files, alive for as long as the iterator exists.
-fn keep_alive(store: Arc<Store>, pairs: PairIter<'_>) -> PairIter<'_> {
+/// Reads a range. Keeps `store`, and so its files, alive for as long as the iterator exists.
+fn read<'a>(store: Arc<Store>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a> {
+    let snapshot = store.database.snapshot();
+    let pairs = store.keyspaces.range(&snapshot, (from, to));
     Box::new(pairs.inspect(move |_| {
         let _keep_alive = &store;
     }))
@@ -204,11 +206,7 @@ impl Engine for FjallEngine {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        let store = self.store();
-        let pairs = store
-            .keyspaces
-            .range(&store.database.snapshot(), (from, to));
-        keep_alive(store, pairs)
+        read(self.store(), from, to)
     }
 
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
@@ -242,6 +240,23 @@ impl Engine for FjallEngine {
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
         self.write_resync_store(&batch)
+    }
+
+    fn resync_range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        match self.resync_store() {
+            Some(store) => read(store, from, to),
+            None => Box::new(std::iter::empty()),
+        }
+    }
+
+    fn abort_resync(&self) {
+        self.remove_resync_store();
+    }
+
+    fn discard_current(&self) {
+        if let Some(store) = self.resync_store() {
+            self.replace(store);
+        }
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {

@@ -106,6 +106,15 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    fn resync_range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        let pairs = range_of(&self.resynced.lock(), from, to);
+        Box::new(pairs.into_iter().map(Ok))
+    }
+
+    fn abort_resync(&self) {
+        self.resynced.lock().clear();
+    }
+
     fn finish_resync(&self) -> Result<(), EngineError> {
         *self.map.write() = Arc::new(std::mem::take(&mut self.resynced.lock()));
         Ok(())

@@ -108,9 +108,21 @@ pub trait Engine: Send + Sync + 'static {
     /// Adds a batch to the resync in progress. Readers do not see it yet.
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError>;
 
+    /// Like [`Engine::range`], for the unfinished resync; empty if there is none. A resync that was
+    /// written to survives a restart with a prefix of its batches, and can be continued.
+    fn resync_range(&self, _from: Bound<&[u8]>, _to: Bound<&[u8]>) -> PairIter<'_> {
+        Box::new(std::iter::empty())
+    }
+
+    /// Discards the unfinished resync, if there is one.
+    fn abort_resync(&self) {}
+
+    /// Frees the disk space of the current contents during a resync. Reads return arbitrary results
+    /// until the resync finishes, and a restart before that may find the engine empty.
+    fn discard_current(&self) {}
+
     /// Durably replaces the current contents with the resynced ones. A crash before this leaves the
-    /// old contents (or none, if the disk could not hold both); a crash after it leaves the new
-    /// ones.
+    /// old contents; a crash after it leaves the new ones.
     fn finish_resync(&self) -> Result<(), EngineError>;
 
     /// Bytes used on disk, including deleted pairs whose space has not been reclaimed.

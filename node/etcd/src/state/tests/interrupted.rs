@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -25,6 +26,7 @@ struct HookedEngine {
     before_gets: Mutex<VecDeque<Hook>>,
     before_range: Mutex<Option<Hook>>,
     after_resync: Mutex<Option<Hook>>,
+    disk_full: AtomicBool,
 }
 
 fn run_hook(hook: &Mutex<Option<Hook>>) {
@@ -83,6 +85,9 @@ impl Engine for HookedEngine {
     }
 
     fn free_bytes(&self) -> u64 {
+        if self.disk_full.load(Ordering::Relaxed) {
+            return 0;
+        }
         self.engine.free_bytes()
     }
 
@@ -122,15 +127,23 @@ fn history_is_unreadable_until_the_restore_finishes() {
     assert!(matches!(seen, Err(HistoryError::Replaced)), "{seen:?}");
 }
 
+/// Starts a restore on a disk that cannot hold the old state too.
+fn discard(state: &mut EtcdState, engine: &HookedEngine) {
+    let chunk = state.snapshot().unwrap().next_chunk().unwrap().unwrap();
+    engine.disk_full.store(true, Ordering::Relaxed);
+    state.begin_restore().unwrap();
+    state.restore_chunk(chunk).unwrap();
+}
+
 #[test]
 fn history_read_detects_a_concurrent_restore() {
     for whole in [false, true] {
         let (m, engine) = written();
         let view = m.state.view();
         assert_eq!(read(&view).unwrap().revisions.len(), 2);
-        let mut state = m.state;
+        let (mut state, disk) = (m.state, Arc::clone(&engine));
         *engine.before_range.lock() = Some(Box::new(move || {
-            state.begin_restore().unwrap();
+            discard(&mut state, &disk);
             if whole {
                 let position = Position::new(Epoch(1), Index(9));
                 state.finish_restore(position).unwrap();
@@ -142,11 +155,13 @@ fn history_read_detects_a_concurrent_restore() {
 }
 
 #[test]
-fn node_reports_its_old_position_during_a_restore() {
-    let (mut m, _) = written();
+fn discarded_state_reports_its_old_position_and_serves_nothing() {
+    let (mut m, engine) = written();
     let view = m.state.view();
     let before = (view.current_revision(), view.applied());
-    m.state.begin_restore().unwrap();
+    discard(&mut m.state, &engine);
+    assert!(m.state.snapshot().is_err());
+    assert!(!m.state.suspend_restore().unwrap());
     assert_eq!((view.current_revision(), view.applied()), before);
     let result = view.range(&range("a", ""));
     assert_eq!(result, Err(EtcdError::NotApplied));

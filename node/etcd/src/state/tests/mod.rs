@@ -9,6 +9,7 @@ mod limits;
 mod model;
 mod property;
 mod restore;
+mod resume;
 mod semantics;
 
 use std::sync::Arc;

@@ -116,7 +116,7 @@ fn txns() -> impl Strategy<Value = TxnRequest> {
     txn(inner.boxed())
 }
 
-fn keeps(request: &TxnRequest) -> bool {
+pub fn keeps(request: &TxnRequest) -> bool {
     request
         .success
         .iter()

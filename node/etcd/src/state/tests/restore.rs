@@ -127,14 +127,24 @@ fn restart_during_a_restore_finds_the_old_state() {
     m.state.begin_restore().unwrap();
     for chunk in chunks {
         m.state.restore_chunk(chunk).unwrap();
-        assert_eq!(m.state.applied(), Position::START);
-        assert_eq!(m.range(&range("old", "")), Err(EtcdError::NotApplied));
+        assert_eq!(m.state.applied(), applied);
+        assert_eq!(m.get("old").as_deref(), Some("content"));
     }
     m.reopen();
     assert_eq!(m.state.applied(), applied);
     assert_eq!(contents(&m), before);
     m.put(put("a", "1")).unwrap();
     assert_eq!(m.revision(), 3);
+}
+
+#[test]
+fn empty_state_is_unreadable_during_a_restore() {
+    let mut m = Machine::new();
+    m.state.begin_restore().unwrap();
+    assert_eq!(m.range(&range("a", "")), Err(EtcdError::NotApplied));
+    assert!(m.state.suspend_restore().unwrap());
+    m.put(put("a", "1")).unwrap();
+    assert_eq!(m.get("a").as_deref(), Some("1"));
 }
 
 #[test]

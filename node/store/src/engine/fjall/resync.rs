@@ -14,9 +14,10 @@ use super::store::Store;
 use super::{FjallEngine, FjallOptions, REMOVED_SUFFIX, io_error};
 use crate::disk::{create_directory, sync_directory};
 use crate::engine::{Batch, EngineError};
-use crate::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
 const MARKER_SUFFIX: &str = ".filling";
+/// The marker's content once its database is fully created and can be opened again.
+const RESUMABLE: &[u8] = b"resumable 1\n";
 
 fn marker_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number}{MARKER_SUFFIX}"))
@@ -37,39 +38,79 @@ fn numbers(dir: &Path) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
     Ok((all, marked))
 }
 
-/// Returns the current database's number and whether it still has to be created. Removes incomplete
-/// and replaced databases.
-fn current(dir: &Path) -> io::Result<(u64, bool)> {
+/// The databases to open at startup.
+struct Found {
+    current: u64,
+    /// The current database still has to be created.
+    is_new: bool,
+    resync: Option<u64>,
+}
+
+/// Removes replaced databases, and incomplete ones other than the resync that can be continued.
+fn clean_up(dir: &Path) -> io::Result<Found> {
     create_directory(dir)?;
     finish_removals_in(dir)?;
     let (all, marked) = numbers(dir)?;
-    let next = all.union(&marked).max().map_or(1, |highest| highest + 1);
-    let current = all.difference(&marked).max().copied().unwrap_or(next);
-    for number in all.iter().filter(|number| **number != current) {
-        fs::remove_dir_all(dir.join(number.to_string()))?;
+    let highest = all.union(&marked).max().copied().unwrap_or(0);
+    let is_resumable = |number: &u64| {
+        all.contains(number) && fs::read(marker_path(dir, *number)).is_ok_and(|it| it == RESUMABLE)
+    };
+    let resync = Some(highest).filter(is_resumable);
+    // A new database must be numbered below the resync that is to replace it.
+    let new = resync.map_or(highest + 1, |number| number.saturating_sub(1));
+    let complete = all.difference(&marked).max().copied();
+    for number in &all {
+        if ![complete, resync].contains(&Some(*number)) {
+            fs::remove_dir_all(dir.join(number.to_string()))?;
+        }
     }
     if !marked.is_empty() {
         // Remove the markers last, once the removal of their databases is durable.
         sync_directory(dir)?;
-        for number in &marked {
+        for number in marked.iter().filter(|number| Some(**number) != resync) {
             fs::remove_file(marker_path(dir, *number))?;
         }
     }
-    Ok((current, !all.contains(&current)))
+    Ok(Found {
+        current: complete.unwrap_or(new),
+        is_new: complete.is_none(),
+        resync,
+    })
 }
 
-/// Opens the current database. A new one carries a marker until it is created, because fjall cannot
-/// open a partly created database.
-pub(super) fn open_current(dir: &Path, options: &FjallOptions) -> Result<Store, EngineError> {
-    let (number, is_new) = current(dir).map_err(io_error)?;
-    if is_new {
-        create_marker(dir, number).map_err(io_error)?;
+/// Opens the current database and the unfinished resync. A new database carries a marker until it
+/// is created, because fjall cannot open a partly created one.
+pub(super) fn open(
+    dir: &Path,
+    options: &FjallOptions,
+) -> Result<(Store, Option<Resync>), EngineError> {
+    let found = clean_up(dir).map_err(io_error)?;
+    if found.is_new {
+        create_marker(dir, found.current).map_err(io_error)?;
     }
-    let store = Store::open(&dir.join(number.to_string()), options)?;
-    if is_new {
-        remove_marker(dir, number).map_err(io_error)?;
+    let store = Store::open(&dir.join(found.current.to_string()), options)?;
+    if found.is_new {
+        remove_marker(dir, found.current).map_err(io_error)?;
     }
-    Ok(store)
+    let Some(number) = found.resync else {
+        return Ok((store, None));
+    };
+    match reopen_resync(dir, number, options) {
+        Ok(resync) => Ok((store, Some(resync))),
+        Err(error) => {
+            tracing::warn!(%error, "cannot open an unfinished resync; discarding it");
+            FjallEngine::destroy(&dir.join(number.to_string()))?;
+            Ok((store, None))
+        }
+    }
+}
+
+fn reopen_resync(dir: &Path, number: u64, options: &FjallOptions) -> Result<Resync, EngineError> {
+    // Empty the marker meanwhile, so that a database that crashes the process is opened only once.
+    create_marker(dir, number).map_err(io_error)?;
+    let mut resync = Resync::open(dir, number, options)?;
+    resync.mark_resumable(dir)?;
+    Ok(resync)
 }
 
 fn create_marker(dir: &Path, number: u64) -> io::Result<()> {
@@ -94,64 +135,69 @@ fn finish_removals_in(dir: &Path) -> io::Result<()> {
 pub(super) struct Resync {
     number: u64,
     store: Arc<Store>,
+    is_resumable: bool,
+}
+
+impl Resync {
+    fn open(dir: &Path, number: u64, options: &FjallOptions) -> Result<Self, EngineError> {
+        Ok(Self {
+            number,
+            store: Arc::new(Store::open(&dir.join(number.to_string()), options)?),
+            is_resumable: false,
+        })
+    }
+
+    /// Not synced, because losing it only makes the resync start over.
+    fn mark_resumable(&mut self, dir: &Path) -> Result<(), EngineError> {
+        if !self.is_resumable {
+            fs::write(marker_path(dir, self.number), RESUMABLE).map_err(io_error)?;
+            self.is_resumable = true;
+        }
+        Ok(())
+    }
 }
 
 impl FjallEngine {
     pub(super) fn start_resync_store(&self) -> Result<(), EngineError> {
-        let mut resync = self.resync.lock();
-        if let Some(abandoned) = resync.take() {
-            abandoned.store.remove_when_unused();
-        }
+        self.remove_resync_store();
         let (all, marked) = numbers(&self.dir).map_err(io_error)?;
         let number = all.union(&marked).max().map_or(1, |highest| highest + 1);
         // Sync the marker first, so that an incomplete database never exists without one.
         create_marker(&self.dir, number).map_err(io_error)?;
-        let store = Store::open(&self.dir.join(number.to_string()), &self.options)?;
-        let started = Resync {
-            number,
-            store: Arc::new(store),
-        };
-        self.discard_old_if_low_on_space(&started);
-        *resync = Some(started);
+        *self.resync.lock() = Some(Resync::open(&self.dir, number, &self.options)?);
         Ok(())
     }
 
-    pub(super) fn write_resync_store(&self, batch: &Batch) -> Result<(), EngineError> {
+    pub(super) fn resync_store(&self) -> Option<Arc<Store>> {
         let resync = self.resync.lock();
-        let resync = resync.as_ref().expect("begin_resync was called");
-        self.discard_old_if_low_on_space(resync);
+        resync.as_ref().map(|resync| Arc::clone(&resync.store))
+    }
+
+    /// The marker stays until the next start, because a reader may delay the removal.
+    pub(super) fn remove_resync_store(&self) {
+        if let Some(abandoned) = self.resync.lock().take() {
+            abandoned.store.remove_when_unused();
+        }
+    }
+
+    pub(super) fn write_resync_store(&self, batch: &Batch) -> Result<(), EngineError> {
+        let mut resync = self.resync.lock();
+        let resync = resync.as_mut().expect("begin_resync was called");
+        resync.mark_resumable(&self.dir)?;
         resync.store.write(batch)
     }
 
     pub(super) fn commit_resync_store(&self) -> Result<(), EngineError> {
         let resynced = self.resync.lock().take();
-        let Resync { number, store } = resynced.expect("begin_resync was called");
+        let Resync { number, store, .. } = resynced.expect("begin_resync was called");
         store.persist()?;
         remove_marker(&self.dir, number).map_err(io_error)?;
         self.replace(store);
         Ok(())
     }
 
-    /// Discards the old database if the disk cannot hold both. A restart before the resync finishes
-    /// then finds an empty engine.
-    fn discard_old_if_low_on_space(&self, resync: &Resync) {
-        let current = self.store();
-        let enough = |free: u64| free >= ENGINE_RESYNC_RESERVE_BYTES;
-        if Arc::ptr_eq(&current, &resync.store)
-            || current.disk().is_ok_and(|disk| enough(disk.free_bytes))
-        {
-            return;
-        }
-        tracing::warn!(
-            "not enough disk space for both the old and the new state; discarding the old state \
-             before the resync is complete"
-        );
-        drop(current);
-        self.replace(Arc::clone(&resync.store));
-    }
-
     /// Switches to `next`. The old database is removed when its last reader is done.
-    fn replace(&self, next: Arc<Store>) {
+    pub(super) fn replace(&self, next: Arc<Store>) {
         let old = std::mem::replace(&mut *self.current.write(), next);
         if !Arc::ptr_eq(&old, &self.store()) {
             old.remove_when_unused();
