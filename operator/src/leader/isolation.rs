@@ -22,6 +22,9 @@ use crate::limits::{
 /// Hosts with running nodes, and whether at least one node on each is reachable.
 type Hosts = BTreeMap<String, bool>;
 
+/// Stands for all hosts of nodes that never take over. No host has this name.
+const REPLICA_HOSTS: &str = "";
+
 /// Host reachability as observed by each cluster's actor.
 #[derive(Debug, Default)]
 pub struct Reachability(Mutex<HashMap<Key, Hosts>>);
@@ -38,6 +41,9 @@ impl Reachability {
                 *hosts.entry(host.to_owned()).or_default() |= facts.live().is_some() || refused;
             }
         }
+        if observation.replicas.values().any(|it| it.live().is_some()) {
+            hosts.insert(REPLICA_HOSTS.to_owned(), true);
+        }
         self.0.lock().insert(key.clone(), hosts);
     }
 
@@ -52,10 +58,12 @@ impl Reachability {
         for (host, reachable) in self.0.lock().values().flatten() {
             *all.entry(host.clone()).or_default() |= reachable;
         }
-        (
-            all.len(),
-            all.values().filter(|reachable| **reachable).count(),
-        )
+        let reaches_replicas = all.remove(REPLICA_HOSTS).is_some();
+        match all.values().filter(|reachable| **reachable).count() {
+            // This replica is on the far side of a partition, where it can promote nothing.
+            0 if reaches_replicas => (all.len() + 1, 1),
+            reachable => (all.len(), reachable),
+        }
     }
 
     /// Whether exactly one host is reachable and several others are not. Reaching no host does not

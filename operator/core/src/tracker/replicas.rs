@@ -40,7 +40,8 @@ impl Replicas {
             return;
         }
         let written = self.newly_committed_bytes(observation);
-        let commit = observation.live_primary().map(|primary| primary.commit);
+        let primary = observation.live_primary().filter(|it| it.serving);
+        let commit = primary.map(|primary| primary.commit);
         for (name, facts) in &observation.replicas {
             let replica = self.nodes.entry(name.clone()).or_default();
             let pvc_uid = facts.pvc.as_ref().map(|pvc| pvc.uid.clone());

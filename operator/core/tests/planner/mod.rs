@@ -5,6 +5,7 @@ mod compatibility;
 mod data_loss;
 mod disks;
 mod first_view;
+mod groups;
 mod holes;
 mod maintenance;
 mod partition;

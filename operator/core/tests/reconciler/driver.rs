@@ -21,6 +21,8 @@ pub struct Driver {
     pub watermark: Option<View>,
     pub slices: CachedSlices,
     pub now: Micros,
+    /// A name prefix that another cluster, of that name, has.
+    pub taken_prefix: Option<&'static str>,
     /// The effects of the last call to [`Self::send`].
     pub effects: Vec<Effect>,
     /// The background actions offered during that call.
@@ -64,6 +66,7 @@ impl Driver {
                 ..CachedSlices::default()
             },
             now: Micros::from_millis(1_000),
+            taken_prefix: None,
             effects: Vec::new(),
             offered: None,
         }
@@ -99,6 +102,7 @@ impl Driver {
     }
 
     pub fn load(&mut self, resource: &StandbyCluster, decode_error: Option<&str>) {
+        let taken = self.taken_prefix;
         let context = SpecContext {
             settings: &Settings {
                 node_image: "node:1".into(),
@@ -107,7 +111,7 @@ impl Driver {
             },
             adopted_id: &|| None,
             highest_serial: &|| 3,
-            name_conflict: &|_| None,
+            name_conflict: &|prefix| (taken == Some(prefix)).then(|| prefix.to_owned()),
         };
         let moment = self.moment();
         self.reconciler

@@ -3,6 +3,7 @@
 mod background;
 mod driver;
 mod failover;
+mod groups;
 mod level;
 mod refused;
 mod spec;

@@ -16,7 +16,7 @@ impl Sim {
                 let pvc = Pvc {
                     uid: format!("pvc-{number}"),
                     owned: !self.cluster.retain_volumes,
-                    bytes: self.cluster.desired.storage_bytes,
+                    bytes: self.cluster.desired_for(node).storage_bytes,
                     incarnation: self.incarnation,
                     ..Pvc::default()
                 };
@@ -26,7 +26,7 @@ impl Sim {
                 let pod = Pod {
                     uid: format!("{number}.1"),
                     host: None,
-                    built_from: self.cluster.desired.built_from.clone(),
+                    built_from: self.cluster.desired_for(node).built_from.clone(),
                     since: self.now,
                     deleting: None,
                     terminating_steps: 0,

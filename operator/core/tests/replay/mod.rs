@@ -5,6 +5,7 @@
 //! exhaustive schedules.
 
 mod faults;
+mod groups;
 mod inputs;
 mod kubernetes;
 mod lifecycle;
@@ -241,6 +242,13 @@ impl Sim {
         }
         if let RolloutStep::Waiting { left, why, .. } = &plan.rollout {
             writeln!(text, "~ {left} to be replaced: {why}").expect("write to a string");
+        }
+        for group in &plan.groups {
+            let members = group.members.iter().filter(|member| member.serving);
+            let serving: Vec<&str> = members.map(|member| member.name.as_str()).collect();
+            let (name, state, serving) = (&group.name, group.state, serving.join(", "));
+            writeln!(text, "group {name}: {state}, serving [{serving}]")
+                .expect("write to a string");
         }
         let new = text != self.last;
         if new {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use standby_core::{Epoch, NodeId};
 use standby_operator_core::model::NodeRole;
 
+use super::groups::is_member;
 use super::{Host, Process, Sim, Volume};
 
 impl Sim {
@@ -59,6 +60,9 @@ impl Sim {
         let Some(id) = self.id(name) else {
             return false;
         };
+        if is_member(name) {
+            return true;
+        }
         match self.role(name) {
             NodeRole::Primary => true,
             NodeRole::Follower => self
@@ -75,7 +79,7 @@ impl Sim {
         };
         let names: Vec<String> = self.pods.keys().cloned().collect();
         for name in names {
-            let Some(disk) = self.reachable_disk(&name) else {
+            let Some(disk) = self.reachable_disk(&name).filter(|_| !is_member(&name)) else {
                 continue;
             };
             let newer = disk

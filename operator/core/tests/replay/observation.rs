@@ -11,6 +11,7 @@ use standby_operator_core::model::{
     PrimaryLink, PvcFacts, Recorded, Stream,
 };
 
+use super::groups::is_member;
 use super::{Host, Pod, Process, Pvc, Sim};
 use crate::support as fixtures;
 
@@ -39,6 +40,7 @@ impl Sim {
             };
             facts.report = process.map(|process| self.report(name, pod, process));
         }
+        self.observe_feed(&mut nodes);
         Observation {
             cluster: self.cluster.clone(),
             recorded: self
@@ -51,6 +53,7 @@ impl Sim {
             replicas: BTreeMap::new(),
             wall: jiff::Timestamp::UNIX_EPOCH,
         }
+        .with_replicas_apart()
     }
 
     fn pvc_facts(&self, pvc: &Pvc) -> PvcFacts {
@@ -177,7 +180,7 @@ impl Sim {
         self.pvcs
             .keys()
             .filter_map(|name| self.id(name))
-            .filter(|node| node != primary)
+            .filter(|node| node != primary && !is_member(&node.name))
             .map(|node| Peer {
                 silent: self
                     .muted

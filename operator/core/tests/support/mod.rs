@@ -2,8 +2,10 @@
 
 mod files;
 mod fixtures;
+mod groups;
 mod snapshot;
 
 pub use files::{manual_sections, read_files};
 pub use fixtures::*;
+pub use groups::{GroupExt, SILENT, group_facts, observed_with_group, streaming};
 pub use snapshot::assert_snapshot;

@@ -71,3 +71,11 @@ async fn timeout_doubles_with_each_resignation() {
     }
     assert_eq!(durations, [1, 2, 4]);
 }
+
+#[test]
+fn replica_groups_count_only_as_proof_that_the_certificates_work() {
+    let group = (REPLICA_HOSTS, true);
+    assert!(reachability(&[&[("a", false), ("b", false), group]]).is_isolated());
+    assert!(reachability(&[&[("a", true), ("b", false), ("c", false), group]]).is_isolated());
+    assert!(!reachability(&[&[("a", true), ("b", false), group]]).is_isolated());
+}
