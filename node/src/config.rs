@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
-use standby_control::PROBE_PORT;
+use standby_control::{FEED_PORT, PROBE_PORT};
 use standby_interface::{InterfaceOptions, ListenAddress};
 use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
@@ -81,6 +81,26 @@ pub struct Config {
     /// with --insecure-loopback. With --standalone, disabled unless given.
     #[arg(long, env = "STANDBY_PROBE_LISTEN", value_name = "ADDRESS:PORT")]
     pub probe_listen: Option<SocketAddr>,
+
+    /// Listen address for replica groups and other sites. The port is open only while the operator
+    /// has configured a feed. Default: port 2383 on the address of --peer-listen.
+    #[arg(long, env = "STANDBY_FEED_LISTEN", value_name = "ADDRESS:PORT")]
+    pub feed_listen: Option<SocketAddr>,
+
+    /// Hold a read-only copy that receives only committed entries, from the feed, and never becomes
+    /// primary or a synchronous standby.
+    #[arg(long, env = "STANDBY_NEVER_PROMOTE", conflicts_with = "standalone")]
+    pub never_promote: bool,
+
+    /// Directory with the tls.crt, tls.key and ca.crt that another site issued for its feed. The
+    /// files are read at each connection attempt.
+    #[arg(
+        long,
+        env = "STANDBY_SITE_DIR",
+        value_name = "DIR",
+        requires = "tls_dir"
+    )]
+    pub site_dir: Option<PathBuf>,
 
     /// Directory with tls.crt, tls.key and ca.crt. Required unless --standalone or
     /// --insecure-loopback is set.
@@ -344,6 +364,13 @@ impl Config {
         self.probe_listen.or(default)
     }
 
+    /// The listen address of the feed.
+    #[must_use]
+    pub fn feed_address(&self) -> SocketAddr {
+        let default = SocketAddr::new(self.peer_listen.ip(), FEED_PORT);
+        self.feed_listen.unwrap_or(default)
+    }
+
     /// Validates what clap cannot check.
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
         self.interface.refuse_other_flags(matches)?;
@@ -360,6 +387,7 @@ impl Config {
                 "--probe-listen",
                 self.probe_address().map(ListenAddress::Tcp),
             ),
+            ("--feed-listen", self.feed_listen.map(ListenAddress::Tcp)),
         ];
         for (flag, address) in addresses {
             if let Some(address) = address {

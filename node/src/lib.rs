@@ -6,6 +6,7 @@
 pub mod config;
 pub mod control;
 pub mod disk_watch;
+pub mod feed;
 pub mod interfaces;
 pub mod limits;
 pub mod logging;

@@ -173,6 +173,33 @@ pub const STATUS_TIMEOUT_MS: u64 = 2_000;
 /// Amount of the log's tail kept in memory for followers.
 pub const TAIL_BYTES: u64 = 16 << 20;
 
+/// A subscriber that is caught up is sent entries at most this often. Larger batches spare the
+/// source wakeups and the subscriber syncs.
+pub const FEED_BATCH_MS: u64 = 10;
+/// The log is kept for a connected subscriber up to this many times the retained size.
+pub const FEED_RETAIN_FACTOR: u64 = 4;
+/// A source closes the connection of a subscriber that has been silent this long.
+pub const FEED_SUBSCRIBER_SILENT_MS: u64 = 30_000;
+/// Interval at which a subscriber's connection reports activity without a complete message.
+pub const FEED_ALIVE_EVERY_MS: u64 = 1_000;
+/// Maximum size of a message to a source.
+pub const FEED_REQUEST_BYTES: usize = 1 << 20;
+/// Maximum length of a text that another node sends over the feed.
+pub const FEED_TEXT_CHARS_MAX: usize = 300;
+/// Maximum number of authenticated connections on the feed port.
+pub const FEED_SUBSCRIBERS_MAX: usize = 128;
+/// Maximum number of concurrent handshakes on the feed port. Further connections wait in the
+/// kernel's accept queue.
+pub const FEED_HANDSHAKES_MAX: usize = 256;
+/// How long a source waits for a subscriber to close its side of the connection.
+pub const FEED_LINGER_MS: u64 = 2_000;
+/// Interval between attempts to bind the feed port.
+pub const FEED_BIND_RETRY_MS: u64 = 1_000;
+/// Interval between announcements of a forced promotion to the former home.
+pub const FEED_ANNOUNCE_EVERY_MS: u64 = 2_000;
+/// Maximum number of items in each list of the feed's configuration.
+pub const FEED_LIST_MAX: usize = 32;
+
 /// Interval at which an import or export tries to connect to the node that it started.
 pub const LOCAL_CONNECT_POLL_MS: u64 = 10;
 /// Connections that this node may close unanswered, each after some seconds, before it is primary.

@@ -1,6 +1,8 @@
 //! Plain HTTP endpoints for the kubelet and Prometheus. Liveness never depends on other machines,
 //! and readiness reflects the node's role. Connections are limited in number and duration.
 
+mod feed;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::feed::FeedMetrics;
 use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;
 
@@ -36,6 +39,7 @@ pub struct NodeMetrics {
     waiting: IntGauge,
     disk_free: IntGauge,
     disk_full: IntGauge,
+    feed: FeedMetrics,
 }
 
 impl NodeMetrics {
@@ -46,6 +50,7 @@ impl NodeMetrics {
     ) -> Result<Self, prometheus::Error> {
         let gauge = |name: &str, help: &str| IntGauge::new(name, help);
         Ok(Self {
+            feed: FeedMetrics::new(Arc::clone(&shared))?,
             shared,
             role,
             epoch: gauge("standby_node_epoch", "Epoch of the adopted view.")?,
@@ -111,6 +116,7 @@ impl Collector for NodeMetrics {
         self.gauges()
             .into_iter()
             .flat_map(Collector::desc)
+            .chain(self.feed.desc())
             .collect()
     }
 
@@ -119,12 +125,14 @@ impl Collector for NodeMetrics {
         self.gauges()
             .into_iter()
             .flat_map(Collector::collect)
+            .chain(self.feed.collect())
             .collect()
     }
 }
 
 #[derive(Clone)]
 struct Probes {
+    shared: Arc<Shared>,
     role: watch::Receiver<RoleInfo>,
     registry: Registry,
 }
@@ -132,6 +140,7 @@ struct Probes {
 /// Serves `/livez`, `/readyz` and `/metrics` until `shutdown`.
 pub async fn serve(
     listener: TcpListener,
+    shared: Arc<Shared>,
     role: watch::Receiver<RoleInfo>,
     registry: Registry,
     shutdown: CancellationToken,
@@ -140,7 +149,11 @@ pub async fn serve(
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics_text))
-        .with_state(Probes { role, registry });
+        .with_state(Probes {
+            shared,
+            role,
+            registry,
+        });
     let slots = Arc::new(Semaphore::new(PROBE_CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
@@ -194,7 +207,14 @@ async fn answer(stream: TcpStream, router: Router) {
 /// The node is ready when clients can use it in its current role, which the response body names.
 async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
     let info = probes.role.borrow().clone();
+    let never_promoted = probes.shared.feed.never_promoted;
     let (status, text) = match info.role {
+        // Such a node exists to answer reads during a partition (V12).
+        _ if never_promoted && probes.shared.is_readable() => (StatusCode::OK, "read-only copy"),
+        _ if never_promoted => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "read-only copy that has no data yet",
+        ),
         Role::Primary => (StatusCode::OK, "primary"),
         Role::Follower if info.primary_alive => (StatusCode::OK, "follower"),
         Role::Follower => (

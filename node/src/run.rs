@@ -1,6 +1,7 @@
 //! Assembles a node, runs it, and shuts it down gracefully.
 
 mod checked;
+mod committed;
 mod engine;
 mod host;
 mod ports;
@@ -25,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, InterfaceName};
 use crate::control::Session;
+use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
@@ -87,28 +89,28 @@ async fn serve<I: Interface>(
     control_runtime: &Handle,
     signals: Signals,
 ) -> anyhow::Result<()> {
-    let tls = match &config.tls_dir {
-        Some(dir) => Some(Tls::load(dir, config.client_tls, I::ALPN)?),
-        None => None,
-    };
+    let tls = start_tls::<I>(config)?;
     let ports = Ports::open(config, &engine.handles.driver_thread).await?;
     let terminate_requested = signals.graceful();
     let shutdown = CancellationToken::new();
     let tasks = TaskTracker::new();
-    if let Some(tls) = &tls {
-        tokio::spawn(tls.clone().reload_periodically());
-    }
     let (watch, mut unserved) = PortWatch::until(shutdown.clone());
     let (role, registry) = (engine.handles.role.clone(), Registry::new());
     let metrics = NodeMetrics::new(Arc::clone(&engine.shared), role.clone())?;
     registry.register(Box::new(metrics))?;
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
-        let server = probe::serve(probe, role, registry.clone(), shutdown.clone());
+        let shared = Arc::clone(&engine.shared);
+        let server = probe::serve(probe, shared, role, registry.clone(), shutdown.clone());
         tasks.spawn_on(server, control_runtime);
     }
-    if let (Some(peer), Some(control)) = (ports.peer, ports.control) {
-        engine.serve_peers(peer, tls.clone(), &tasks, &shutdown);
+    let replayed = terminate_requested.run_until_cancelled(engine.replay());
+    if replayed.await.is_none() {
+        engine.shut_down(&tasks, &shutdown).await;
+        return Ok(());
+    }
+    if let Some(control) = ports.control {
+        engine.replicate(config, ports.peer, tls.clone(), (&tasks, &shutdown));
         let control = move_to_runtime(control, control_runtime)?;
         let server =
             crate::control::serve(engine.session(), control, tls.clone(), shutdown.clone());
@@ -136,6 +138,7 @@ async fn serve<I: Interface>(
         "--client-listen",
         clients.map_err(|error| anyhow!("{error}"))?,
     ));
+    engine.shared.serves_clients.store(true, Ordering::Relaxed);
     if config.standalone {
         engine.lead_alone();
     }
@@ -150,13 +153,18 @@ async fn serve<I: Interface>(
     if result.is_ok() {
         engine.prepare_for_exit(config.standalone).await;
     }
-    shutdown.cancel();
-    tasks.close();
-    // Requests still in flight after the grace period are dropped.
-    let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS), tasks.wait()).await;
-    engine.close().await;
-    tracing::info!("node stopped");
+    engine.shut_down(&tasks, &shutdown).await;
     result
+}
+
+/// Loads the certificates, if there are any, and keeps reloading them.
+fn start_tls<I: Interface>(config: &Config) -> anyhow::Result<Option<Tls>> {
+    let Some(dir) = &config.tls_dir else {
+        return Ok(None);
+    };
+    let tls = Tls::load(dir, config.client_tls, I::ALPN)?;
+    tokio::spawn(tls.clone().reload_periodically());
+    Ok(Some(tls))
 }
 
 /// Lets the interface finish its work in progress, unless the replica will ignore the command to
@@ -178,12 +186,21 @@ async fn quiesce<I: Interface>(interface: Arc<I>, info: RoleInfo, epoch: Epoch) 
 }
 
 impl<I: Interface> Engine<I> {
-    fn serve_peers(
+    /// Waits until everything that is known to be committed is applied, so that a restart takes no
+    /// reader back behind what it has seen (V12).
+    async fn replay(&self) {
+        let mut applied = self.shared.watch_applied();
+        // The sender lives as long as `self`, and a failure to apply exits the process.
+        let _ = applied.wait_for(|now| *now >= self.recovered_commit).await;
+    }
+
+    /// Starts the feed and, on a node that has a `peer` port, the peer connections.
+    fn replicate(
         &self,
-        peer: TcpListener,
+        config: &Config,
+        peer: Option<TcpListener>,
         tls: Option<Tls>,
-        tasks: &TaskTracker,
-        shutdown: &CancellationToken,
+        (tasks, shutdown): (&TaskTracker, &CancellationToken),
     ) {
         let context = Arc::new(PeerContext {
             driver: self.handles.driver.clone(),
@@ -193,6 +210,15 @@ impl<I: Interface> Engine<I> {
             tls,
             sessions: AtomicU64::new(0),
         });
+        let feed = FeedContext {
+            node: Arc::clone(&context),
+            interface: I::NAME,
+            address: config.feed_address(),
+            site_dir: config.site_dir.clone(),
+            clock: self.clock,
+        };
+        feed.start(&self.handles.driver_thread, shutdown);
+        let Some(peer) = peer else { return };
         let (follow, addresses) = (self.handles.follow.clone(), self.handles.addresses.clone());
         let querier = views::Querier {
             cluster_id: self.cluster_id.clone(),
@@ -312,6 +338,15 @@ impl<I: Interface> Engine<I> {
             }
         }
         self.interface.before_exit().await;
+    }
+
+    async fn shut_down(&self, tasks: &TaskTracker, shutdown: &CancellationToken) {
+        shutdown.cancel();
+        tasks.close();
+        // Requests still in flight after the grace period are dropped.
+        let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS), tasks.wait()).await;
+        self.close().await;
+        tracing::info!("node stopped");
     }
 
     /// Checkpoints the state and marks the log. Not needed for safety, but shortens the next start.

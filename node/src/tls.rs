@@ -1,6 +1,8 @@
 //! TLS certificates, loaded from a directory and reloaded periodically. Each handshake uses the
 //! latest ones. Callers authorize peers by the DNS names in their certificates.
 
+mod feed;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use standby_interface::TlsSource;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub use self::feed::{CertifiedSite, SiteCredential};
 use crate::limits::TLS_RELOAD_MS;
 
 /// The DNS name that marks a node's certificate.
@@ -86,6 +89,8 @@ struct Configs {
     mutual: Arc<ServerConfig>,
     clients: Arc<ServerConfig>,
     dial: Arc<ClientConfig>,
+    /// For other sites on the feed port.
+    sites: Option<Arc<ServerConfig>>,
 }
 
 /// The certificates of this node. Cheap to clone.
@@ -191,19 +196,27 @@ fn certificates(dir: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-fn read(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Configs, TlsError> {
-    let chain = certificates(dir, "tls.crt")?;
-    let (path, bytes) = read_file(dir, "tls.key")?;
-    let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
+fn private_key(dir: &Path, name: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
+    let (path, bytes) = read_file(dir, name)?;
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
         path,
         needs: "key",
         what: error.to_string(),
-    })?;
+    })
+}
+
+fn roots(dir: &Path, name: &str) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(dir, "ca.crt")? {
+    for certificate in certificates(dir, name)? {
         roots.add(certificate)?;
     }
-    let roots = Arc::new(roots);
+    Ok(Arc::new(roots))
+}
+
+fn read(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Configs, TlsError> {
+    let chain = certificates(dir, "tls.crt")?;
+    let key = private_key(dir, "tls.key")?;
+    let roots = roots(dir, "ca.crt")?;
     let verifier = WebPkiClientVerifier::builder(Arc::clone(&roots)).build()?;
     let mutual = ServerConfig::builder()
         .with_client_cert_verifier(Arc::clone(&verifier))
@@ -225,6 +238,7 @@ fn read(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Configs,
         mutual: Arc::new(control),
         clients: Arc::new(clients),
         dial: Arc::new(dial),
+        sites: feed::read_site_config(dir),
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! This crate decides whether a write may be acknowledged, a read answered or a node promoted.
 //! [`view`] holds the rules for configuration changes, and [`replica`] the state machine that every
-//! node runs.
+//! node runs. [`feed`] carries committed entries to nodes that are never promoted.
 //!
 //! It is deterministic: no I/O, clock or randomness. Payloads are opaque bytes, so it is
 //! independent of the client protocol (etcd, ZEO).
@@ -12,6 +12,7 @@
 pub mod backoff;
 pub mod detect;
 pub mod entry;
+pub mod feed;
 pub mod ids;
 pub mod log_index;
 pub mod message;

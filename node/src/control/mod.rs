@@ -1,6 +1,7 @@
 //! The control port, which receives the operator's commands and sends reports (V9). It admits only
 //! the operator's certificate.
 
+mod feed;
 mod report;
 mod session;
 

@@ -86,8 +86,8 @@ impl Session {
             level: self.shared.level(),
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
-            feed: None,
-            committed_bytes: 0,
+            feed: super::feed::report(&self.shared),
+            committed_bytes: number(&self.shared.applied_bytes),
         }
     }
 }

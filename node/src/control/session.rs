@@ -7,13 +7,14 @@ use futures::future::BoxFuture;
 use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
-use standby_core::{ClusterId, Epoch, NodeId};
+use standby_core::{ClusterId, Epoch, Index, NodeId, Position, feed};
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
+use super::feed::InvalidFeed;
 use crate::limits::{CONTROL_SILENT_MS, STATUS_TIMEOUT_MS};
 use crate::replication::{Clock, Command, Notification, Shared, UnsupportedLevel};
 
@@ -50,6 +51,10 @@ enum Refusal {
     UnknownCommand,
     #[error(transparent)]
     Level(#[from] UnsupportedLevel),
+    #[error(transparent)]
+    Feed(#[from] InvalidFeed),
+    #[error("the view needs this node, but it was started with --never-promote (V12)")]
+    NeverPromoted,
 }
 
 /// Why this node closed a session.
@@ -108,9 +113,10 @@ impl Session {
         match order.order {
             Some(v1::order::Order::PushView(push)) => {
                 let raised = self.raise_level(push.level);
+                let taken = raised.and(self.configure_feed(&push));
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
-                return Ok(raised.err());
+                return Ok(taken.err());
             }
             Some(v1::order::Order::StepDown(step_down)) => {
                 (self.quiesce)(Epoch(step_down.epoch)).await;
@@ -126,6 +132,25 @@ impl Session {
         self.shared.capabilities.check_level(level)?;
         if level > self.shared.level() {
             self.send(Command::Notification(Notification::RaiseLevel(level)));
+        }
+        Ok(())
+    }
+
+    fn configure_feed(&self, push: &v1::PushView) -> Result<(), Refusal> {
+        let config = push.feed.as_ref();
+        let settings = config.map(super::feed::settings).transpose()?;
+        let epoch = push.view.as_ref().map(|view| Epoch(view.epoch));
+        let notification = Notification::FeedSettings { epoch, settings };
+        self.send(Command::Notification(notification));
+        if let Some(config) = config.filter(|config| config.committed_index > 0) {
+            let (epoch, index) = (Epoch(config.committed_epoch), Index(config.committed_index));
+            let committed = feed::Input::Committed(Position::new(epoch, index));
+            self.send(Command::Input(Input::Feed(committed)));
+        }
+        let own = v1::NodeId::from(&self.node);
+        let is_needed = push.view.iter().any(|view| view.complete.contains(&own));
+        if is_needed && self.shared.feed.never_promoted {
+            return Err(Refusal::NeverPromoted);
         }
         Ok(())
     }

@@ -13,14 +13,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio_util::codec::LengthDelimitedCodec;
 
-use self::reader::Reader;
+pub(crate) use self::reader::Reader;
+pub(crate) use self::snapshot::{Progress, Snapshot};
 use self::writer::Writer;
+pub(crate) use self::writer::exit_if_log_unreadable;
 use super::PeerContext;
 use crate::limits::{PEER_MESSAGE_BYTES, PEER_WARNING_EVERY_MS, PRIMARY_SILENT_MS};
 use crate::replication::{Command, Shared};
 
 /// Why a connection closed. Only logged.
-type CloseReason = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type CloseReason = Box<dyn std::error::Error + Send + Sync>;
 
 const SHUTTING_DOWN: &str = "the process is shutting down";
 

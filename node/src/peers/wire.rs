@@ -12,6 +12,7 @@ use standby_core::{
 };
 use standby_store::log::{FrameContext, FrameError, decode_frame, encode_frame, frame_bytes};
 
+pub(crate) use self::schema::WirePosition;
 use self::schema::{
     WireAppend, WireBeat, WireChunk, WireCursor, WireHello, WireKind, WirePacket, WireWelcome,
 };

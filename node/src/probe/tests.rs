@@ -40,7 +40,8 @@ async fn idle_connections_time_out_and_free_their_slots() {
     let address = listener.local_addr().expect("local address");
     let (registry, role) = registry();
     let shutdown = CancellationToken::new();
-    let serving = tokio::spawn(serve(listener, role, registry, shutdown.clone()));
+    let shared = Arc::new(Shared::new(Index(0)));
+    let serving = tokio::spawn(serve(listener, shared, role, registry, shutdown.clone()));
     let mut silent = Vec::new();
     for _ in 0..=PROBE_CONNECTIONS_MAX {
         silent.push(TcpStream::connect(address).await.expect("accepted"));

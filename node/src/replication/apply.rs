@@ -3,6 +3,7 @@
 //!
 //! It never applies beyond the commit index that it was given (V6). Any error is fatal.
 
+mod revocable;
 mod snapshots;
 #[cfg(test)]
 mod tests;
@@ -255,6 +256,9 @@ impl<M: StateMachine> ApplyThread<M> {
                 self.publish_checkpoint(durable);
             }
         }
+        self.shared
+            .applied_bytes
+            .fetch_add(bytes, Ordering::Relaxed);
         bytes
     }
 

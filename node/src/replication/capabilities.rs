@@ -34,6 +34,7 @@ impl Capabilities {
             features::LEVELS,
             features::RESUMABLE_SNAPSHOT,
             features::ZEO,
+            features::FEED,
         ];
         Self {
             features: features.map(str::to_owned).into(),

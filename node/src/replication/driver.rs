@@ -5,6 +5,7 @@
 //! heartbeats and reports continue when any of them hangs.
 
 mod clients;
+mod feed;
 mod notifications;
 mod ordered;
 mod publish;
@@ -105,6 +106,8 @@ pub struct Driver<O> {
     response_spin: SpinWait,
     /// Spinning for the next command of a client that writes sequentially.
     command_spin: SpinWait,
+    /// The queue of the task that runs this node's feed connections, once it has started.
+    feed_outputs: Option<mpsc::UnboundedSender<standby_core::feed::Output>>,
 }
 
 impl<O: Send + 'static> Driver<O> {
@@ -130,6 +133,7 @@ impl<O: Send + 'static> Driver<O> {
             publish_pending: false,
             response_spin: SpinWait::new(SPIN_FOR_RESPONSE_US),
             command_spin: SpinWait::new(SPIN_FOR_COMMAND_US),
+            feed_outputs: None,
         }
     }
 
@@ -207,6 +211,10 @@ impl<O: Send + 'static> Driver<O> {
     /// Spins on the inbox if a command is expected very soon.
     async fn spin_for_command(&mut self) -> Option<Command> {
         let replica = &self.parts.replica;
+        if replica.is_never_promoted() {
+            // No write waits for this node.
+            return None;
+        }
         let leads = replica.accepts_proposals();
         let done = if leads {
             replica.commit()
@@ -302,6 +310,10 @@ impl<O: Send + 'static> Driver<O> {
                 self.parts.shared.shorten_lease(lease);
                 // The caller may have timed out.
                 let _ = reply.send(self.parts.replica.status(now));
+            }
+            Command::Offer(reply) => {
+                // The subscriber may have disconnected.
+                let _ = reply.send(self.parts.replica.offer(now));
             }
             Command::Notification(notification) => self.notification(notification),
         }
@@ -413,6 +425,7 @@ impl<O: Send + 'static> Driver<O> {
                 }
             }
             Output::Role(kind) => self.role_changed(kind),
+            Output::Feed(output) => self.execute_feed(output),
         }
     }
 

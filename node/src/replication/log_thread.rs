@@ -9,7 +9,9 @@ use standby_core::replica::Input;
 use standby_core::{Entry, Index, Position};
 use standby_store::engine::FjallEngine;
 use standby_store::log::{LogError, LogWriter};
-use standby_store::volume::{PeerAddress, StoredView, Volume};
+use standby_store::volume::{
+    Committed, FeedSettings, PeerAddress, StoredView, Volume, VolumeError,
+};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedSender;
@@ -42,11 +44,15 @@ pub enum LogJob {
     /// Store a format level, if it is higher than the stored one. Without a view, it is stored with
     /// the first view.
     RaiseLevel(u32),
+    /// Store the feed's settings.
+    StoreFeed(Option<FeedSettings>),
+    /// Record that the log holds only committed entries from now on (V12).
+    MarkCommittedOnly,
     /// Release the log segments that are no longer needed.
     Release {
         /// The state's durable index.
         checkpoint: Index,
-        /// The lowest durable index among the connected followers.
+        /// The lowest durable index among the connected followers and subscribers.
         peers: Index,
         /// Bytes of log to retain regardless, for returning nodes.
         retain_bytes: u64,
@@ -151,10 +157,14 @@ impl LogThread {
         self.end_waiting(doing, waited_ms);
     }
 
-    /// Writes the file that holds the view and addresses, retrying while the disk is full.
-    fn write_state(&mut self, doing: &'static str, stored: &StoredView) {
+    /// Writes one of the volume's files, retrying while the disk is full.
+    fn write_file(
+        &mut self,
+        doing: &'static str,
+        write: impl Fn(&mut Volume) -> Result<(), VolumeError>,
+    ) {
         let mut waited_ms = 0;
-        while let Err(error) = self.volume.store_view(stored) {
+        while let Err(error) = write(&mut self.volume) {
             if !is_disk_full(&error) || waited_ms >= DISK_SPACE_TIMEOUT_MS {
                 fatal(doing, &error);
             }
@@ -165,6 +175,11 @@ impl LogThread {
             waited_ms += DISK_CHECK_MS;
         }
         self.end_waiting(doing, waited_ms);
+    }
+
+    /// Writes the file that holds the view and addresses.
+    fn write_state(&mut self, doing: &'static str, stored: &StoredView) {
+        self.write_file(doing, |volume| volume.store_view(stored));
         let level = self.volume.level();
         if level > self.shared.level() {
             tracing::info!(level, "raised the format level");
@@ -234,6 +249,12 @@ impl LogThread {
                 }
             }
             LogJob::RaiseLevel(level) => self.raise_level(level),
+            LogJob::StoreFeed(settings) => self.write_file("storing the feed's settings", |it| {
+                it.update_feed(|feed| feed.settings.clone_from(&settings))
+            }),
+            LogJob::MarkCommittedOnly => self.write_file("marking the log as committed", |it| {
+                it.update_feed(|feed| feed.committed = Some(Committed::All))
+            }),
             LogJob::Release {
                 checkpoint,
                 peers,

@@ -1,10 +1,11 @@
 //! The messages that the driver exchanges with the other threads and the peer connections.
 
 use bytes::Bytes;
+use standby_core::feed::{self, Offer};
 use standby_core::replica::{Input, SessionId, Status};
 use standby_core::{Epoch, Index, Message, Position};
 use standby_interface::ReplicationError;
-use standby_store::volume::PeerAddress;
+use standby_store::volume::{FeedSettings, PeerAddress};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Capabilities;
@@ -36,6 +37,8 @@ pub enum Command {
     Read(oneshot::Sender<Result<(), ReplicationError>>),
     /// A query for the replica's current status.
     Status(oneshot::Sender<Status>),
+    /// A query for what the replica can offer to subscribers.
+    Offer(oneshot::Sender<Offer>),
     /// A notification from another thread or the control port.
     Notification(Notification),
 }
@@ -56,6 +59,17 @@ pub enum Notification {
     RaiseLevel(u32),
     /// The state is durable up to this index.
     Checkpoint(Index),
+    /// The feed's tasks have started, and take the subscriber's outputs from this queue.
+    FeedStarted(mpsc::UnboundedSender<feed::Output>),
+    /// The feed's part of the report has changed.
+    FeedChanged,
+    /// The operator's configuration of the feed.
+    FeedSettings {
+        /// The epoch of the view that it was pushed with.
+        epoch: Option<Epoch>,
+        /// `None` if the cluster uses no feed.
+        settings: Option<FeedSettings>,
+    },
     /// The peers' addresses and the read-write URL.
     Addresses {
         /// The epoch of the view that they were pushed with.

@@ -10,8 +10,8 @@ use standby_core::{Epoch, Index, Micros};
 use standby_store::volume::FIRST_LEVEL;
 use tokio::sync::{Notify, watch};
 
-use super::Capabilities;
 use super::ordered::OrderedQueue;
+use super::{Capabilities, FeedShared};
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.
@@ -86,6 +86,7 @@ pub struct Shared {
     /// When the read lease expires, on the process clock (V5).
     lease_until: AtomicU64,
     commit: AtomicU64,
+    commit_raised: Notify,
     applied: watch::Sender<Index>,
     /// The state is durable up to this index.
     checkpoint: AtomicU64,
@@ -139,6 +140,12 @@ pub struct Shared {
     pub resyncs_resume: AtomicBool,
     /// Runs since the last warning about a peer connection.
     pub peer_warning: Stopwatch,
+    /// The size of the entries applied since the process started.
+    pub applied_bytes: AtomicU64,
+    /// The client ports are served.
+    pub serves_clients: AtomicBool,
+    /// The feed's state.
+    pub feed: FeedShared,
 }
 
 impl Shared {
@@ -148,6 +155,7 @@ impl Shared {
         Self {
             lease_until: AtomicU64::new(0),
             commit: AtomicU64::new(applied.0),
+            commit_raised: Notify::new(),
             applied: watch::Sender::new(applied),
             checkpoint: AtomicU64::new(0),
             from_primary_bytes: AtomicU64::new(0),
@@ -175,6 +183,9 @@ impl Shared {
             restore_interrupted: AtomicBool::new(false),
             resyncs_resume: AtomicBool::new(false),
             peer_warning: Stopwatch::default(),
+            applied_bytes: AtomicU64::new(0),
+            serves_clients: AtomicBool::new(false),
+            feed: FeedShared::default(),
         }
     }
 
@@ -216,6 +227,24 @@ impl Shared {
     /// Publishes the commit index, before anything up to it is applied or acknowledged.
     pub fn set_commit(&self, commit: Index) {
         self.commit.store(commit.0, Ordering::SeqCst);
+        self.commit_raised.notify_waiters();
+    }
+
+    /// Resolves once the commit index is above `index`.
+    pub async fn committed_beyond(&self, index: Index) {
+        loop {
+            let raised = self.commit_raised.notified();
+            if self.commit() > index {
+                return;
+            }
+            raised.await;
+        }
+    }
+
+    /// Whether the node has a state and answers reads of it.
+    #[must_use]
+    pub fn is_readable(&self) -> bool {
+        self.serves_clients.load(Ordering::Relaxed) && self.applied() > Index(0)
     }
 
     /// Publishes the applied index.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
-use standby_core::{ClusterId, Epoch, Micros, NodeId, Position, View};
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{Log, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
@@ -26,6 +26,7 @@ use crate::replication::{
     Proposals, Shared, Tail, jobs,
 };
 
+use super::committed::start_replica;
 use super::state::EngineFlags;
 
 /// A node whose threads are running, before its ports are served.
@@ -41,31 +42,19 @@ pub(super) struct Engine<I: Interface> {
     pub tail: Arc<Tail>,
     pub interface: Arc<I>,
     pub stored_epoch: Epoch,
+    /// What the volume knew to be committed at startup.
+    pub recovered_commit: Index,
 }
 
 /// The cluster ID of a standalone node.
 const STANDALONE_CLUSTER: &str = "standalone";
-
-/// Refuses a volume whose log has entries newer than its stored view. A node stores a view before
-/// it accepts entries of that epoch (V2), so the latest view must have been lost.
-fn check_stored(stored: Option<&StoredView>, held: Epoch) -> anyhow::Result<()> {
-    let known = stored.map_or(Epoch(0), |stored| stored.view.epoch);
-    anyhow::ensure!(
-        held <= known,
-        "--data-dir: the log has entries of epoch {held}, but the stored view is of epoch \
-         {known}: the latest stored view was lost, so this node could accept writes from a \
-         replaced primary; delete the node's PVC, not its pod (kubectl delete pvc NAME \
-         --wait=false), and the operator resyncs it once the other nodes are in sync"
-    );
-    Ok(())
-}
 
 pub(super) fn start<I: Interface>(
     config: &Config,
     options: &I::Options,
     servers: &Handle,
 ) -> anyhow::Result<Engine<I>> {
-    let (volume, cluster_id, level) = open_volume(config, I::NAME)?;
+    let (mut volume, cluster_id, level) = open_volume(config, I::NAME)?;
     let stored = volume.load_view()?;
     let node = NodeId {
         name: config.name.clone(),
@@ -74,7 +63,8 @@ pub(super) fn start<I: Interface>(
 
     let (mut log, reader, recovered) = open_log(config, &volume)?;
     let flags = EngineFlags::default();
-    let can_rebuild = recovery::is_rebuildable(&log, stored.as_ref(), &volume);
+    let can_rebuild =
+        config.never_promote || recovery::is_rebuildable(&log, stored.as_ref(), &volume);
     let ((interface, state), quarantined) =
         super::state::open::<I>(&volume, options, can_rebuild, &flags)?;
     let reconciled = reconcile(
@@ -82,7 +72,6 @@ pub(super) fn start<I: Interface>(
         (state.applied(), quarantined),
         (&mut log, &recovered),
     )?;
-    check_stored(stored.as_ref(), reconciled.outline.last.epoch)?;
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();
     let start = Start {
@@ -95,15 +84,16 @@ pub(super) fn start<I: Interface>(
         refusal: reconciled.refusal,
         timing: timing(config),
     };
-    let replica = Replica::new(start, clock.now());
+    let replica = start_replica(&mut volume, start, config.never_promote, clock.now())?;
     // Set only now: damage found during startup is returned as an error, while later damage is
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
-    let shared = Arc::new(shared(&state, &volume, flags));
+    let shared = Arc::new(shared(&replica, &state, &volume, flags)?);
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
-    let stored_epoch = replica.epoch();
+    let stored_epoch = replica.epoch().max(replica.log().last().epoch);
+    let recovered_commit = replica.commit();
     let parts = Parts {
         log,
         volume,
@@ -121,18 +111,18 @@ pub(super) fn start<I: Interface>(
         Arc::clone(&shared),
         handles.driver.clone(),
     )?;
-    let tail = Arc::clone(&handles.tail);
     Ok(Engine {
         cluster_id,
         node,
         run,
+        tail: Arc::clone(&handles.tail),
         handles,
         shared,
         clock,
         log: reader,
-        tail,
         interface,
         stored_epoch,
+        recovered_commit,
     })
 }
 
@@ -165,11 +155,19 @@ fn reconcile(
     Ok(reconciled)
 }
 
-fn shared(state: &impl StateMachine, volume: &Volume, flags: EngineFlags) -> Shared {
+fn shared(
+    replica: &Replica,
+    state: &impl StateMachine,
+    volume: &Volume,
+    flags: EngineFlags,
+) -> anyhow::Result<Shared> {
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
     (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
-    shared
+    shared.feed.never_promoted = replica.is_never_promoted();
+    shared.feed.subscription = replica.subscription(Micros(0)).into();
+    shared.feed.settings = watch::Sender::new(volume.load_feed()?.settings);
+    Ok(shared)
 }
 
 fn timing(config: &Config) -> Timing {

@@ -37,9 +37,11 @@ impl Ports {
             .transpose()?;
         let (mut peer, mut control, mut probe) = (None, None, None);
         if !config.standalone {
-            // A socket is tied to the runtime that creates it.
-            let opened = driver_thread.spawn(bind("--peer-listen", config.peer_listen));
-            peer = Some(opened.await??);
+            if !config.never_promote {
+                // A socket is tied to the runtime that creates it.
+                let opened = driver_thread.spawn(bind("--peer-listen", config.peer_listen));
+                peer = Some(opened.await??);
+            }
             control = Some(bind("--control-listen", config.control_listen).await?);
         }
         if let Some(address) = config.probe_address() {

@@ -6,8 +6,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use standby_core::{ClusterId, Epoch, NodeId, OTHER_INTERFACE_MESSAGE, View};
-use standby_store::volume::{PeerAddress, StoredView, Volume, VolumeError};
+use standby_core::feed::{Source, SourceKind};
+use standby_core::{ClusterId, Epoch, Index, NodeId, OTHER_INTERFACE_MESSAGE, Position, View};
+use standby_store::volume::{
+    Committed, FeedSettings, PeerAddress, Site, StoredFeed, StoredView, Volume, VolumeError,
+};
 
 fn stored(epoch: u64) -> StoredView {
     let primary = NodeId::new("db-1", "00000000000000aa");
@@ -317,4 +320,39 @@ fn state_of_version_3_is_read_and_written() {
         2,
         "a later view keeps the level"
     );
+}
+
+#[test]
+fn feed_of_version_1_is_read_and_written() {
+    let fixture = include_str!("fixtures/feed-1");
+    let source = |name: &str, kind| Source {
+        name: name.into(),
+        address: format!("{name}:2383"),
+        kind,
+    };
+    let expected = StoredFeed {
+        settings: Some(FeedSettings {
+            sources: vec![
+                source("m", SourceKind::Member),
+                source("h", SourceKind::Home),
+            ],
+            sites: vec![Site {
+                name: "b".into(),
+                may_take_over: true,
+            }],
+            announce_to: vec![source("r", SourceKind::Remote)],
+        }),
+        committed: Some(Committed::Through(Position::new(Epoch(3), Index(7)))),
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("feed");
+    let mut volume = open(dir.path());
+    volume.update_feed(|feed| feed.settings = None).unwrap();
+    assert!(!path.exists(), "a cluster without a feed has no such file");
+    volume.update_feed(|feed| *feed = expected.clone()).unwrap();
+    assert_eq!(fs::read_to_string(&path).unwrap(), fixture);
+    assert_eq!(volume.load_feed().unwrap(), expected);
+    fs::write(&path, fixture.replace("2383", "2384")).unwrap();
+    let damaged = volume.load_feed();
+    assert!(matches!(damaged, Err(VolumeError::Damaged { .. })));
 }

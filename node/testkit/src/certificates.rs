@@ -1,8 +1,9 @@
 //! Test certificates for a loopback cluster, like those that the operator issues: one CA, one
-//! certificate per node, and one for the operator. The keys are deleted with the cluster.
+//! certificate per node, one for the operator, and a separate CA for other sites. The keys are deleted
+//! with the cluster.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rcgen::{
@@ -13,18 +14,29 @@ use rustls::client::WantsClientCert;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use standby_control::OPERATOR_IDENTITY;
 use standby_control::session::PROTOCOL;
+use standby_control::{FEED_IDENTITY, OPERATOR_IDENTITY, SITE_IDENTITY_SUFFIX};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 /// The DNS name that marks a node's certificate.
 const NODE_IDENTITY: &str = "node.standby.dev";
+
+/// Whether a certificate is valid today.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// It is valid.
+    Current,
+    /// It expired long ago.
+    Expired,
+}
 
 /// A CA and the certificates that it issued.
 pub struct Certificates {
     dir: tempfile::TempDir,
     ca: String,
     issuer: Issuer<'static, KeyPair>,
+    feed_ca: String,
+    feed_issuer: Issuer<'static, KeyPair>,
     /// The certificate and key used by the stub operator and by clients.
     operator_identity: (String, String),
 }
@@ -32,20 +44,15 @@ pub struct Certificates {
 impl Certificates {
     /// Generates a CA.
     pub fn make() -> anyhow::Result<Self> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name = DistinguishedName::new();
-        let name = "standby loopback";
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate()?;
-        let ca = params.self_signed(&key)?.pem();
-        let issuer = Issuer::new(params, key);
+        let (ca, issuer) = authority("standby loopback")?;
+        let (feed_ca, feed_issuer) = authority("standby loopback feed")?;
         let operator_identity = issue(&issuer, &[OPERATOR_IDENTITY])?;
         Ok(Self {
             dir: tempfile::tempdir()?,
             ca,
             issuer,
+            feed_ca,
+            feed_issuer,
             operator_identity,
         })
     }
@@ -58,15 +65,48 @@ impl Certificates {
         fs::write(dir.join("tls.crt"), certificate)?;
         fs::write(dir.join("tls.key"), key)?;
         fs::write(dir.join("ca.crt"), &self.ca)?;
+        let (certificate, key) = issue(&self.feed_issuer, &[FEED_IDENTITY])?;
+        fs::write(dir.join("feed.crt"), certificate)?;
+        fs::write(dir.join("feed.key"), key)?;
+        fs::write(dir.join("feed-ca.crt"), &self.feed_ca)?;
         Ok(dir)
+    }
+
+    /// The certificate of the CA for other sites.
+    #[must_use]
+    pub fn feed_ca(&self) -> &str {
+        &self.feed_ca
+    }
+
+    /// Writes the credential of the site `name` to `dir`, for a node's `--site-dir`.
+    pub fn for_site(&self, name: &str, dir: &Path, validity: Validity) -> anyhow::Result<()> {
+        let mut params = CertificateParams::new([format!("{name}{SITE_IDENTITY_SUFFIX}")])?;
+        if validity == Validity::Expired {
+            params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+        }
+        let (certificate, key) = sign(&self.feed_issuer, &params)?;
+        fs::create_dir_all(dir)?;
+        fs::write(dir.join("tls.crt"), certificate)?;
+        fs::write(dir.join("tls.key"), key)?;
+        Ok(fs::write(dir.join("ca.crt"), &self.feed_ca)?)
+    }
+
+    /// The TLS configuration of the site `name`, if it dialed the nodes as their clients do.
+    pub fn site_as_client(&self, name: &str) -> anyhow::Result<Arc<ClientConfig>> {
+        let name = format!("{name}{SITE_IDENTITY_SUFFIX}");
+        let identity = issue(&self.feed_issuer, &[&name])?;
+        Ok(Arc::new(self.presenting(&identity)?))
+    }
+
+    fn presenting(&self, (certificate, key): &(String, String)) -> anyhow::Result<ClientConfig> {
+        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
+        Ok(self.trusting()?.with_client_auth_cert(chain, key)?)
     }
 
     /// The TLS configuration with which the stub operator connects to any node.
     pub fn operator(&self) -> anyhow::Result<Arc<ClientConfig>> {
-        let (certificate, key) = &self.operator_identity;
-        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
-        let mut config = self.trusting()?.with_client_auth_cert(chain, key)?;
+        let mut config = self.presenting(&self.operator_identity)?;
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Arc::new(config))
     }
@@ -100,9 +140,26 @@ impl Certificates {
     }
 }
 
+fn authority(name: &str) -> anyhow::Result<(String, Issuer<'static, KeyPair>)> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    let key = KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?.pem();
+    Ok((certificate, Issuer::new(params, key)))
+}
+
 fn issue(issuer: &Issuer<'static, KeyPair>, names: &[&str]) -> anyhow::Result<(String, String)> {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let params = CertificateParams::new(names)?;
+    sign(issuer, &CertificateParams::new(names)?)
+}
+
+fn sign(
+    issuer: &Issuer<'static, KeyPair>,
+    params: &CertificateParams,
+) -> anyhow::Result<(String, String)> {
     let key = KeyPair::generate()?;
     let certificate = params.signed_by(&key, issuer)?;
     Ok((certificate.pem(), key.serialize_pem()))

@@ -7,6 +7,7 @@
 
 mod certificates;
 mod etcd;
+mod feed;
 mod process;
 mod session;
 mod tmpfs;
@@ -19,8 +20,9 @@ use anyhow::{Context as _, bail};
 use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
-pub use certificates::Certificates;
+pub use certificates::{Certificates, Validity};
 pub use etcd::connect;
+pub use feed::subscription;
 pub use process::{Interface, NodeProcess};
 pub use session::Session;
 pub use tmpfs::Tmpfs;
@@ -61,6 +63,8 @@ pub struct LoopbackCluster {
     advertised_urls: BTreeMap<usize, String>,
     /// The address through which a node reaches its peers, if not directly.
     proxies: BTreeMap<usize, String>,
+    /// The feed's configuration, for each node that has one.
+    feeds: BTreeMap<usize, v1::FeedConfig>,
 }
 
 impl LoopbackCluster {
@@ -89,6 +93,16 @@ impl LoopbackCluster {
 
     /// Starts nodes of `binary`, with the first as primary and the second as synchronous standby.
     pub async fn start_with(binary: &Path, spec: ClusterSpec<'_>) -> anyhow::Result<Self> {
+        let mut cluster = Self::launch_all(binary, spec, false).await?;
+        cluster.begin().await?;
+        Ok(cluster)
+    }
+
+    async fn launch_all(
+        binary: &Path,
+        spec: ClusterSpec<'_>,
+        never_promoted: bool,
+    ) -> anyhow::Result<Self> {
         let mut cluster = Self::empty(binary, spec.parent)?;
         if !spec.client_tls.is_empty() {
             cluster.certificates = Some(Certificates::make()?);
@@ -96,6 +110,7 @@ impl LoopbackCluster {
         for at in 0..spec.nodes {
             let mut node = cluster.new_node(at)?.with_flags(spec.flags);
             node.set_interface(spec.interface);
+            node.set_never_promoted(never_promoted);
             if let Some(certificates) = &cluster.certificates {
                 let dir = certificates.for_node(node.name())?;
                 node = node.with_tls(dir, spec.client_tls[at]);
@@ -107,7 +122,6 @@ impl LoopbackCluster {
         for at in 0..spec.nodes {
             cluster.sessions[at] = Some(cluster.connect(at).await?);
         }
-        cluster.begin().await?;
         Ok(cluster)
     }
 
@@ -127,6 +141,7 @@ impl LoopbackCluster {
             certificates: None,
             advertised_urls: BTreeMap::new(),
             proxies: BTreeMap::new(),
+            feeds: BTreeMap::new(),
         })
     }
 
@@ -152,7 +167,7 @@ impl LoopbackCluster {
     pub async fn start_node(&mut self, at: usize) -> anyhow::Result<()> {
         self.nodes[at].start(&self.binary)?;
         self.sessions[at] = Some(self.connect(at).await?);
-        if self.view.is_some() {
+        if self.view.is_some() || self.feeds.contains_key(&at) {
             self.push(&[]).await?;
         }
         Ok(())
@@ -448,6 +463,7 @@ impl LoopbackCluster {
             .nodes
             .iter()
             .enumerate()
+            .filter(|(_, node)| !node.is_never_promoted())
             .map(|(at, node)| v1::PeerAddress {
                 name: node.name().to_owned(),
                 peer: node.peer_address(),
@@ -472,6 +488,8 @@ impl LoopbackCluster {
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };
             let mut push = push.clone();
+            push.feed = self.feeds.get(&at).cloned();
+            push.view.take_if(|_| self.nodes[at].is_never_promoted());
             if let Some(proxy) = self.proxies.get(&at) {
                 for peer in &mut push.peers {
                     peer.peer.clone_from(proxy);

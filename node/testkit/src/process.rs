@@ -27,7 +27,8 @@ pub struct NodeProcess {
     log_file: PathBuf,
     cluster_id: ClusterId,
     interface: Interface,
-    ports: [u16; 5],
+    never_promoted: bool,
+    ports: [u16; 6],
     /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
@@ -78,7 +79,7 @@ impl NodeProcess {
         logs: &Path,
         cluster_id: &ClusterId,
     ) -> anyhow::Result<Self> {
-        let mut ports = [0; 5];
+        let mut ports = [0; 6];
         for port in &mut ports {
             *port = free_port()?;
         }
@@ -88,6 +89,7 @@ impl NodeProcess {
             log_file: logs.join(format!("{name}.log")),
             cluster_id: cluster_id.clone(),
             interface: Interface::default(),
+            never_promoted: false,
             ports,
             tls: None,
             flags: Vec::new(),
@@ -118,6 +120,37 @@ impl NodeProcess {
     /// Sets the client protocol of the next start.
     pub fn set_interface(&mut self, interface: Interface) {
         self.interface = interface;
+    }
+
+    /// Takes the client protocol and the extra flags of `other`.
+    #[must_use]
+    pub fn configured_like(mut self, other: &Self) -> Self {
+        self.interface = other.interface;
+        self.flags.clone_from(&other.flags);
+        self
+    }
+
+    /// Sets whether the next start is with `--never-promote`.
+    pub fn set_never_promoted(&mut self, never_promoted: bool) {
+        self.never_promoted = never_promoted;
+    }
+
+    /// Whether the node starts with `--never-promote`.
+    #[must_use]
+    pub fn is_never_promoted(&self) -> bool {
+        self.never_promoted
+    }
+
+    /// The `--site-dir` of a node that uses TLS. It does not exist until a test fills it.
+    #[must_use]
+    pub fn site_dir(&self) -> PathBuf {
+        self.data_dir.with_extension("site")
+    }
+
+    /// The feed port's address.
+    #[must_use]
+    pub fn feed_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[5])
     }
 
     /// The node's name.
@@ -190,7 +223,8 @@ impl NodeProcess {
             Some((dir, clients)) => command
                 .arg("--tls-dir")
                 .arg(dir)
-                .args(["--client-tls", clients]),
+                .args(["--client-tls", clients])
+                .env("STANDBY_SITE_DIR", self.site_dir()),
             None => command.arg("--insecure-loopback"),
         };
         if self.interface == Interface::Zeo {
@@ -209,6 +243,9 @@ impl NodeProcess {
             .args(["--peer-listen", &self.peer_address()])
             .args(["--control-listen", &self.control_address()])
             .args(["--probe-listen", &self.probe_address()])
+            .args(self.never_promoted.then_some("--never-promote"))
+            // A variable instead of a flag, because tests also start builds that predate the feed.
+            .env("STANDBY_FEED_LISTEN", self.feed_address())
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

@@ -22,6 +22,7 @@ mod authentication;
 mod damage;
 mod data_loss;
 mod failover;
+mod feed;
 mod kill_loop;
 mod lifecycle;
 mod metrics;

@@ -144,6 +144,10 @@ impl AnyMutant {
                 Mutant::DamagedMayLead => "DamagedMayLead",
                 Mutant::CompleteNodeUnchecked => "CompleteTakenOnTrust",
                 Mutant::ConflictIgnored => "ConflictOverlooked",
+                Mutant::FeedSendsUncommitted => "FeedSendsUncommitted",
+                Mutant::FeedSendsUncommittedView => "FeedSendsUncommittedView",
+                Mutant::RestartAtCheckpoint => "RestartAtCheckpoint",
+                Mutant::NeverPromotedAdoptsViews => "NeverPromotedAdoptsViews",
             },
             Self::Operator(mutant) => match mutant {
                 OperatorMutant::ConnectedIsComplete => "ConnectedIsComplete",

@@ -109,7 +109,9 @@ fn feed_failure(failure: v1::FeedFailure) -> Option<FeedFailure> {
         v1::FeedFailure::OtherInterface => FeedFailure::OtherInterface,
         v1::FeedFailure::NewerFormat => FeedFailure::NewerFormat,
         v1::FeedFailure::SiteNotListed => FeedFailure::SiteNotListed,
-        v1::FeedFailure::CertificateRejected => FeedFailure::CertificateRejected,
+        v1::FeedFailure::CertificateRejected | v1::FeedFailure::NoCredential => {
+            FeedFailure::CertificateRejected
+        }
         v1::FeedFailure::CertificateExpired => FeedFailure::CertificateExpired,
     })
 }

@@ -15,6 +15,12 @@ impl Replica {
         await_nodes: BTreeSet<NodeId>,
         previous_stopped: bool,
     ) {
+        if self.is_never_promoted() {
+            if !self.has(Mutant::NeverPromotedAdoptsViews) {
+                return;
+            }
+            self.take_role();
+        }
         if view.cluster_id != self.cluster_id {
             self.set_refusal(RefusalReason::ForeignView {
                 cluster_id: view.cluster_id,
@@ -74,7 +80,9 @@ impl Replica {
         self.eligibility = self.eligibility_for(&next);
         self.view = Some(next);
         self.view_stored_at = self.now;
-        self.take_role();
+        if !self.is_never_promoted() {
+            self.take_role();
+        }
     }
 
     /// Takes the role that the stored view assigns to this node.
@@ -106,7 +114,7 @@ impl Replica {
                 self.refuse_reads(reads);
                 self.follow();
             }
-            Role::Idle => {
+            Role::Subscriber(_) | Role::Idle => {
                 self.refuse_reads(reads);
                 self.drop_connection();
             }

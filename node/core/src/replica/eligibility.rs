@@ -24,7 +24,9 @@ pub(super) enum Eligibility {
 impl Replica {
     /// This run's eligibility for `next`, which it has just stored.
     pub(super) fn eligibility_for(&self, next: &View) -> Eligibility {
-        if next.primary == self.node && !self.is_for_this_run(next) {
+        // The feed may have delivered entries of this epoch or a later one without their view (V12).
+        let is_used = next.epoch <= self.log.last().epoch;
+        if next.primary == self.node && (is_used || !self.is_for_this_run(next)) {
             return Eligibility::OtherRun;
         }
         let led = matches!(self.role, Role::Primary(_));

@@ -364,6 +364,14 @@ impl Replica {
         };
         self.outputs.push(Output::Send(session, reply));
         self.advance_commit();
+        // A primary that has not committed in its epoch may not know the latest commit index.
+        let serves = self
+            .log
+            .position_at(commit)
+            .is_none_or(|at| at.epoch == epoch);
+        if serves {
+            self.record_primary_commit(commit, Micros(0));
+        }
     }
 
     /// Sends the durable index to the primary.

@@ -9,11 +9,13 @@ mod eligibility;
 mod follower;
 mod handshake;
 mod mutant;
+mod offer;
 mod primary;
 mod reads;
 mod refusals;
 mod restore;
 mod status;
+mod subscriber;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::entry::{Entry, Position};
+use crate::feed::{self, Freshness};
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
 use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
@@ -35,6 +38,7 @@ use mutant::Mutant;
 pub use mutant::Mutant;
 use primary::Primary;
 pub use status::{LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status, WriteStall};
+use subscriber::Subscriber;
 
 /// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -131,6 +135,8 @@ pub enum Input {
     Released(Index),
     /// A linearizable read needs proof of primacy (V5).
     Read(ReadTicket),
+    /// An event of the feed. Ignored unless the node is never promoted.
+    Feed(feed::Input),
     /// Time passed.
     Tick,
 }
@@ -191,6 +197,8 @@ pub enum Output {
     /// The role changed. On a former primary, the outcome of pending requests becomes unknown, and
     /// client connections are closed.
     Role(RoleKind),
+    /// An action of the feed.
+    Feed(feed::Output),
 }
 
 /// The node does not accept proposals. Nothing was written.
@@ -204,6 +212,8 @@ enum Role {
     Idle,
     Primary(Box<Primary>),
     Follower(Follower),
+    /// The process is never promoted (V12).
+    Subscriber(Box<Subscriber>),
 }
 
 /// One node's replication state machine.
@@ -247,6 +257,7 @@ pub struct Replica {
     refusal_set_at: Micros,
     /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
+    freshness: Freshness,
     role: Role,
     outputs: Vec<Output>,
     /// The rule that a mutation test breaks on purpose.
@@ -258,7 +269,13 @@ impl Replica {
     /// Creates the replica at process start.
     #[must_use]
     pub fn new(start: Start, now: Micros) -> Self {
-        let mut replica = Self {
+        let mut replica = Self::idle(start, now);
+        replica.take_role();
+        replica
+    }
+
+    fn idle(start: Start, now: Micros) -> Self {
+        Self {
             cluster_id: start.cluster_id,
             node: start.node,
             run: start.run,
@@ -283,13 +300,12 @@ impl Replica {
             refusal: start.refusal,
             refusal_set_at: now,
             conflict: None,
+            freshness: Freshness::default(),
             role: Role::Idle,
             outputs: Vec::new(),
             #[cfg(feature = "mutants")]
             mutant: None,
-        };
-        replica.take_role();
-        replica
+        }
     }
 
     /// Handles one input that occurred at `now`.
@@ -307,6 +323,9 @@ impl Replica {
             Input::Durable(position) => self.on_durable(position),
             Input::StepDown(epoch) => self.on_step_down(epoch),
             Input::Connected(session) => self.on_connected(session),
+            Input::Accepted(session) if self.is_never_promoted() => {
+                self.outputs.push(Output::Close(session));
+            }
             Input::Accepted(session) => {
                 self.accepted.insert(session, None);
             }
@@ -316,6 +335,7 @@ impl Replica {
             Input::SnapshotInstalled(position) => self.on_snapshot_installed(position),
             Input::Released(index) => self.log.release_through(index),
             Input::Read(ticket) => self.on_read(ticket),
+            Input::Feed(input) => self.on_feed(input),
             Input::Tick => {}
         }
         self.tick();
@@ -393,7 +413,7 @@ impl Replica {
     fn on_durable(&mut self, position: Position) {
         self.log.mark_durable(position);
         match &self.role {
-            Role::Primary(_) | Role::Idle => {}
+            Role::Primary(_) | Role::Subscriber(_) | Role::Idle => {}
             Role::Follower(_) => self.acknowledge(),
         }
     }
@@ -437,6 +457,7 @@ impl Replica {
         match &self.role {
             Role::Primary(_) => self.primary_tick(),
             Role::Follower(_) => self.follower_tick(),
+            Role::Subscriber(_) => self.subscriber_tick(),
             Role::Idle => {}
         }
     }

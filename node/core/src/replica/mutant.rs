@@ -47,10 +47,27 @@ pub enum Mutant {
     CompleteNodeUnchecked,
     /// V10: a conflicting view of the stored epoch is ignored.
     ConflictIgnored,
+    /// V12: the feed carries entries that are durable but not committed.
+    FeedSendsUncommitted,
+    /// V12: the feed carries a view whose epoch has no committed entry.
+    FeedSendsUncommittedView,
+    /// V12: a restarted subscriber serves its last checkpoint instead of its whole log.
+    RestartAtCheckpoint,
+    /// V12: a node that is never promoted takes the role that a pushed view assigns.
+    NeverPromotedAdoptsViews,
 }
 
 impl Mutant {
-    /// Every mutant.
+    /// The mutants that only a cluster with a replica group can detect.
+    #[cfg(feature = "mutants")]
+    pub const FEED: [Self; 4] = [
+        Self::FeedSendsUncommitted,
+        Self::FeedSendsUncommittedView,
+        Self::RestartAtCheckpoint,
+        Self::NeverPromotedAdoptsViews,
+    ];
+
+    /// Every other mutant.
     #[cfg(feature = "mutants")]
     pub const ALL: [Self; 19] = [
         Self::AppendFromLowerEpoch,

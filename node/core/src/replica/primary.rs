@@ -375,6 +375,7 @@ impl Replica {
             self.outputs.push(Output::Send(*session, heartbeat));
             primary.heartbeat_sent = now;
         }
+        self.record_primacy();
     }
 
     /// When the next [`super::Input::Tick`] is needed.
@@ -385,7 +386,9 @@ impl Replica {
                 primary.heartbeat_due.min(primary.serve_after)
             }
             Role::Primary(primary) => primary.heartbeat_due,
-            Role::Follower(_) | Role::Idle => self.now.plus(self.timing.heartbeat),
+            Role::Follower(_) | Role::Subscriber(_) | Role::Idle => {
+                self.now.plus(self.timing.heartbeat)
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A follower's restore from a snapshot: accepting, suspending and finishing it.
+//! A follower's or subscriber's restore from a snapshot: accepting, suspending and finishing it.
 
 use crate::entry::Position;
 use crate::ids::Micros;
@@ -6,18 +6,17 @@ use crate::ids::Micros;
 use super::{Output, Replica, Role, SessionId};
 
 impl Replica {
-    /// Accepts the snapshot arriving on `session` if the stored view's primary announced it there
+    /// Accepts the snapshot arriving on `session` if the primary or the source announced it there
     /// and no restore is in progress. Until [`super::Input::SnapshotInstalled`], this node then
     /// neither handshakes nor acknowledges: its old log is about to be dropped, along with anything
     /// appended to it.
     ///
     /// A process that cannot finish an accepted restore must exit or suspend it.
     pub fn begin_snapshot(&mut self, session: SessionId) -> bool {
-        let announced = matches!(&self.role, Role::Follower(follower) if follower.in_snapshot);
-        let accepted = announced
-            && !self.restoring
+        let from_primary = matches!(&self.role, Role::Follower(follower) if follower.in_snapshot)
             && self.storing.is_none()
             && self.connected == Some(session);
+        let accepted = !self.restoring && (from_primary || self.begin_fed_snapshot(session));
         if accepted {
             self.restoring = true;
             // Replies still in flight refer to the old log.
@@ -48,6 +47,7 @@ impl Replica {
         self.log.reset(position);
         self.commit = self.commit.max(position.index);
         self.outputs.push(Output::Commit(self.commit));
+        self.end_fed_snapshot();
         if let Some(session) = self.connected {
             self.send_hello(session);
         }

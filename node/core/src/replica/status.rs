@@ -16,7 +16,7 @@ use super::{Replica, Role, SessionId};
 pub enum RoleKind {
     /// No view is stored.
     Unassigned,
-    /// Follows the primary of its view.
+    /// Follows the primary of its view, or the feed.
     Follower,
     /// Primary of its view.
     Primary,
@@ -266,7 +266,7 @@ impl Replica {
         match &self.role {
             Role::Primary(primary) if primary.stepped_down => RoleKind::SteppedDown,
             Role::Primary(_) => RoleKind::Primary,
-            Role::Follower(_) => RoleKind::Follower,
+            Role::Follower(_) | Role::Subscriber(_) => RoleKind::Follower,
             Role::Idle if self.view.is_some() => RoleKind::Restarted,
             Role::Idle => RoleKind::Unassigned,
         }
@@ -353,7 +353,7 @@ impl Replica {
                     stuck: follower.stuck,
                 });
             }
-            Role::Idle => {}
+            Role::Subscriber(_) | Role::Idle => {}
         }
         status
     }

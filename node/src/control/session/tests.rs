@@ -96,6 +96,7 @@ async fn report_lists_capabilities_and_lag() {
         features::LEVELS,
         features::RESUMABLE_SNAPSHOT,
         features::ZEO,
+        features::FEED,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));

@@ -19,7 +19,7 @@ use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension, Packet, WireError};
 use crate::replication::{ApplyJob, Capabilities, Command, Notification, PeerLink};
 
-pub(super) struct Reader<'a, O> {
+pub(crate) struct Reader<'a, O> {
     context: &'a PeerContext<O>,
     session: SessionId,
     /// The queue of the sending half.
@@ -31,7 +31,7 @@ pub(super) struct Reader<'a, O> {
 }
 
 impl<'a, O: Send + 'static> Reader<'a, O> {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &'a PeerContext<O>,
         session: SessionId,
         link: mpsc::UnboundedSender<PeerLink>,
@@ -80,7 +80,12 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         }
     }
 
-    async fn receive(&mut self, packet: Packet, from_primary: bool) -> Result<(), CloseReason> {
+    /// Handles one packet. The feed also passes its snapshots and format levels here.
+    pub(crate) async fn receive(
+        &mut self,
+        packet: Packet,
+        from_primary: bool,
+    ) -> Result<(), CloseReason> {
         match packet {
             Packet::Core(message) => self.receive_message(message, None).await,
             Packet::Extended(message, extension) => {

@@ -17,7 +17,7 @@ type ChunkRead = (
 );
 
 /// An outgoing snapshot.
-pub(super) enum Snapshot {
+pub(crate) enum Snapshot {
     AwaitingCursor {
         at_least: Index,
     },
@@ -31,7 +31,7 @@ pub(super) enum Snapshot {
 }
 
 /// The next step of a snapshot.
-pub(super) enum Progress {
+pub(crate) enum Progress {
     Opened,
     /// An encoded chunk to send.
     Chunk(Bytes),
@@ -41,7 +41,7 @@ pub(super) enum Progress {
 
 impl Snapshot {
     /// Asks the apply thread for a snapshot that omits what `cursor` describes.
-    pub(super) fn open<O>(
+    pub(crate) fn open<O>(
         apply_jobs: &mpsc::UnboundedSender<ApplyJob<O>>,
         at_least: Index,
         cursor: Bytes,
@@ -62,7 +62,7 @@ impl Snapshot {
     }
 
     /// Waits for the next step, and starts reading the following chunk. Cancel-safe.
-    pub(super) async fn advance(&mut self) -> Result<Progress, CloseReason> {
+    pub(crate) async fn advance(&mut self) -> Result<Progress, CloseReason> {
         match self {
             Self::AwaitingCursor { .. } => std::future::pending().await,
             Self::Opening(opening) => {

@@ -21,7 +21,7 @@ use crate::replication::{Capabilities, Cursor, Fatal, PeerLink, exit_fatally};
 
 /// Exits if the log is unreadable; recovery at the next start determines what is left. A released
 /// entry only ends the stream, and the follower then gets a snapshot.
-fn exit_if_log_unreadable(error: LogError) -> LogError {
+pub(crate) fn exit_if_log_unreadable(error: LogError) -> LogError {
     if error.is_fatal() {
         exit_fatally(&Fatal {
             what: "reading the log for a follower",

@@ -1,12 +1,12 @@
 //! The protobuf schema of peer messages. An older build ignores a new field, but closes the
-//! connection on a new kind, so a new kind needs a feature.
+//! connection on a new kind, so a new kind needs a feature. Tags from 64 belong to the feed.
 
 use bytes::Bytes;
 use standby_control::v1;
 use standby_core::{Epoch, Index, Position};
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WirePosition {
+pub(crate) struct WirePosition {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
     #[prost(uint64, tag = "2")]

@@ -1,5 +1,4 @@
-//! The apply thread's part in a resync: opening snapshots on the primary, and restoring them on a
-//! follower.
+//! The apply thread's part in a resync: opening snapshots for other nodes, and restoring one.
 
 use std::sync::atomic::Ordering;
 
@@ -8,6 +7,7 @@ use standby_core::{Index, Position};
 use standby_interface::StateMachine;
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::revocable::Outgoing;
 use super::{ApplyThread, SnapshotRequest};
 use crate::replication::{Cursor, Fatal, LogJob, Notification, PeerLink, exit_fatally, fatal};
 
@@ -16,6 +16,7 @@ use crate::replication::{Cursor, Fatal, LogJob, Notification, PeerLink, exit_fat
 pub(crate) struct Snapshots {
     /// Requests for positions that are not applied yet.
     wanted: Vec<SnapshotRequest>,
+    outgoing: Outgoing,
     restore: Option<Restore>,
 }
 
@@ -38,7 +39,11 @@ struct Restore {
 impl<M: StateMachine> ApplyThread<M> {
     /// Opens the requested snapshots whose positions are applied.
     pub(crate) fn open_snapshots(&mut self, snapshots: &mut Snapshots) {
-        if snapshots.wanted.is_empty() {
+        // The subscriber may have disconnected while it waited.
+        snapshots
+            .wanted
+            .retain(|request| !request.reply.is_closed());
+        if snapshots.wanted.is_empty() || snapshots.restore.is_some() {
             return;
         }
         let applied = self.machine.applied().index;
@@ -59,7 +64,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 }
             };
             // The follower may have disconnected.
-            let _ = reply.send(source);
+            let _ = reply.send(snapshots.outgoing.track(source));
         }
     }
 
@@ -73,6 +78,7 @@ impl<M: StateMachine> ApplyThread<M> {
 
     pub(super) fn restore(&mut self, snapshots: &mut Snapshots, first: bool, chunk: Bytes) {
         if first {
+            snapshots.outgoing.revoke_all();
             snapshots.restore = Some(self.begin_restore());
         }
         let restore = snapshots.restore.as_mut();

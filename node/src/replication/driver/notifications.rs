@@ -1,5 +1,5 @@
-//! Handles notifications: disk space changes, checkpoints, interrupted snapshots, format levels and
-//! new addresses.
+//! Handles notifications: disk space changes, checkpoints, interrupted snapshots, format levels, new
+//! addresses and feed settings.
 
 use std::sync::atomic::Ordering;
 
@@ -38,10 +38,20 @@ impl<O: Send + 'static> Driver<O> {
             }
             Notification::RaiseLevel(level) => self.log_job(LogJob::RaiseLevel(level)),
             Notification::Checkpoint(checkpoint) => self.release(checkpoint),
-            // Ignore stale addresses from an operator that missed a leader election.
+            Notification::FeedStarted(outputs) => {
+                self.feed_outputs = Some(outputs);
+                self.pass_sources();
+            }
+            Notification::FeedChanged => self.parts.changed.send_modify(|count| *count += 1),
+            // Ignore stale settings from an operator that missed a leader election. The epoch of a
+            // node that is never promoted may be another site's.
             Notification::Addresses {
                 epoch: Some(epoch), ..
-            } if epoch < self.parts.replica.epoch() => {}
+            }
+            | Notification::FeedSettings {
+                epoch: Some(epoch), ..
+            } if epoch < self.parts.replica.epoch() && !self.parts.replica.is_never_promoted() => {}
+            Notification::FeedSettings { settings, .. } => self.set_feed_settings(settings),
             Notification::Addresses {
                 peers, client_url, ..
             } => {
@@ -67,7 +77,8 @@ impl<O: Send + 'static> Driver<O> {
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
         // A follower that is restoring a snapshot needs every entry after it.
         let resyncing = self.resyncing.first().map(|_| Index(0));
-        let peers = connected.map(|peer| peer.durable).chain(resyncing).min();
+        let needed = connected.map(|peer| peer.durable).chain(resyncing);
+        let peers = needed.chain(self.needed_by_subscribers()).min();
         self.log_job(LogJob::Release {
             checkpoint,
             peers: peers.unwrap_or(checkpoint),

@@ -17,7 +17,8 @@ impl<O: Send + 'static> Driver<O> {
         let now = self.parts.clock.now();
         let replica = &self.parts.replica;
         // Skip rate limiting while writers are waiting for the operator's next step.
-        let awaited = replica.view().is_none_or(|view| !view.can_acknowledge())
+        let bare = replica.view().is_none_or(|view| !view.can_acknowledge());
+        let awaited = (bare && !replica.is_never_promoted())
             || replica.role_kind() == RoleKind::SteppedDown
             // Held requests check the role when they resume.
             || (replica.serves() && self.parts.role.borrow().role == Role::PrimaryWaiting);
@@ -29,9 +30,10 @@ impl<O: Send + 'static> Driver<O> {
         let status = replica.status(now);
         self.update_answered_at(&status, now);
         self.pace_bulk_data(&status);
-        let another = has_reachable_complete_peer(&status);
+        let attached = self.publish_subscription(now).is_some_and(|it| it.attached);
+        let another = attached || has_reachable_complete_peer(&status);
         self.parts.shared.rebuildable.set_from_peer(another);
-        self.publish_role(&status, now);
+        self.publish_role(&status, attached, now);
         let full = self.parts.shared.disk_full.load(Ordering::Relaxed);
         let digest = Digest::of(&status, full);
         if self.digest.as_ref() != Some(&digest) {
@@ -84,7 +86,8 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    fn publish_role(&self, status: &Status, now: Micros) {
+    /// `attached` means that the feed connects this node to a serving primary.
+    fn publish_role(&self, status: &Status, attached: bool, now: Micros) {
         self.parts.view.send_if_modified(|old| {
             let differs = *old != status.view;
             if differs {
@@ -106,7 +109,7 @@ impl<O: Send + 'static> Driver<O> {
                 role,
                 epoch: self.parts.replica.epoch(),
                 primary: status.view.as_ref().map(|view| view.primary.clone()),
-                primary_alive: self.primary_alive(status, now),
+                primary_alive: attached || self.primary_alive(status, now),
             }
         };
         self.parts.role.send_if_modified(|old| {

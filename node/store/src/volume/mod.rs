@@ -5,10 +5,12 @@
 //! errors, and neither is treated as empty.
 
 mod checksummed;
+mod feed;
 mod identity;
 mod slots;
 mod state;
 
+pub use feed::{Committed, FeedSettings, Site, StoredFeed};
 pub use identity::Identity;
 pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
 

@@ -195,6 +195,7 @@ impl<W: Workload> World<W> {
             Output::ReadRefused(ticket) => self.finish_read(proc, ticket, false),
             Output::Role(kind) => self.role_changed(proc, kind),
             Output::Discard => self.discard(proc),
+            Output::Feed(_) => unreachable!("every simulated node is a candidate"),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Replica tests. Each sets up a state, feeds an input, and checks the new state and the outputs.
 
 mod commit;
+mod feed;
 mod leases;
 mod matching;
 mod pending_standby;

@@ -1,0 +1,107 @@
+//! TLS on the feed port. Other sites have certificates of a separate CA, which no other port trusts.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::server::{Acceptor, WebPkiClientVerifier};
+use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::CertificateDer;
+use standby_control::{FEED_IDENTITY, SITE_IDENTITY_SUFFIX};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::{NODE_IDENTITY, Tls, TlsError, certificates, names_of, private_key, roots};
+
+const CA_FILE: &str = "feed-ca.crt";
+
+/// A site that presented a valid certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertifiedSite {
+    /// The site's name.
+    pub name: String,
+    /// When its certificate expires, in seconds since 1970.
+    pub expires_unix: i64,
+}
+
+/// The credential with which this site subscribes to another.
+#[derive(Debug)]
+pub struct SiteCredential {
+    /// The configuration for dialing [`FEED_IDENTITY`].
+    pub config: Arc<ClientConfig>,
+    /// When the certificate expires, in seconds since 1970.
+    pub expires_unix: i64,
+}
+
+impl SiteCredential {
+    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
+    pub fn load(dir: &Path) -> Result<Self, TlsError> {
+        let chain = certificates(dir, "tls.crt")?;
+        let expires_unix = expiry(&chain);
+        let config = ClientConfig::builder()
+            .with_root_certificates(roots(dir, "ca.crt")?)
+            .with_client_auth_cert(chain, private_key(dir, "tls.key")?)?;
+        Ok(Self {
+            config: Arc::new(config),
+            expires_unix,
+        })
+    }
+}
+
+/// The configuration for other sites; `None` if `dir` has none. An unusable one is only logged,
+/// because it must not keep the node from serving its own cluster.
+pub(super) fn read_site_config(dir: &Path) -> Option<Arc<ServerConfig>> {
+    let read = || -> Result<_, TlsError> {
+        let verifier = WebPkiClientVerifier::builder(roots(dir, CA_FILE)?).build()?;
+        let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
+        let chain = certificates(dir, "feed.crt")?;
+        Ok(builder.with_single_cert(chain, private_key(dir, "feed.key")?)?)
+    };
+    let config = dir.join(CA_FILE).exists().then(read)?;
+    let config = config.inspect_err(|error| tracing::warn!(%error, "no other site can subscribe"));
+    config.ok().map(Arc::new)
+}
+
+impl Tls {
+    /// Accepts a connection on the feed port, from a node of this cluster or from the returned site.
+    /// The caller applies the timeout.
+    pub async fn accept_feed<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> Result<(TlsStream<S>, Option<CertifiedSite>), TlsError> {
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
+        let hello = hello.map_err(TlsError::Handshake)?;
+        let configs = self.configs();
+        let from_site = hello.client_hello().server_name() == Some(FEED_IDENTITY);
+        let for_sites = configs.sites.as_ref().filter(|_| from_site);
+        let accepted = hello.into_stream(Arc::clone(for_sites.unwrap_or(&configs.mutual)));
+        let stream = accepted.await.map_err(TlsError::Handshake)?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let names = names_of(chain)?;
+        if for_sites.is_none() {
+            if names.iter().any(|name| name == NODE_IDENTITY) {
+                return Ok((stream, None));
+            }
+            let needs = NODE_IDENTITY;
+            return Err(TlsError::WrongIdentity { needs, names });
+        }
+        let mut sites = names.iter();
+        let Some(name) = sites.find_map(|name| name.strip_suffix(SITE_IDENTITY_SUFFIX)) else {
+            let needs = "SITE.feed.standby.dev";
+            return Err(TlsError::WrongIdentity { needs, names });
+        };
+        let site = CertifiedSite {
+            name: name.to_owned(),
+            expires_unix: chain.map_or(0, expiry),
+        };
+        Ok((stream, Some(site)))
+    }
+}
+
+/// When the first certificate of `chain` expires; zero if that cannot be read.
+fn expiry(chain: &[CertificateDer<'_>]) -> i64 {
+    use x509_parser::prelude::{FromDer, X509Certificate};
+    let leaf = chain.first().map(|leaf| X509Certificate::from_der(leaf));
+    let leaf = leaf.and_then(Result::ok);
+    leaf.map_or(0, |(_, leaf)| leaf.validity().not_after.timestamp())
+}
