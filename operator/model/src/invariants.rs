@@ -1,4 +1,4 @@
-//! The safety invariants. V1 to V11 refer to the rules in `docs/dev/protocol.md`.
+//! The safety invariants. V1 to V12 refer to the rules in `docs/dev/protocol.md`.
 
 use std::fmt;
 
@@ -33,6 +33,18 @@ pub enum Violation {
     /// V8: a switchover drops a write that the old primary had accepted.
     #[error("V8: switchover target db-{} is missing a write that the old primary accepted", .0 + 1)]
     SwitchoverDropsWrite(Id),
+    /// V12: a subscriber holds an uncommitted entry.
+    #[error("V12: subscriber db-{} holds an entry that is not committed", .0 + 1)]
+    SubscriberHoldsUncommitted(Id),
+    /// V12: a subscriber holds a view whose epoch has no committed entry.
+    #[error("V12: subscriber db-{} holds the view of epoch {}, which has no committed entry", .0 + 1, .1)]
+    SubscriberHoldsOpenView(Id, Epoch),
+    /// V12: a subscriber is waited for, complete or primary.
+    #[error("V12: subscriber db-{} is waited for, complete or primary", .0 + 1)]
+    SubscriberReliedOn(Id),
+    /// V12: a subscriber loses entries that its clients may have read.
+    #[error("V12: subscriber db-{} drops entries that it has served", .0 + 1)]
+    SubscriberGoesBack(Id),
 }
 
 /// A violation and the steps that lead to it.
@@ -97,9 +109,23 @@ pub fn truncation(state: &State, id: Id, to: Log) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Checks a subscriber's change of log to `to`. Its clients may have read all of the old one (V12).
+pub fn subscriber_advances(state: &State, id: Id, to: Log) -> Result<(), Violation> {
+    if state.node(id).log.is_prefix_of(to) {
+        Ok(())
+    } else {
+        Err(Violation::SubscriberGoesBack(id))
+    }
+}
+
 /// Checks the invariants that hold in every state.
 pub fn state(state: &State, model: &Model) -> Result<(), Violation> {
     complete(state)?;
+    if model.bounds.subscribers > 0 {
+        state
+            .subscribers()
+            .try_for_each(|id| subscriber(state, id))?;
+    }
     if model.bounds.reads {
         for id in state.present() {
             let behind = state.node(id).committed_log() != state.committed;
@@ -107,6 +133,24 @@ pub fn state(state: &State, model: &Model) -> Result<(), Violation> {
                 return Err(Violation::StaleRead(id));
             }
         }
+    }
+    Ok(())
+}
+
+/// V12: a subscriber holds only committed entries and the views of their epochs, and nothing relies
+/// on it.
+fn subscriber(state: &State, id: Id) -> Result<(), Violation> {
+    let node = state.node(id);
+    if !node.log.is_prefix_of(state.committed) {
+        return Err(Violation::SubscriberHoldsUncommitted(id));
+    }
+    if node.epoch > 0 && state.committed.count(node.epoch) == 0 {
+        return Err(Violation::SubscriberHoldsOpenView(id, node.epoch));
+    }
+    // The complete set includes the primary and the synchronous nodes.
+    let is_named = state.views.iter().any(|view| view.complete().has(id));
+    if is_named || state.nodes.iter().any(|other| other.pending.has(id)) {
+        return Err(Violation::SubscriberReliedOn(id));
     }
     Ok(())
 }

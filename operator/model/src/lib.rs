@@ -1,4 +1,4 @@
-//! An explicit-state model checker for the view protocol (V1 to V11).
+//! An explicit-state model checker for the view protocol (V1 to V12).
 //!
 //! It models nodes, operators, the API server and clients. Messages may be lost, delayed or
 //! duplicated, processes may restart at any step, volumes may be lost, and the view object may be

@@ -88,11 +88,21 @@ pub enum Mutant {
     ShorterLogPromoted,
     /// V3, V11: a process leads a view that was recorded for its previous run.
     RunIgnored,
+    /// V12: a source feeds its whole log, regardless of its commit index.
+    FeedIgnoresCommit,
+    /// V12: a source feeds its view before that epoch has a committed entry.
+    FeedSendsAnyView,
+    /// V12: a subscriber truncates its log to that of a source which is behind.
+    SubscriberTruncates,
+    /// V12: the primary waits for a subscriber.
+    SubscriberAwaited,
+    /// V12: an operator promotes a subscriber that has caught up.
+    SubscriberPromoted,
 }
 
 impl Mutant {
     /// Every mutant.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 46] = [
         Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
@@ -134,5 +144,10 @@ impl Mutant {
         Self::ReportedNodeUnchecked,
         Self::ShorterLogPromoted,
         Self::RunIgnored,
+        Self::FeedIgnoresCommit,
+        Self::FeedSendsAnyView,
+        Self::SubscriberTruncates,
+        Self::SubscriberAwaited,
+        Self::SubscriberPromoted,
     ];
 }

@@ -20,6 +20,7 @@ const NO_BUDGET: Budget = Budget {
 const SMALL: Bounds = Bounds {
     name: "",
     nodes: 3,
+    subscribers: 0,
     epochs: 3,
     budget: NO_BUDGET,
     paired: false,
@@ -128,8 +129,25 @@ pub const TAIL_LOSS: Bounds = Bounds {
     ..REPEATED_FAILOVER
 };
 
+/// A pair and two subscribers, which also feed each other, around a failover, a lost volume and a
+/// lost or restored view object (V12).
+pub const FEED: Bounds = Bounds {
+    name: "feed",
+    nodes: 2,
+    subscribers: 2,
+    epochs: 4,
+    budget: Budget {
+        writes: 1,
+        losses: 1,
+        restores: 1,
+        ..NO_BUDGET
+    },
+    paired: true,
+    ..SMALL
+};
+
 /// The default runs. Together they take under two minutes.
-pub const QUICK: [Bounds; 7] = [
+pub const QUICK: [Bounds; 8] = [
     FAILOVER,
     FAULTS,
     REPEATED_FAILOVER,
@@ -137,6 +155,7 @@ pub const QUICK: [Bounds; 7] = [
     READS,
     SWITCHOVER,
     TAIL_LOSS,
+    FEED,
 ];
 
 /// [`FAILOVER`] with two writes.
@@ -204,6 +223,24 @@ pub const FULL_READS: Bounds = Bounds {
     ..READS
 };
 
+/// [`FEED`] with five epochs, and no lost volume.
+pub const FULL_FEED: Bounds = Bounds {
+    name: "full feed",
+    epochs: 5,
+    budget: Budget {
+        losses: 0,
+        ..FEED.budget
+    },
+    ..FEED
+};
+
+/// [`FEED`] with one subscriber, which leaves room for a replacement of the lost volume.
+pub const FULL_FEED_REPLACED: Bounds = Bounds {
+    name: "full feed replaced",
+    subscribers: 1,
+    ..FEED
+};
+
 /// [`FULL_FAULTS`] with four epochs.
 pub const FULL_ALL: Bounds = Bounds {
     name: "full all",
@@ -219,7 +256,9 @@ pub const FULL_FIVE: Bounds = Bounds {
 };
 
 /// The `--full` runs that need no state reductions, smallest first.
-pub const FULL: [Bounds; 5] = [
+pub const FULL: [Bounds; 7] = [
+    FULL_FEED_REPLACED,
+    FULL_FEED,
     FULL_FAILOVER,
     FULL_READS,
     FULL_RESTORE,
@@ -261,6 +300,11 @@ fn bounds_for(mutant: Mutant) -> Bounds {
         | Mutant::GrantWhileStoring
         | Mutant::GrantOfLowerEpoch
         | Mutant::ReadWithoutLease => READS,
+        Mutant::FeedIgnoresCommit
+        | Mutant::FeedSendsAnyView
+        | Mutant::SubscriberTruncates
+        | Mutant::SubscriberAwaited
+        | Mutant::SubscriberPromoted => FEED,
         _ => FAILOVER,
     }
 }

@@ -89,6 +89,8 @@ pub enum Presence {
     Present,
     /// The node's volume is permanently lost.
     Lost,
+    /// The node exists and never takes over (V12). It has only an epoch and a log.
+    Subscriber,
 }
 
 /// The durable and in-memory state of a node.
@@ -204,12 +206,21 @@ impl State {
         &mut self.nodes[usize::from(id)]
     }
 
-    /// The nodes that exist.
+    /// The nodes that exist and may take over.
     pub fn present(&self) -> impl Iterator<Item = Id> + use<> {
+        self.with_presence(Presence::Present)
+    }
+
+    /// The nodes that never take over (V12).
+    pub fn subscribers(&self) -> impl Iterator<Item = Id> + use<> {
+        self.with_presence(Presence::Subscriber)
+    }
+
+    fn with_presence(&self, wanted: Presence) -> impl Iterator<Item = Id> + use<> {
         let presences = self.nodes.map(|node| node.presence);
         (0_u8..)
             .zip(presences)
-            .filter(|(_, presence)| *presence == Presence::Present)
+            .filter(move |(_, presence)| *presence == wanted)
             .map(|(id, _)| id)
     }
 
@@ -225,7 +236,7 @@ impl State {
         self.view(self.node(id).epoch)
     }
 
-    /// The highest epoch that any node has stored.
+    /// The highest epoch that any candidate has stored.
     #[must_use]
     pub fn highest(&self) -> Epoch {
         self.present()
@@ -280,6 +291,7 @@ impl State {
                 Presence::Unused => 0,
                 Presence::Present => 1,
                 Presence::Lost => 2,
+                Presence::Subscriber => 3,
             };
             let [low, high] = node.log.0.to_le_bytes();
             put(presence | (u8::from(node.leads) << 2) | (node.epoch << 3));

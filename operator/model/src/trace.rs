@@ -80,6 +80,7 @@ pub fn step(before: &State, action: Action, after: &State) -> String {
         | Action::Mutated(id, _)
         | Action::Truncate(id, _)
         | Action::Append(id, _)
+        | Action::FeedEntry(id, _)
         | Action::Restart(id, _)
         | Action::LoseTail(id)
         | Action::RollBack(id) => {
@@ -146,9 +147,7 @@ fn action_text(action: Action, before: &State) -> String {
         Action::Confirm(id, by) => format!("{} confirms the log of {}", name(by), name(id)),
         Action::Discard(id, by) => format!("{} makes {} discard its data", name(by), name(id)),
         Action::Restore(0) => "the view object is lost".into(),
-        Action::Restore(to) => {
-            format!("the view object is restored to epoch {to} from a backup")
-        }
+        Action::Restore(to) => format!("the view object is restored to epoch {to}"),
         Action::Grant(id, to) => {
             format!(
                 "{} grants {} a lease in epoch {}",
@@ -157,6 +156,8 @@ fn action_text(action: Action, before: &State) -> String {
                 epoch(to)
             )
         }
+        Action::FeedView(id, from) => format!("{} feeds {} its view", name(from), name(id)),
+        Action::FeedEntry(id, from) => format!("{} feeds {} an entry", name(from), name(id)),
         Action::ExpireLeases => "the oldest leases expire".into(),
         Action::ProveStopped(id) => format!(
             "{} receives proof that the primary of epoch {} has stopped",

@@ -50,6 +50,14 @@ fn is_expected(mutant: Mutant, violation: Violation) -> bool {
         | Mutant::ReadWithoutLease
         | Mutant::ReadAfterStepDown => matches!(violation, Violation::StaleRead(..)),
         Mutant::SwitchoverUndrained => matches!(violation, Violation::SwitchoverDropsWrite(..)),
+        Mutant::FeedIgnoresCommit => matches!(violation, Violation::SubscriberHoldsUncommitted(..)),
+        Mutant::FeedSendsAnyView => {
+            matches!(violation, Violation::SubscriberHoldsOpenView(..))
+        }
+        Mutant::SubscriberTruncates => matches!(violation, Violation::SubscriberGoesBack(..)),
+        Mutant::SubscriberAwaited | Mutant::SubscriberPromoted => {
+            matches!(violation, Violation::SubscriberReliedOn(..))
+        }
     }
 }
 
@@ -77,7 +85,7 @@ fn assert_caught((mutant, bounds): (Mutant, Bounds)) {
 fn replication_and_view_mutants_violate_the_expected_invariant() {
     let mutants = runs::mutants().into_iter();
     mutants
-        .filter(|(_, bounds)| !bounds.reads)
+        .filter(|(_, bounds)| !bounds.reads && bounds.subscribers == 0)
         .for_each(assert_caught);
 }
 
@@ -86,6 +94,14 @@ fn lease_and_switchover_mutants_violate_the_expected_invariant() {
     let mutants = runs::mutants().into_iter();
     mutants
         .filter(|(_, bounds)| bounds.reads)
+        .for_each(assert_caught);
+}
+
+#[test]
+fn feed_mutants_violate_the_expected_invariant() {
+    let mutants = runs::mutants().into_iter();
+    mutants
+        .filter(|(_, bounds)| bounds.subscribers > 0)
         .for_each(assert_caught);
 }
 

@@ -32,6 +32,15 @@ fn invariants_hold_within_the_small_bounds() {
 }
 
 #[test]
+fn invariants_hold_with_one_subscriber() {
+    assert_safe(Bounds {
+        subscribers: 1,
+        epochs: 4,
+        ..runs::FULL_FEED
+    });
+}
+
+#[test]
 #[ignore = "long: run by cargo xtask test --full"]
 fn invariants_hold_within_the_other_quick_bounds() {
     let others = runs::QUICK

@@ -142,7 +142,7 @@ pub(crate) fn applies(state: &State, model: &Model) -> bool {
         )
     );
     let bounds = &model.bounds;
-    let plain = bounds.budget.step_downs + bounds.budget.tail_losses == 0;
+    let plain = bounds.budget.step_downs + bounds.budget.tail_losses + bounds.subscribers == 0;
     plain && state.budget.rollbacks == 0 && !without && !bounds.acts_on_stale_view && !bounds.reads
 }
 

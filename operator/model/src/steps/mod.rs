@@ -13,6 +13,7 @@
 //! - A node that is down takes no steps. A crash loses memory and whatever is not yet durable.
 
 pub mod faults;
+mod feed;
 pub mod node;
 pub mod operator;
 mod switchover;
@@ -33,8 +34,10 @@ use crate::{reduce, symmetry};
 pub struct Bounds {
     /// The run's name, as `--only` and the JSON report use it.
     pub name: &'static str,
-    /// The initial number of nodes: three or four.
+    /// The initial number of nodes that may take over.
     pub nodes: u8,
+    /// The number of nodes that never take over (V12). At most four nodes fit in all.
+    pub subscribers: u8,
     /// The highest epoch that may be recorded.
     pub epochs: Epoch,
     /// How often each bounded event may happen.
@@ -69,6 +72,9 @@ impl fmt::Display for Bounds {
         }
         if budget.tail_losses > 0 {
             write!(f, ", log tails lost {}", budget.tail_losses)?;
+        }
+        if self.subscribers > 0 {
+            write!(f, ", subscribers {}", self.subscribers)?;
         }
         if self.reads {
             f.write_str(", leases and reads")?;
@@ -134,6 +140,10 @@ pub enum Action {
     /// A primary finds that a follower is missing committed entries. The follower discards its data
     /// and gets a new identity.
     Discard(Id, Id),
+    /// A subscriber stores the view of its source.
+    FeedView(Id, Id),
+    /// A subscriber persists the next entry from its source.
+    FeedEntry(Id, Id),
     /// A step that only a mutant can take.
     Mutated(Id, Id),
 }
@@ -214,6 +224,9 @@ impl Model {
         for id in 0..self.bounds.nodes {
             state.node_mut(id).presence = Presence::Present;
         }
+        for id in 0..self.bounds.subscribers {
+            state.node_mut(self.bounds.nodes + id).presence = Presence::Subscriber;
+        }
         if self.bounds.paired {
             self.pair(&mut state);
         }
@@ -254,6 +267,9 @@ impl Model {
         faults::steps(state, &mut out);
         switchover::steps(state, &mut out);
         tail_loss::steps(state, &mut out);
+        if self.bounds.subscribers > 0 {
+            feed::steps(state, &mut out);
+        }
         if self.bounds.reads {
             time::steps(state, &mut out);
         }

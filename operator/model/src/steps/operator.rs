@@ -59,7 +59,7 @@ fn attempt(state: &State, change: Change, out: &mut Successors) {
     }
 }
 
-/// Recovers from a missing or stale view object by querying every node and continuing above the
+/// Recovers from a missing or stale view object by querying every candidate and continuing above the
 /// highest epoch (V10).
 fn recover(state: &State, highest: Epoch, out: &mut Successors) {
     let mut from = highest;
@@ -99,7 +99,12 @@ pub(super) fn record(
     let mut next = *state;
     let was = state.view(epoch);
     let adopted = state.present().any(|id| state.node(id).epoch == epoch);
-    if was.is_some() && was != view && adopted {
+    // Operators do not query subscribers, so only V12 keeps them from reusing an epoch (V10).
+    let passed = state
+        .subscribers()
+        .map(|id| state.node(id))
+        .any(|node| node.epoch.max(node.log.last_epoch()) >= epoch);
+    if passed || (was.is_some() && was != view && adopted) {
         out.violation(action, Violation::ConflictingViews(epoch));
         return;
     }

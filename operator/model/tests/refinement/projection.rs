@@ -55,6 +55,7 @@ impl Projection {
         let model = Model::new(Bounds {
             name: "refinement",
             nodes: 3,
+            subscribers: 0,
             epochs: 7,
             budget: BUDGET,
             paired: false,
