@@ -209,6 +209,66 @@ spec:
                     minimum: 1000.0
                     type: integer
                 type: object
+              feed:
+                description: Lets replica clusters in other Kubernetes clusters copy this one.
+                properties:
+                  from:
+                    description: CIDR blocks that the NetworkPolicy admits to the feed port, as the pods see them after any address translation. If empty, all sources are admitted. A site certificate is always required.
+                    items:
+                      maxLength: 43
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  nodePort:
+                    description: Node port of the Service. Kubernetes allocates one by default.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 1.0
+                    type: integer
+                  serviceAnnotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Annotations of the Service, for example to request an internal load balancer.
+                    maxProperties: 32
+                    type: object
+                  serviceType:
+                    default: ClusterIP
+                    description: Type of the Service NAME-feed. Its port is 2383, and TLS must be passed through.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                  sites:
+                    description: The sites that may subscribe. Each gets the Secret NAME-site-SITE. Removing a site revokes its access.
+                    items:
+                      description: A site that may subscribe to the feed.
+                      properties:
+                        mayTakeOver:
+                          default: false
+                          description: Whether this cluster stops accepting writes when the site reports that it was promoted by force. Whoever holds the site's certificate can then stop this cluster.
+                          type: boolean
+                        name:
+                          description: 'Name of the site: at most 15 of a-z, 0-9 and -, starting with a letter.'
+                          maxLength: 15
+                          minLength: 1
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .nodePort
+                  message: nodePort needs serviceType NodePort or LoadBalancer
+                  rule: '!has(self.nodePort) || self.serviceType != ''ClusterIP'''
               hibernated:
                 default: false
                 description: Stops all pods and keeps the volumes and the recorded view.
@@ -567,6 +627,41 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              replicaOf:
+                description: The site to copy. A cluster that is created with it is a read-only replica cluster. Adding or removing it later neither demotes nor promotes the cluster; a home site follows this site once it is demoted.
+                properties:
+                  clusterId:
+                    description: The other site's status.site.clusterId. New volumes are created with this ID.
+                    maxLength: 40
+                    minLength: 1
+                    pattern: ^[-a-zA-Z0-9]+$
+                    type: string
+                  endpoints:
+                    description: Addresses of the other site's Service NAME-feed, as HOST:PORT, most preferred first.
+                    items:
+                      maxLength: 259
+                      pattern: ^(\[[0-9a-fA-F:.]+\]|[-a-zA-Z0-9.]+):[0-9]{1,5}$
+                      type: string
+                    maxItems: 8
+                    minItems: 1
+                    type: array
+                  secretName:
+                    description: Name of the local copy of the Secret that the other site issued to this one.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  site:
+                    description: The name under which the other site lists this one in feed.sites.
+                    maxLength: 15
+                    minLength: 1
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - clusterId
+                - endpoints
+                - secretName
+                - site
+                type: object
               resources:
                 default: {}
                 description: Compute resources of each node.
@@ -731,7 +826,9 @@ spec:
             description: The observed state of the cluster.
             properties:
               conditions:
-                description: The conditions Ready, Available, Safe, Reconciling, Stalled and GroupsInSync.
+                description: |-
+                  The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating and
+                  SitesConnected.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1191,6 +1288,134 @@ spec:
                 description: Label selector for the cluster's pods, used by the scale subresource.
                 maxLength: 256
                 type: string
+              site:
+                description: The cluster's part in replication between sites. Unset without feed and replicaOf.
+                properties:
+                  clusterId:
+                    description: The ID that all sites of this cluster share.
+                    maxLength: 40
+                    type: string
+                  diverged:
+                    description: The volumes, as pod/volume, that hold writes which are not in the home site's history.
+                    items:
+                      maxLength: 128
+                      type: string
+                    maxItems: 32
+                    type: array
+                  epoch:
+                    description: The highest epoch that a replica cluster knows. A forced promotion must name it.
+                    format: int64
+                    type: integer
+                  lagBytes:
+                    description: Size of the writes that the stalest node lacked at its last contact with a source.
+                    format: int64
+                    type: integer
+                  lagMs:
+                    description: Upper bound on the age of the data that a replica cluster serves, in milliseconds, for its stalest node. Unset if unknown.
+                    format: int64
+                    type: integer
+                  nodes:
+                    description: The state of each node of a replica cluster.
+                    items:
+                      description: The state of one node of a replica group.
+                      properties:
+                        appliedIndex:
+                          description: Index of the last log entry applied, as last reported.
+                          format: int64
+                          type: integer
+                        host:
+                          description: The Kubernetes Node that the pod runs on.
+                          maxLength: 253
+                          type: string
+                        lagBytes:
+                          description: Size of the committed writes that the node lacks. Estimated while it is cut off.
+                          format: int64
+                          type: integer
+                        lagMs:
+                          description: Age of the node's data in milliseconds. For an unreachable node, an upper bound.
+                          format: int64
+                          type: integer
+                        name:
+                          description: Name of the pod.
+                          maxLength: 63
+                          type: string
+                        reachable:
+                          description: Whether the operator receives the node's reports.
+                          type: boolean
+                        reason:
+                          description: What the node is doing, or what is wrong with it.
+                          maxLength: 1024
+                          type: string
+                        serving:
+                          description: Whether the node is in the group's Service.
+                          type: boolean
+                        source:
+                          description: The node that it replicates from.
+                          maxLength: 253
+                          type: string
+                        time:
+                          description: When lagMs was computed.
+                          format: date-time
+                          type: string
+                        zone:
+                          description: The zone of the host.
+                          maxLength: 63
+                          type: string
+                      required:
+                      - name
+                      - reachable
+                      - reason
+                      - serving
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  role:
+                    description: 'Home: accepts writes. Replica: a read-only copy of another site. Superseded: was the home until another site was promoted by force, and does not follow that site yet.'
+                    enum:
+                    - Home
+                    - Replica
+                    - Superseded
+                    type: string
+                  sites:
+                    description: The sites in spec.feed.sites.
+                    items:
+                      description: A listed site, as this cluster's feed sees it.
+                      properties:
+                        certificateExpires:
+                          description: When the certificate that the site last presented expires.
+                          format: date-time
+                          type: string
+                        connected:
+                          description: Whether a node of the site is subscribed.
+                          type: boolean
+                        lagBytes:
+                          description: Size of the writes that the site lacks. Unset while it is not connected.
+                          format: int64
+                          type: integer
+                        name:
+                          description: Name of the site.
+                          maxLength: 15
+                          type: string
+                      required:
+                      - connected
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  token:
+                    description: 'After a demotion: the token that promotes the chosen site. Unset once this cluster follows that site.'
+                    maxLength: 256
+                    type: string
+                required:
+                - clusterId
+                - role
+                type: object
               synchronous:
                 description: The pods that are synchronous standbys.
                 items:

@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::group::ReplicaGroup;
 use crate::placement::Placement;
+use crate::site::{Feed, ReplicaOf};
 use crate::status::StandbyClusterStatus;
 use crate::zeo::ZeoOptions;
 
@@ -160,6 +161,14 @@ pub struct StandbyClusterSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 6))]
     pub replica_groups: Vec<ReplicaGroup>,
+    /// Lets replica clusters in other Kubernetes clusters copy this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<Feed>,
+    /// The site to copy. A cluster that is created with it is a read-only replica cluster. Adding or
+    /// removing it later neither demotes nor promotes the cluster; a home site follows this site
+    /// once it is demoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica_of: Option<ReplicaOf>,
     /// Endpoint selection for the cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
@@ -211,6 +220,8 @@ impl StandbyClusterSpec {
             tls: Tls::default(),
             placement: Placement::default(),
             replica_groups: Vec::new(),
+            feed: None,
+            replica_of: None,
             services: ServiceOptions::default(),
             network_policy: NetworkPolicyOptions::default(),
             image: None,

@@ -17,6 +17,7 @@ pub mod profile;
 pub mod reasons;
 mod reference;
 mod schemas;
+pub mod site;
 pub mod status;
 pub mod view;
 pub mod zeo;

@@ -1,15 +1,19 @@
 //! User requests: the `StandbyCluster` annotations that ask the operator to act, reported in
 //! `status.orders`.
 
-use crate::names;
+use crate::{names, site};
 
 /// Every request annotation.
-pub const ALL: [&str; 7] = [
+pub const ALL: [&str; 11] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
+    site::ANNOTATION_DEMOTE,
+    site::ANNOTATION_DISCARD_VOLUMES,
     names::ANNOTATION_FENCE,
+    site::ANNOTATION_FORCE_PROMOTE_SITE,
     names::ANNOTATION_PAUSED,
     names::ANNOTATION_PROMOTE,
+    site::ANNOTATION_PROMOTE_SITE,
     names::ANNOTATION_RESTART,
     names::ANNOTATION_SWITCHOVER,
 ];

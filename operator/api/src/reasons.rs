@@ -46,11 +46,13 @@ mod condition;
 mod event;
 mod fault;
 mod group;
+mod site;
 
 pub use condition::{ConditionReason, Phase};
 pub use event::{EventReason, EventType};
 pub use fault::Fault;
 pub use group::GroupReason;
+pub use site::SiteReason;
 
 /// A string that matches no variant of the enum it was parsed as.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

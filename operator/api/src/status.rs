@@ -3,7 +3,8 @@
 //! The operator bases its decisions on the `StandbyView` and on node reports, not on the status. A
 //! new leader reads back only what may exist nowhere else: `dataLoss`, which is pushed with every
 //! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
-//! and `replicaGroups`, which has the last known state of unreachable groups.
+//! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
+//! keeps a replica cluster from becoming writable by an edit of its spec.
 
 #![allow(
     clippy::doc_markdown,
@@ -17,12 +18,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::group::GroupStatus;
+use crate::site::SiteStatus;
 
 /// The observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbyClusterStatus {
-    /// The conditions Ready, Available, Safe, Reconciling, Stalled and GroupsInSync.
+    /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating and
+    /// SitesConnected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
@@ -96,6 +99,9 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 16))]
     pub replica_groups: Vec<GroupStatus>,
+    /// The cluster's part in replication between sites. Unset without feed and replicaOf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<SiteStatus>,
     /// The last ten failovers and switchovers, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]

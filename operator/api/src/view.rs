@@ -89,7 +89,12 @@ use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
         .message("no node may be added to complete in a view that cannot acknowledge writes"),
     validation = Rule::new("self.epoch == oldSelf.epoch || !has(self.consent) || self.consent.kind != 'acceptDataLoss' || self.primary in oldSelf.complete || self.complete.size() == 1")
         .field_path(".complete")
-        .message("after a promotion with data loss, complete must contain only the new primary")
+        .message("after a promotion with data loss, complete must contain only the new primary"),
+    validation = Rule::new("!has(self.closed) || !(self.alone || self.synchronous.size() > 0)")
+        .field_path(".closed")
+        .message("a closing view must have no synchronous node and not be alone"),
+    validation = Rule::new("self.epoch == oldSelf.epoch || !has(oldSelf.closed) || (has(self.consent) && self.consent.kind == 'recovery')")
+        .message("the recorded view is closed because another site took over: promote this site with standby.dev/promote-site")
 )]
 pub struct StandbyViewSpec {
     /// ID of the cluster that this view belongs to. Immutable.
@@ -139,6 +144,29 @@ pub struct StandbyViewSpec {
     /// waives only the rules that its kind covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consent: Option<Consent>,
+    /// Set if this site has stopped accepting writes in favor of another. Only the promotion of
+    /// this site may follow such a view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed: Option<Closed>,
+}
+
+/// Why and where a site's own history ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Closed {
+    /// The site that takes over.
+    #[schemars(length(min = 1, max = 15))]
+    pub site: String,
+    /// The epoch in which that site was promoted by force. Unset if this site was demoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub superseded_by: Option<i64>,
+    /// Epoch of the last committed entry.
+    #[schemars(range(min = 0))]
+    pub last_epoch: i64,
+    /// Index of the last committed entry.
+    #[schemars(range(min = 0))]
+    pub last_index: i64,
 }
 
 /// Approval of a view change that validation would otherwise reject.
@@ -146,7 +174,8 @@ pub struct StandbyViewSpec {
 #[serde(rename_all = "camelCase")]
 pub struct Consent {
     /// acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a
-    /// view object that was lost or restored from a backup (V10).
+    /// view object that was lost or restored from a backup (V10), or continue the history of
+    /// another site.
     pub kind: ConsentKind,
     /// The epoch that the approval is valid for.
     #[schemars(range(min = 1))]
@@ -218,6 +247,12 @@ pub enum ChangeError {
     /// A promotion with data loss left other nodes in the complete set.
     #[error("after a promotion with data loss, complete must contain only the new primary")]
     LossNotExact,
+    /// A closing view could acknowledge writes.
+    #[error("a closing view must have no synchronous node and not be alone")]
+    ClosedNotBare,
+    /// A closing view was followed without an approval.
+    #[error("the recorded view is closed because another site took over")]
+    Closed,
 }
 
 impl From<&View> for StandbyViewSpec {
@@ -235,6 +270,7 @@ impl From<&View> for StandbyViewSpec {
             alone: view.alone,
             complete: names(&view.complete),
             consent: None,
+            closed: None,
         }
     }
 }
@@ -301,6 +337,9 @@ pub fn check_change(
     if kind == Some(ConsentKind::Recovery) && next.can_acknowledge() {
         return Err(ChangeError::RecoveryNotBare);
     }
+    if new.closed.is_some() && next.can_acknowledge() {
+        return Err(ChangeError::ClosedNotBare);
+    }
     let Some(old) = old else {
         return match kind {
             Some(ConsentKind::Recovery) => Ok(()),
@@ -316,7 +355,7 @@ pub fn check_change(
         .into());
     }
     if next.epoch == current.epoch {
-        let same = next == current && new.consent == old.consent;
+        let same = next == current && new.consent == old.consent && new.closed == old.closed;
         return if same {
             Ok(())
         } else {
@@ -325,6 +364,7 @@ pub fn check_change(
     }
     match kind {
         Some(ConsentKind::Recovery) if next.epoch > current.epoch => Ok(()),
+        _ if old.closed.is_some() => Err(ChangeError::Closed),
         Some(ConsentKind::AcceptDataLoss) if !current.complete.contains(&next.primary) => {
             check_forced_promotion(&current, &next)
         }

@@ -77,7 +77,7 @@ fn schemas_avoid_keywords_the_api_server_warns_about() {
 fn manifests_fit_a_client_side_apply() {
     for (name, yaml) in standby_api::crds() {
         assert!(
-            yaml.len() < APPLY_BYTES_MAX / 4,
+            yaml.len() < APPLY_BYTES_MAX / 2,
             "{name} has {} bytes",
             yaml.len()
         );

@@ -5,6 +5,7 @@ use kube_cel::compile_schema;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use serde_json::{Value, json};
+use standby_api::view::Closed;
 use standby_api::{Consent, ConsentKind, StandbyViewSpec, check_change};
 use standby_core::View;
 
@@ -107,7 +108,7 @@ prop_compose! {
     ) -> StandbyViewSpec {
         StandbyViewSpec {
             cluster_id: if cluster == 0 { "other" } else { "this" }.into(),
-            epoch, primary, run, synchronous, alone, complete, consent,
+            epoch, primary, run, synchronous, alone, complete, consent, closed: None,
         }
     }
 }
@@ -134,6 +135,7 @@ prop_compose! {
             alone: shape == 1,
             complete,
             consent: None,
+            closed: None,
         }
     }
 }
@@ -211,6 +213,7 @@ fn base() -> StandbyViewSpec {
         alone: false,
         complete: vec![NODES[0].into(), NODES[1].into()],
         consent: None,
+        closed: None,
     }
 }
 
@@ -328,4 +331,36 @@ fn generated_changes_include_valid_and_invalid_ones() {
         approved > 20,
         "{approved} of 1000 changes pass with an approval"
     );
+}
+
+fn closed(view: StandbyViewSpec) -> StandbyViewSpec {
+    let closed = Some(Closed {
+        site: "b".into(),
+        superseded_by: None,
+        last_epoch: 7,
+        last_index: 10,
+    });
+    StandbyViewSpec { closed, ..view }
+}
+
+#[test]
+fn only_a_promotion_of_the_site_follows_a_closing_view() {
+    let acknowledging = closed(StandbyViewSpec { epoch: 8, ..base() });
+    assert_both_reject(Some(&base()), &acknowledging, "a closing view must have no");
+    let closing = closed(promoted(NODES[0]));
+    assert_both_reject(Some(&closing), &promoted(NODES[0]), "immutable");
+    let next = StandbyViewSpec {
+        epoch: 9,
+        ..promoted(NODES[0])
+    };
+    assert_both_reject(Some(&closing), &next, "the recorded view is closed");
+    let forced = next
+        .clone()
+        .with_consent(consent(ConsentKind::AcceptDataLoss, 9));
+    assert_both_reject(Some(&closing), &forced, "the recorded view is closed");
+    let promotion = next.with_consent(consent(ConsentKind::Recovery, 9));
+    for (old, new) in [(&base(), &closing), (&closing, &promotion)] {
+        assert_eq!(check_change(Some(old), new), Ok(()));
+        assert_eq!(validate_cel(Some(old), new), Ok(()));
+    }
 }

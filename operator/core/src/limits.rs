@@ -104,3 +104,10 @@ pub const MEMBER_LAG_MAX_MS: u64 = 5_000;
 pub const MEMBER_STALE_MS: u64 = 30_000;
 /// Maximum interval between reconciles of a cluster with replica groups, whose lag wakes nothing.
 pub const GROUP_REPLAN_MS: u64 = 5_000;
+/// How many epochs a site that is promoted by force may use before they could collide with those of
+/// another site that was promoted at the same time.
+pub const SITE_EPOCH_RANGE: u64 = 1 << 24;
+/// How many such ranges the sites' names are hashed into: the largest prime below 2^16.
+pub const SITE_EPOCH_RANGES: u64 = 65_521;
+/// How long before its expiry a site certificate that is in use is warned about.
+pub const SITE_CERTIFICATE_WARNING_DAYS: i64 = 90;

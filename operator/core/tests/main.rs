@@ -7,6 +7,7 @@ mod readers;
 mod reconciler;
 mod replay;
 mod resources;
+mod sites;
 mod status;
 mod support;
 mod tracker;

@@ -1,5 +1,7 @@
 //! The command line: verbs, flags and exit codes.
 
+mod site;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use standby_zeo_transfer::{ExportOptions, ImportOptions};
 
+pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
 use crate::transfer::TransferArgs;
 
@@ -76,7 +79,7 @@ pub enum Format {
 /// The verbs.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Show conditions, nodes, failovers, requests and any options for manual intervention.
+    /// Show conditions, nodes, groups, sites, failovers, requests and any options for manual intervention.
     Status(Status),
     /// Show the operator's next steps and their reasons.
     Plan(Selection),
@@ -103,6 +106,14 @@ pub enum Verb {
     Hibernate(ClusterOnly),
     /// Start the nodes of a hibernated cluster.
     Wake(ClusterOnly),
+    /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.
+    SiteManifest(SiteManifest),
+    /// Stop writes at the home site, and issue the token that promotes another site.
+    Demote(Demote),
+    /// Make a replica cluster the home site: with a token, or by force with --accept-data-loss.
+    PromoteSite(PromoteSite),
+    /// Discard the volumes that diverged in another site's forced promotion, and resync.
+    Rejoin(Rejoin),
     /// Collect a support bundle as a zip file. Secrets are not read.
     Report(Report),
     /// Copy a local Data.fs and its blobs into an empty ZEO cluster, or resume that copy.

@@ -3,7 +3,10 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use standby_api::reasons::ConditionReason;
-use standby_api::{StandbyCluster, StandbyClusterStatus, names};
+use standby_api::site::{SiteRole, SiteStatus};
+use standby_api::{GroupNodeStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
+
+use crate::error::{Error, Result};
 
 /// The operator truncates status text at about 1,000 characters, so long values are compared by
 /// a prefix of this length.
@@ -65,4 +68,52 @@ pub(crate) fn true_condition<'a>(
 /// operator set a reason that this plugin does not know.
 pub(crate) fn reason(status: &StandbyClusterStatus, kind: &str) -> Option<ConditionReason> {
     condition(status, kind)?.reason.parse().ok()
+}
+
+/// The site status, if the cluster accepts no writes because another site does.
+pub(crate) fn replica_status(cluster: &StandbyCluster) -> Option<&SiteStatus> {
+    let site = cluster.status.as_ref()?.site.as_ref()?;
+    (site.role != SiteRole::Home).then_some(site)
+}
+
+/// The nodes of a replica cluster and of replica groups.
+pub(crate) fn members(status: &StandbyClusterStatus) -> impl Iterator<Item = &GroupNodeStatus> {
+    let own = status.site.iter().flat_map(|site| &site.nodes);
+    own.chain(status.replica_groups.iter().flat_map(|group| &group.nodes))
+}
+
+/// Checks that `spec.feed.sites` lists `site`.
+pub(crate) fn listed_site(cluster: &StandbyCluster, site: &str) -> Result<()> {
+    let sites = cluster.spec.feed.iter().flat_map(|feed| &feed.sites);
+    let listed: Vec<&str> = sites.map(|site| site.name.as_str()).collect();
+    if listed.contains(&site) {
+        return Ok(());
+    }
+    let suggestion = if listed.is_empty() {
+        "add it to spec.feed.sites".to_owned()
+    } else {
+        format!("spec.feed.sites lists {}", listed.join(", "))
+    };
+    Err(Error::Refused {
+        why: format!("{} has no site {site:?}", full_name(cluster)),
+        suggestion: Some(suggestion),
+    })
+}
+
+/// Whether `node` is named like a pod of the cluster or of one of its replica groups.
+pub(crate) fn owns_node(cluster: &StandbyCluster, node: &str) -> bool {
+    let prefix = node.rsplit_once('-').map(|(prefix, _)| prefix);
+    prefix == cluster.metadata.name.as_deref() || group_of(cluster, node).is_some()
+}
+
+/// The name and kind of the replica group that `node` belongs to.
+pub(crate) fn group_of<'a>(
+    cluster: &'a StandbyCluster,
+    node: &str,
+) -> Option<(&'a str, Promotion)> {
+    let rest = node.strip_prefix(&format!("{}-", cluster.name_any()))?;
+    let (name, _) = rest.rsplit_once('-')?;
+    let mut groups = cluster.spec.replica_groups.iter();
+    let group = groups.find(|group| group.name == name)?;
+    Some((&group.name, group.promotion))
 }

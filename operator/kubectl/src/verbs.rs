@@ -3,19 +3,22 @@
 use std::io::Write;
 
 use jiff::Timestamp;
+use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
-    ApplyFlags, Format, NodeSelection, Promote, Recover, Report, Selection, Status, Verb,
+    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Report, Selection, Status,
+    Verb,
 };
 use crate::client::{ApiClient, apply, report, watch};
+use crate::cluster::owns_node;
 use crate::document::{ListDocument, PlanDocument, StatusDocument, WhyDocument};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::output::Output;
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
-use crate::transfer;
+use crate::{site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -49,6 +52,9 @@ pub async fn execute<W: Write>(
             .map(|()| 0),
         Verb::Export(args) => output
             .document(&transfer::export(client, &args).await?)
+            .map(|()| 0),
+        Verb::SiteManifest(args) => site_manifest::print(client, &args, output)
+            .await
             .map(|()| 0),
         // Handled earlier, because it needs no API server.
         Verb::Completion { .. } => Ok(0),
@@ -111,7 +117,7 @@ async fn parse_request(
         Verb::Promote(args) => promote(client, args).await?,
         Verb::Recover(args) => recover(client, args).await?,
         Verb::Fence(args) => {
-            let cluster = request::cluster_of(&args.nodes)?;
+            let cluster = cluster_of(client, &args.nodes).await?;
             let request = Request::Fence {
                 nodes: args.nodes,
                 stop_writes: args.stop_writes,
@@ -119,11 +125,11 @@ async fn parse_request(
             (Some(cluster), request, args.flags)
         }
         Verb::Unfence(args) => {
-            let (cluster, nodes) = resolve_nodes(args.selection)?;
+            let (cluster, nodes) = resolve_nodes(client, args.selection).await?;
             (cluster, Request::Unfence { nodes }, args.flags)
         }
         Verb::Restart(args) => {
-            let (cluster, nodes) = resolve_nodes(args.selection)?;
+            let (cluster, nodes) = resolve_nodes(client, args.selection).await?;
             let pods = Vec::new();
             (cluster, Request::Restart { nodes, pods }, args.flags)
         }
@@ -131,7 +137,15 @@ async fn parse_request(
         Verb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
         Verb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
         Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
+        Verb::Demote(args) => (Some(args.cluster), Request::Demote(args.to), args.flags),
+        Verb::PromoteSite(args) => promote_site(client, args).await?,
+        Verb::Rejoin(args) => (
+            Some(args.cluster),
+            Request::Rejoin(args.confirm),
+            args.flags,
+        ),
         Verb::Status(_)
+        | Verb::SiteManifest(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Report(_)
@@ -144,12 +158,48 @@ async fn parse_request(
 }
 
 /// Resolves a node selection into a cluster and its nodes (`None` for all).
-fn resolve_nodes(nodes: NodeSelection) -> Result<(Option<String>, Option<Vec<String>>)> {
+async fn resolve_nodes(
+    client: &ApiClient,
+    nodes: NodeSelection,
+) -> Result<(Option<String>, Option<Vec<String>>)> {
     if nodes.all {
         return Ok((nodes.cluster, None));
     }
-    let cluster = request::cluster_of(&nodes.nodes)?;
+    let cluster = cluster_of(client, &nodes.nodes).await?;
     Ok((Some(cluster), Some(nodes.nodes)))
+}
+
+/// The cluster that `nodes` belong to. The name alone does not tell: `db-eu-1` may be a node of the
+/// cluster `db-eu`, or of the group `eu` in the cluster `db`.
+async fn cluster_of(client: &ApiClient, nodes: &[String]) -> Result<String> {
+    let by_name = request::cluster_of(nodes);
+    if let Ok(name) = &by_name
+        && (!name.contains('-') || client.get(&client.namespace, name).await?.is_some())
+    {
+        return by_name;
+    }
+    let clusters = client.list(Some(&client.namespace)).await?;
+    let owns_all = |cluster: &&StandbyCluster| nodes.iter().all(|node| owns_node(cluster, node));
+    let owner = clusters.iter().find(owns_all);
+    owner.map_or(by_name, |cluster| Ok(cluster.name_any()))
+}
+
+async fn promote_site(
+    client: &ApiClient,
+    args: PromoteSite,
+) -> Result<(Option<String>, Request, ApplyFlags)> {
+    let request = match (args.token, args.confirm, args.reason) {
+        (Some(token), ..) => Request::PromoteSite(token),
+        (None, Some(confirm), Some(reason)) if args.accept_data_loss => {
+            Request::ForcePromoteSite(Approval {
+                confirm,
+                by: client.user_name().await?,
+                reason,
+            })
+        }
+        _ => return Err(Error::Usage("pass --token or --accept-data-loss".into())),
+    };
+    Ok((Some(args.cluster), request, args.flags))
 }
 
 async fn promote(
@@ -206,7 +256,10 @@ async fn submit<W: Write>(
     let text = output.format() == Format::Text;
     let is_risky = matches!(
         request,
-        Request::Promote { loss: Some(_), .. } | Request::Recover { .. }
+        Request::Promote { loss: Some(_), .. }
+            | Request::Recover { .. }
+            | Request::ForcePromoteSite(_)
+            | Request::Rejoin(_)
     );
     let before_write = |change: &Change| {
         if text && is_risky {

@@ -5,7 +5,7 @@ use serde::Serialize;
 use standby_api::reasons::{ConditionReason, Phase};
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
-use crate::cluster::{condition, is_paused, reason, true_condition};
+use crate::cluster::{condition, is_paused, reason, replica_status, true_condition};
 
 /// The failover state of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -24,7 +24,7 @@ pub enum Failover {
     AwaitingManualPromotion,
     /// The primary has not failed, but a failover would not be possible.
     Impossible,
-    /// The cluster is paused or hibernated.
+    /// The cluster is paused or hibernated, or is a replica cluster.
     Off,
     /// The operator has not reported a status yet.
     Unknown,
@@ -66,6 +66,10 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     }
     if cluster.spec.hibernated {
         return Verdict::new(Failover::Off, format!("the cluster is hibernated. {why}"));
+    }
+    if replica_status(cluster).is_some() {
+        let text = format!("a replica cluster is never promoted automatically. {why}");
+        return Verdict::new(Failover::Off, text);
     }
     // An invalid spec does not block failover: the operator keeps using the last valid one.
     let is_invalid = reason(status, names::CONDITION_STALLED) == Some(ConditionReason::Invalid);

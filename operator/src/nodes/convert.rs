@@ -1,10 +1,11 @@
 //! Converts a node's report from its protobuf form to the core's type.
 
+use jiff::Timestamp;
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, FeedFailure, FeedReport, FeedState, LinkState, NodeReport, NodeRole, Peer,
-    PrimaryLink, Subscription, WriteStall,
+    PrimaryLink, SiteSubscriber, Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -71,14 +72,36 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         level: report.level,
         has_holes: report.has_holes,
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
-        feed: FeedReport {
-            subscription: report
-                .feed
-                .and_then(|feed| feed.subscription)
-                .map(subscription),
-            committed_bytes: report.committed_bytes,
-        },
+        feed: feed(report.feed.unwrap_or_default(), report.committed_bytes),
     })
+}
+
+fn feed(feed: v1::FeedReport, committed_bytes: u64) -> FeedReport {
+    let remote = feed
+        .subscribers
+        .into_iter()
+        .filter(|it| !it.site.is_empty());
+    let sites = remote.map(|subscriber| SiteSubscriber {
+        site: subscriber.site,
+        lag_bytes: subscriber.lag_bytes,
+        in_snapshot: subscriber.in_snapshot,
+        certificate_expires: timestamp(subscriber.certificate_expires_unix),
+    });
+    FeedReport {
+        subscription: feed.subscription.map(subscription),
+        committed_bytes,
+        sites: sites.collect(),
+        superseded_by: feed.superseded_by.map(|by| Superseded {
+            site: by.site,
+            epoch: Epoch(by.epoch),
+        }),
+    }
+}
+
+/// Zero means that the node does not know.
+fn timestamp(unix_seconds: i64) -> Option<Timestamp> {
+    let seconds = Some(unix_seconds).filter(|it| *it > 0)?;
+    Timestamp::from_second(seconds).ok()
 }
 
 fn subscription(feed: v1::Subscription) -> Subscription {
@@ -96,6 +119,7 @@ fn subscription(feed: v1::Subscription) -> Subscription {
         attached: feed.attached,
         readable: feed.readable,
         failure_message: feed.failure_message,
+        certificate_expires: timestamp(feed.certificate_expires_unix),
     }
 }
 
@@ -109,9 +133,8 @@ fn feed_failure(failure: v1::FeedFailure) -> Option<FeedFailure> {
         v1::FeedFailure::OtherInterface => FeedFailure::OtherInterface,
         v1::FeedFailure::NewerFormat => FeedFailure::NewerFormat,
         v1::FeedFailure::SiteNotListed => FeedFailure::SiteNotListed,
-        v1::FeedFailure::CertificateRejected | v1::FeedFailure::NoCredential => {
-            FeedFailure::CertificateRejected
-        }
+        v1::FeedFailure::NoCredential => FeedFailure::NoCredential,
+        v1::FeedFailure::CertificateRejected => FeedFailure::CertificateRejected,
         v1::FeedFailure::CertificateExpired => FeedFailure::CertificateExpired,
     })
 }

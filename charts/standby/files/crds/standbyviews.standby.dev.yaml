@@ -42,6 +42,34 @@ spec:
               alone:
                 description: Whether the primary may acknowledge writes without a synchronous standby.
                 type: boolean
+              closed:
+                description: Set if this site has stopped accepting writes in favor of another. Only the promotion of this site may follow such a view.
+                properties:
+                  lastEpoch:
+                    description: Epoch of the last committed entry.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  lastIndex:
+                    description: Index of the last committed entry.
+                    format: int64
+                    minimum: 0.0
+                    type: integer
+                  site:
+                    description: The site that takes over.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                  supersededBy:
+                    description: The epoch in which that site was promoted by force. Unset if this site was demoted.
+                    format: int64
+                    minimum: 1.0
+                    type: integer
+                required:
+                - lastEpoch
+                - lastIndex
+                - site
+                type: object
               clusterId:
                 description: ID of the cluster that this view belongs to. Immutable.
                 maxLength: 40
@@ -74,7 +102,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   kind:
-                    description: 'acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a view object that was lost or restored from a backup (V10).'
+                    description: 'acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a view object that was lost or restored from a backup (V10), or continue the history of another site.'
                     enum:
                     - acceptDataLoss
                     - recovery
@@ -168,6 +196,11 @@ spec:
             - fieldPath: .complete
               message: after a promotion with data loss, complete must contain only the new primary
               rule: self.epoch == oldSelf.epoch || !has(self.consent) || self.consent.kind != 'acceptDataLoss' || self.primary in oldSelf.complete || self.complete.size() == 1
+            - fieldPath: .closed
+              message: a closing view must have no synchronous node and not be alone
+              rule: '!has(self.closed) || !(self.alone || self.synchronous.size() > 0)'
+            - message: 'the recorded view is closed because another site took over: promote this site with standby.dev/promote-site'
+              rule: self.epoch == oldSelf.epoch || !has(oldSelf.closed) || (has(self.consent) && self.consent.kind == 'recovery')
         required:
         - spec
         title: StandbyView

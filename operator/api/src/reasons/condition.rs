@@ -59,6 +59,14 @@ string_enum! {
         Hibernated = "Hibernated",
         /// The cluster is being deleted.
         Deleting = "Deleting",
+        /// The cluster is a read-only copy of another site.
+        Replica = "Replica",
+        /// The primary is stepping down so that another site can take over.
+        Demoting = "Demoting",
+        /// A replica cluster is becoming the home site.
+        PromotingSite = "PromotingSite",
+        /// Another site was promoted by force, so this one accepts no more writes.
+        Superseded = "Superseded",
     }
 }
 
@@ -114,11 +122,16 @@ pub enum ConditionReason {
     UnsupportedImage,
     /// `Stalled`: a node's volume holds data of another interface.
     InterfaceMismatch,
+    /// `Ready`: every node of a replica cluster serves reads, however old its data are.
+    ServesReads,
+    /// `Stalled`: replication between sites needs manual intervention; the condition `Replicating`
+    /// or `SitesConnected` has the cause.
+    SiteLinkBroken,
 }
 
 impl ConditionReason {
     /// The reasons that are not phases.
-    const SPECIFIC: [Self; 23] = [
+    const SPECIFIC: [Self; 25] = [
         Self::ClusterIsReady,
         Self::NodesNotHealthy,
         Self::Paused,
@@ -142,6 +155,8 @@ impl ConditionReason {
         Self::Progressing,
         Self::UnsupportedImage,
         Self::InterfaceMismatch,
+        Self::ServesReads,
+        Self::SiteLinkBroken,
     ];
 
     /// Every reason, including one for each [`Phase`].
@@ -186,6 +201,8 @@ impl ConditionReason {
             Self::Progressing => "Progressing",
             Self::UnsupportedImage => "UnsupportedImage",
             Self::InterfaceMismatch => "InterfaceMismatch",
+            Self::ServesReads => "ServesReads",
+            Self::SiteLinkBroken => "SiteLinkBroken",
         }
     }
 }

@@ -87,6 +87,14 @@ string_enum! {
         CommandRefused = "CommandRefused",
         /// A replica group is unreachable, cut off from its sources, or diverged.
         GroupOutOfSync = "GroupOutOfSync",
+        /// The site stopped accepting writes and issued a promotion token.
+        SiteDemoted = "SiteDemoted",
+        /// A replica cluster became the home site.
+        SitePromoted = "SitePromoted",
+        /// The site stopped accepting writes because another was promoted by force.
+        SiteSuperseded = "SiteSuperseded",
+        /// A site certificate that is in use expires soon.
+        SiteCertificateExpiring = "SiteCertificateExpiring",
     }
 }
 
@@ -107,6 +115,8 @@ impl EventReason {
             | Self::PvcCreated
             | Self::PodCreated
             | Self::PvcExpanded
+            | Self::SiteDemoted
+            | Self::SitePromoted
             | Self::Hibernating => &[Normal],
             Self::Failover
             | Self::Suspicion
@@ -135,6 +145,8 @@ impl EventReason {
             | Self::InterfaceMismatch
             | Self::CommandRefused
             | Self::GroupOutOfSync
+            | Self::SiteSuperseded
+            | Self::SiteCertificateExpiring
             | Self::Invalid => &[Warning],
         }
     }

@@ -7,6 +7,7 @@ use super::situation::Situation;
 use crate::limits;
 use crate::model::NodeRole;
 use crate::rules::Context;
+use crate::rules::site::own_nodes;
 
 pub(super) fn assess(ctx: Context<'_>) -> Situation {
     let observation = ctx.observation;
@@ -14,7 +15,12 @@ pub(super) fn assess(ctx: Context<'_>) -> Situation {
         Some(view) => format!("volumes and view (epoch {}) are kept", view.epoch),
         None => "volumes are kept".into(),
     };
-    if observation.nodes.values().all(|facts| facts.pod.is_none()) {
+    if observation
+        .nodes
+        .values()
+        .chain(own_nodes(observation).map(|(_, it)| it))
+        .all(|facts| facts.pod.is_none())
+    {
         return Situation::new(
             Phase::Hibernated,
             format!("spec.hibernated is true: {kept}"),

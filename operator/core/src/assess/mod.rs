@@ -3,6 +3,7 @@
 pub(crate) mod failover;
 mod hibernation;
 mod replication;
+mod site;
 mod situation;
 pub(crate) mod standby_targets;
 mod view_recovery;
@@ -10,7 +11,7 @@ mod view_recovery;
 use standby_api::reasons::Phase;
 use standby_core::View;
 
-pub(crate) use self::situation::{Situation, ViewRecovery};
+pub(crate) use self::situation::{SiteStep, Situation, ViewRecovery};
 use crate::health::primary::{self, PrimaryHealth};
 use crate::model::Recorded;
 use crate::rules::{Context, volume_discard};
@@ -36,10 +37,11 @@ fn assess_phase(ctx: Context<'_>) -> Situation {
             "the recorded view could not be read yet",
         ),
         _ if cluster.hibernated => hibernation::assess(ctx),
+        _ if cluster.sites.is_replica() => site::assess_replica(ctx),
         Recorded::Absent => view_recovery::assess_missing_view(ctx),
-        Recorded::View(view) => {
-            view_recovery::assess_stale_view(ctx, view).unwrap_or_else(|| assess_primary(ctx, view))
-        }
+        Recorded::View(view) => view_recovery::assess_stale_view(ctx, view)
+            .or_else(|| site::assess_home(ctx, view))
+            .unwrap_or_else(|| assess_primary(ctx, view)),
     }
 }
 

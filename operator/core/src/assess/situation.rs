@@ -8,6 +8,8 @@ use standby_core::{Micros, NodeId, View};
 use crate::health::primary::Failure;
 use crate::model::{Observation, Recovery};
 use crate::rules::data_loss::ApprovedLoss;
+use crate::rules::site::Promotion;
+use crate::spec::sites::Closure;
 
 /// A cluster's phase, and the findings that the planner needs to act on it.
 #[allow(clippy::struct_excessive_bools, reason = "independent findings")]
@@ -36,6 +38,8 @@ pub(crate) struct Situation {
     pub approved_loss: Option<ApprovedLoss>,
     /// Set while the view object is missing or older than the nodes' view (V10).
     pub view_recovery: Option<ViewRecovery>,
+    /// Set while the site changes its role.
+    pub site: Option<SiteStep>,
 
     /// The view should have a standby, but none is acknowledging writes.
     pub standby_missing: bool,
@@ -53,6 +57,21 @@ pub(crate) struct Situation {
     /// The recorded view may have been restored from a backup, so it does not show which nodes hold
     /// acknowledged writes (V10).
     pub view_may_be_stale: bool,
+}
+
+/// The next step in a change of a site's role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SiteStep {
+    /// The primary must stop accepting writes.
+    StepDown,
+    /// Record the closing view.
+    Close(Box<Closure>),
+    /// Record the first view of the new home.
+    Promote(Box<Promotion>),
+    /// Wait for the chosen primary to restart as a candidate.
+    AwaitRestart,
+    /// Record a view for the restarted primary's run.
+    Lead,
 }
 
 /// The inputs for recovering a lost or stale view.
@@ -78,6 +97,7 @@ impl Situation {
             next_primary: None,
             approved_loss: None,
             view_recovery: None,
+            site: None,
             standby_missing: false,
             standbys_to_replace: Vec::new(),
             next_standby: None,

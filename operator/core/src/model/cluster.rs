@@ -10,6 +10,7 @@ use crate::resources::{meta, pod};
 use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
+use crate::spec::sites::Sites;
 use crate::spec::validate::ValidatedCluster;
 
 /// The desired state of a cluster.
@@ -27,8 +28,10 @@ pub struct ClusterFacts {
     /// The names of the pods that should exist and may take over: the cluster's own in ordinal
     /// order, then those of `Candidate` groups.
     pub wanted: Vec<String>,
-    /// The replica groups.
+    /// The replica groups. A replica cluster's own nodes are a group with an empty name.
     pub groups: Vec<GroupFacts>,
+    /// The cluster's part in replication between sites.
+    pub sites: Sites,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -110,19 +113,20 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
     // Honor `Retain` even in an edit that is invalid elsewhere: its author relies on it, and
     // deleting a volume cannot be undone.
     let retain = object.spec.storage.deletion_policy == Deletion::Retain;
-    let candidates = cluster.groups.iter().filter(|group| !group.never_promoted);
+    let all = || [cluster].into_iter().chain(&cluster.groups);
+    let is_group = |spec: &&ValidatedCluster| spec.group.is_some() || spec.never_promoted;
     ClusterFacts {
         name: cluster.name.clone(),
         namespace: cluster.namespace.clone(),
         id: cluster.id.clone(),
         // An invalid spec counts as observed too.
         generation: object.metadata.generation.unwrap_or_default(),
-        wanted: [cluster]
-            .into_iter()
-            .chain(candidates)
+        wanted: all()
+            .filter(|spec| !spec.never_promoted)
             .flat_map(pod_names)
             .collect(),
-        groups: cluster.groups.iter().map(group_facts).collect(),
+        groups: all().filter(is_group).map(group_facts).collect(),
+        sites: cluster.sites.clone(),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         may_go_alone: cluster.durability == Durability::Available,

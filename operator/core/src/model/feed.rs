@@ -1,7 +1,8 @@
 //! The part of a node's report that concerns the feed, which carries committed entries to nodes
 //! that never take over (V12).
 
-use standby_core::Micros;
+use jiff::Timestamp;
+use standby_core::{Epoch, Micros};
 
 /// The feature that a node must report to serve or follow the feed.
 pub const FEATURE_FEED: &str = "feed";
@@ -13,12 +14,41 @@ pub struct FeedReport {
     pub subscription: Option<Subscription>,
     /// The size of the entries that the process has applied since it started.
     pub committed_bytes: u64,
+    /// The nodes of other sites that this node feeds.
+    pub sites: Vec<SiteSubscriber>,
+    /// Another site has announced a forced promotion above this node's epoch.
+    pub superseded_by: Option<Superseded>,
+}
+
+/// A node of another site, as its source sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SiteSubscriber {
+    /// The site's name, from its certificate.
+    pub site: String,
+    /// The size of the committed entries that it lacks.
+    pub lag_bytes: u64,
+    /// It is receiving a snapshot.
+    pub in_snapshot: bool,
+    /// When the certificate that it presented expires.
+    pub certificate_expires: Option<Timestamp>,
+}
+
+/// Another site's forced promotion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Superseded {
+    /// The site's name, from its certificate.
+    pub site: String,
+    /// The epoch of the promotion.
+    pub epoch: Epoch,
 }
 
 impl FeedReport {
     /// Zeroes the fields that change in normal operation.
     pub(super) fn clear_progress(&mut self) {
         self.committed_bytes = 0;
+        for subscriber in &mut self.sites {
+            subscriber.lag_bytes = 0;
+        }
         if let Some(subscription) = &mut self.subscription {
             (subscription.lag, subscription.lag_bytes) = (Micros(0), 0);
         }
@@ -46,6 +76,8 @@ pub struct Subscription {
     pub failure: Option<FeedFailure>,
     /// One sentence that names the source and the cause of `failure`.
     pub failure_message: String,
+    /// When the certificate with which it connects to another site expires.
+    pub certificate_expires: Option<Timestamp>,
 }
 
 /// What a subscriber is receiving.
@@ -77,6 +109,8 @@ pub enum FeedFailure {
     NewerFormat,
     /// The source does not list the node's site.
     SiteNotListed,
+    /// The node has no credential for another site.
+    NoCredential,
     /// One side does not trust the other's certificate.
     CertificateRejected,
     /// A certificate has expired.

@@ -15,10 +15,12 @@ mod report;
 pub use action::{Action, Deferred, PlannedAction};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, cluster_facts};
 pub use event::Event;
-pub use feed::{FEATURE_FEED, FeedFailure, FeedReport, FeedState, Subscription};
+pub use feed::{
+    FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,
+};
 pub use kubernetes::{Container, HostFacts, PodFacts, PvcFacts};
 pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};
-pub use precondition::{Precondition, Recovery, check_record};
+pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
 pub use report::{Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};

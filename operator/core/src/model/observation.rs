@@ -159,12 +159,13 @@ pub fn role_in(view: Option<&View>, name: &str) -> standby_api::NodeRole {
 impl Observation {
     /// Moves the nodes that never take over from `nodes` to `replicas`. What a pod was created as
     /// decides, not the current spec. A volume without a pod may pass to a candidate, since it holds
-    /// only committed entries.
+    /// only committed entries. The volumes of a former home site pass the other way.
     #[must_use]
     pub fn with_replicas_apart(mut self) -> Self {
         let is_replica = |name: &String, facts: &NodeFacts| {
             let is_needed = self.wanted(name) || self.view().is_some_and(|view| view.needs(name));
             facts.subscription().is_some()
+                || (self.cluster.sites.is_replica() && facts.pod.is_none())
                 || (facts.never_promoted && (facts.pod.is_some() || !is_needed))
         };
         let nodes = self.nodes.iter().filter(|(name, it)| is_replica(name, it));

@@ -36,6 +36,7 @@ impl PhaseExt for Phase {
                 | Self::FailoverBlocked
                 | Self::AwaitingManualFailover
                 | Self::PrimaryFenced
+                | Self::Superseded
         )
     }
 
@@ -152,6 +153,13 @@ pub fn phase_exits(phase: Phase) -> &'static [(&'static str, Phase)] {
                 Phase::AwaitingNodes,
             ),
         ],
+        Phase::Replica => &[("the administrator promotes the site", Phase::PromotingSite)],
+        Phase::Demoting => &[
+            ("the closing view is recorded", Phase::Replica),
+            ("the drain times out", Phase::SwitchingOver),
+        ],
+        Phase::PromotingSite => &[("the primary restarts as a candidate", Phase::Adopting)],
+        Phase::Superseded => &[("a node follows the new home site", Phase::Replica)],
         Phase::Deleting => &[],
     }
 }

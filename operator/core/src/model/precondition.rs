@@ -4,6 +4,7 @@ use standby_api::{Consent, ConsentKind, DataLoss};
 use standby_core::{Epoch, Index, View, ViewChange, ViewError};
 
 use crate::spec::requests::RecoveryApproval;
+use crate::spec::sites::Closure;
 
 /// The CRD's length limit for `mayLose`.
 const MAY_LOSE_LENGTH_MAX: usize = 1_000;
@@ -20,6 +21,19 @@ pub struct Recovery {
     pub loses_up_to: Option<Index>,
     /// The administrator's approval to proceed although some node is unreachable.
     pub approval: Option<RecoveryApproval>,
+}
+
+/// Justifies the first view of a site that continues another site's history (V13).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SitePromotion {
+    /// The site's closing view, if it was the home before.
+    pub recorded: Option<View>,
+    /// The highest epoch known in the history. The new view must be above it.
+    pub above: Epoch,
+    /// Stands for the losses that other sites approved.
+    pub inherited: Option<DataLoss>,
+    /// The permanent record of a forced promotion.
+    pub loss: Option<DataLoss>,
 }
 
 /// The state on top of which a view is recorded.
@@ -47,6 +61,15 @@ pub enum Precondition {
         /// The permanent record of the possible loss, if an approval was needed.
         record: Option<DataLoss>,
     },
+    /// Exactly this view is recorded, and the next one closes the site.
+    Closing {
+        /// The recorded view.
+        view: View,
+        /// Why and where the site's history ends.
+        closure: Box<Closure>,
+    },
+    /// There is no view or a closing one, and the site takes over from another.
+    Site(Box<SitePromotion>),
 }
 
 impl Precondition {
@@ -54,7 +77,8 @@ impl Precondition {
     #[must_use]
     pub fn loss(&self) -> Option<&DataLoss> {
         match self {
-            Self::NoView | Self::View(_) => None,
+            Self::NoView | Self::View(_) | Self::Closing { .. } => None,
+            Self::Site(promotion) => promotion.loss.as_ref(),
             Self::DataLoss { record, .. } => Some(record),
             Self::Recovery { record, .. } => record.as_ref(),
         }
@@ -65,7 +89,10 @@ impl Precondition {
     pub fn holds(&self, recorded: Option<&View>) -> bool {
         match self {
             Self::NoView => recorded.is_none(),
-            Self::View(view) | Self::DataLoss { view, .. } => recorded == Some(view),
+            Self::View(view) | Self::DataLoss { view, .. } | Self::Closing { view, .. } => {
+                recorded == Some(view)
+            }
+            Self::Site(promotion) => recorded == promotion.recorded.as_ref(),
             Self::Recovery {
                 recorded: expected, ..
             } => recorded == expected.as_ref(),
@@ -86,7 +113,24 @@ impl Precondition {
     #[must_use]
     pub fn approval(&self, next: &View) -> Option<Consent> {
         let (kind, by, why, may_lose) = match self {
-            Self::NoView | Self::View(_) => return None,
+            Self::NoView | Self::View(_) | Self::Closing { .. } => return None,
+            Self::Site(promotion) => match &promotion.loss {
+                Some(loss) => (
+                    ConsentKind::Recovery,
+                    loss.by.clone(),
+                    loss.why.clone(),
+                    format!(
+                        "writes that another site acknowledged after entry {}",
+                        loss.from
+                    ),
+                ),
+                None => (
+                    ConsentKind::Recovery,
+                    "standby-operator".into(),
+                    "the site was promoted with the token of the demoted home site".into(),
+                    "nothing".into(),
+                ),
+            },
             Self::DataLoss { record, .. } => (
                 ConsentKind::AcceptDataLoss,
                 record.by.clone(),
@@ -137,7 +181,10 @@ impl Precondition {
 pub fn check_record(precondition: &Precondition, next: &View) -> Result<ViewChange, ViewError> {
     match precondition {
         Precondition::NoView => next.check_first().map(|()| ViewChange::First),
-        Precondition::View(view) => view.check_successor(next),
+        Precondition::View(view) | Precondition::Closing { view, .. } => view.check_successor(next),
+        Precondition::Site(promotion) => {
+            check_above(promotion.above, promotion.recorded.as_ref(), next)
+        }
         Precondition::DataLoss { view, .. } => {
             next.check()?;
             if next.epoch != view.epoch.next() {
@@ -153,18 +200,23 @@ pub fn check_record(precondition: &Precondition, next: &View) -> Result<ViewChan
         }
         Precondition::Recovery {
             recovery, recorded, ..
-        } => {
-            next.check()?;
-            let highest = recorded
-                .as_ref()
-                .map_or(recovery.above, |view| recovery.above.max(view.epoch));
-            if next.epoch <= highest || next.can_acknowledge() {
-                return Err(ViewError::EpochNotNext {
-                    must: highest.next(),
-                    given: next.epoch,
-                });
-            }
-            Ok(ViewChange::Promoted)
-        }
+        } => check_above(recovery.above, recorded.as_ref(), next),
     }
+}
+
+/// Checks a view that need not be a successor: it cannot acknowledge, and is above all known ones.
+fn check_above(
+    above: Epoch,
+    recorded: Option<&View>,
+    next: &View,
+) -> Result<ViewChange, ViewError> {
+    next.check()?;
+    let highest = recorded.map_or(above, |view| above.max(view.epoch));
+    if next.epoch <= highest || next.can_acknowledge() {
+        return Err(ViewError::EpochNotNext {
+            must: highest.next(),
+            given: next.epoch,
+        });
+    }
+    Ok(ViewChange::Promoted)
 }

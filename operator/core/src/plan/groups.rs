@@ -38,6 +38,14 @@ pub struct GroupPlan {
 }
 
 impl GroupPlan {
+    /// What messages call the group.
+    fn title(&self) -> String {
+        match self.name.as_str() {
+            "" => "the replica cluster".to_owned(),
+            name => format!("group {name}"),
+        }
+    }
+
     /// A plan whose state is that of the worst member.
     fn new(group: &GroupFacts, members: Vec<Member>) -> Self {
         let worst = members.iter().rev().max_by_key(|member| member.state);
@@ -132,7 +140,7 @@ impl Planner<'_> {
         let is_lasting = is_cut_off && group.members.iter().any(is_behind);
         let is_running = !self.ctx.observation.cluster.hibernated;
         if is_running && (is_lasting || group.state == GroupReason::Diverged) {
-            let message = format!("group {}: {}", group.name, group.why);
+            let message = format!("{}: {}", group.title(), group.why);
             self.plan.emit(EventReason::GroupOutOfSync, message);
         }
     }

@@ -11,6 +11,7 @@ mod planner;
 mod pods;
 mod requests;
 mod rollout;
+mod site;
 mod stuck_pods;
 mod timers;
 mod views;
@@ -50,6 +51,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     // This step filters the actions planned above.
     planner.protect_pods_holding_deleted_pvcs();
     planner.plan_groups();
+    planner.plan_sites();
     planner.withhold_actions_if_paused();
     // The remaining steps only report.
     planner.emit_action_events();

@@ -116,6 +116,13 @@ impl Plan {
         )
     }
 
+    /// The plan for the nodes of a replica cluster, which form a group without a name.
+    #[must_use]
+    pub fn own_group(&self) -> Option<&GroupPlan> {
+        let mut groups = self.groups.iter();
+        groups.find(|group| group.name.is_empty() && group.instances > 0)
+    }
+
     /// The view to record, if any.
     #[must_use]
     pub fn view_to_record(&self) -> Option<(&View, &Precondition)> {

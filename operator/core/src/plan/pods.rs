@@ -17,6 +17,8 @@ impl Planner<'_> {
         match self.situation.phase {
             Phase::Deleting => return self.release_cluster(),
             Phase::Hibernating | Phase::Hibernated => return self.hibernate_pods(),
+            Phase::ViewUnknown if observation.cluster.sites.is_replica() => return,
+            _ if observation.cluster.sites.is_replica() => return self.retire_candidates(),
             _ => {}
         }
         let missing = NodeFacts::default();

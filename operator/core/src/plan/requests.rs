@@ -39,25 +39,25 @@ pub struct RequestVerdict {
 }
 
 /// An outcome and its reason.
-type Verdict = (Outcome, String);
+pub(super) type Verdict = (Outcome, String);
 
-fn accepted(reason: impl Into<String>) -> Verdict {
+pub(super) fn accepted(reason: impl Into<String>) -> Verdict {
     (Outcome::Accepted, reason.into())
 }
 
-fn done(reason: impl Into<String>) -> Verdict {
+pub(super) fn done(reason: impl Into<String>) -> Verdict {
     (Outcome::Done, reason.into())
 }
 
-fn refused(reason: impl Into<String>) -> Verdict {
+pub(super) fn refused(reason: impl Into<String>) -> Verdict {
     (Outcome::Refused, reason.into())
 }
 
-fn expired(reason: impl Into<String>) -> Verdict {
+pub(super) fn expired(reason: impl Into<String>) -> Verdict {
     (Outcome::Expired, reason.into())
 }
 
-fn waiting(situation: &Situation) -> Verdict {
+pub(super) fn waiting(situation: &Situation) -> Verdict {
     accepted(format!("waiting: {}", situation.why))
 }
 
@@ -107,7 +107,7 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
         "fence" => fence(observation),
         "restart" => restart(observation),
         "paused" if requests.paused => done("the operator changes nothing"),
-        _ => return None,
+        _ => super::site::verdict(observation, situation, name)?,
     })
 }
 
@@ -131,7 +131,7 @@ fn epoch_mismatch(tracker: &Tracker, view: &View, request: &NodeRequest) -> Opti
     })
 }
 
-fn past_epoch(requested: Epoch, recorded: Epoch) -> Verdict {
+pub(super) fn past_epoch(requested: Epoch, recorded: Epoch) -> Verdict {
     expired(format!(
         "epoch {requested} is past: the recorded one is {recorded}"
     ))

@@ -20,6 +20,9 @@ impl<'a> Planner<'a> {
     /// Records the next view if one is due. Otherwise propagates the recorded one to the nodes and
     /// the read-write Service.
     pub(super) fn plan_view(&mut self) {
+        if let Some(step) = &self.situation.site {
+            return self.plan_site_step(step);
+        }
         let Some(view) = self.ctx.observation.view() else {
             return self.plan_without_view();
         };
@@ -151,7 +154,7 @@ impl<'a> Planner<'a> {
 
     /// The current run of the node's process. A view names it, so that no other run can act as its
     /// primary (V3).
-    fn run_of(&self, node: &NodeId) -> &'a str {
+    pub(super) fn run_of(&self, node: &NodeId) -> &'a str {
         self.ctx
             .observation
             .live(node)
@@ -160,7 +163,7 @@ impl<'a> Planner<'a> {
 
     /// Pushes the recorded view, once a node has confirmed it or no node can still report a later
     /// one. If it were pushed earlier, a lagging node would adopt it and appear to confirm it.
-    fn push_recorded_view(&mut self, view: &View) {
+    pub(super) fn push_recorded_view(&mut self, view: &View) {
         let (ctx, situation) = (self.ctx, self.situation);
         let is_confirmed = ctx.tracker.confirmed_epoch == Some(view.epoch);
         if !is_confirmed && !takeover_grace::pending_nodes(ctx, view).is_empty() {
@@ -194,7 +197,7 @@ impl<'a> Planner<'a> {
         self.plan.act(push, why);
     }
 
-    fn step_down(&mut self, view: &View) {
+    pub(super) fn step_down(&mut self, view: &View) {
         let (node, epoch) = (view.primary.name.clone(), view.epoch);
         self.plan
             .act(Action::StepDown { node, epoch }, &self.situation.why);

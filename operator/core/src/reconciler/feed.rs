@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use standby_api::NodeRole;
+use standby_api::site::FeedSite;
+use standby_core::Position;
 
 use super::round::Round;
 use crate::model::{FEATURE_FEED, NodeFacts, Observation, role_in};
+use crate::rules::site::own_nodes;
 
 /// One node's part in the feed. A node that has one keeps its feed port open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,6 +17,14 @@ pub struct FeedConfig {
     pub never_promoted: bool,
     /// Where such a node replicates from, most preferred first.
     pub sources: Vec<Source>,
+    /// The endpoints of another site, to replicate from after `sources`.
+    pub upstream: Vec<String>,
+    /// The endpoints of another site that may not know of a forced promotion.
+    pub announce_to: Vec<String>,
+    /// The sites that may subscribe.
+    pub sites: Vec<FeedSite>,
+    /// A former home's log is committed up to here, though its nodes may not know that.
+    pub committed: Option<Position>,
 }
 
 /// A node that serves the feed.
@@ -31,22 +42,27 @@ pub struct Source {
 ///
 /// A member prefers the members before it, so that entries cross the link to the group once, and no
 /// loop can form. It moves down its list by itself.
-pub(super) fn configs(Round { observation, plan }: &Round) -> BTreeMap<String, FeedConfig> {
+pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
+    let Round { observation, plan } = round;
     let mut configs = BTreeMap::new();
-    let mut groups = plan.groups.iter().filter(|it| it.never_promoted).peekable();
-    if groups.peek().is_none() {
+    if !is_needed(round) {
         return configs;
     }
     for (name, _) in observation.nodes.iter().filter(|(_, it)| has_feed(it)) {
-        configs.insert(name.clone(), FeedConfig::default());
+        configs.insert(name.clone(), for_site(observation, name, false));
     }
     let home = home_sources(observation);
-    for group in groups {
+    for group in plan.groups.iter().filter(|it| it.never_promoted) {
+        let home = if group.name.is_empty() {
+            &[][..]
+        } else {
+            &home
+        };
         let mut earlier = Vec::new();
         for member in &group.members {
             let config = FeedConfig {
-                never_promoted: true,
-                sources: earlier.iter().chain(&home).cloned().collect(),
+                sources: earlier.iter().chain(home).cloned().collect(),
+                ..for_site(observation, &member.name, true)
             };
             let name = member.name.clone();
             let facts = observation.replicas.get(&name);
@@ -66,15 +82,44 @@ pub(super) fn configs(Round { observation, plan }: &Round) -> BTreeMap<String, F
     configs
 }
 
+/// Whether the cluster's nodes take part in the feed.
+pub(super) fn is_needed(Round { observation, plan }: &Round) -> bool {
+    observation.cluster.sites.is_used() || plan.groups.iter().any(|group| group.never_promoted)
+}
+
+/// The part of a node's configuration that concerns other sites.
+fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> FeedConfig {
+    let sites = &observation.cluster.sites;
+    // Only the cluster's own pods mount the Secret for the other site.
+    let is_own = observation.cluster.group_name_of(name).is_empty();
+    let endpoints = |are_used: bool| {
+        let replica_of = sites.replica_of.as_ref().filter(|_| is_own && are_used);
+        replica_of
+            .map(|it| it.endpoints.clone())
+            .unwrap_or_default()
+    };
+    FeedConfig {
+        never_promoted,
+        sources: Vec::new(),
+        upstream: endpoints(never_promoted && sites.is_replica()),
+        announce_to: endpoints(
+            !never_promoted && !sites.is_replica() && !observation.losses.is_empty(),
+        ),
+        sites: sites.listed().to_vec(),
+        committed: sites.closure().map(|closure| closure.last),
+    }
+}
+
 fn has_feed(facts: &NodeFacts) -> bool {
     let report = facts.report.as_ref();
     report.is_some_and(|report| report.has_feature(FEATURE_FEED))
 }
 
-/// The candidates, least busy first. One with holes in its history would pass them on, so it comes
+/// The cluster's own nodes, least busy first. One with holes in its history would pass them on, so it comes
 /// last. One that has not reported is listed too: the subscriber may reach it.
 fn home_sources(observation: &Observation) -> Vec<Source> {
-    let nodes = observation.nodes.iter();
+    let own = own_nodes(observation).filter(|_| observation.cluster.sites.is_replica());
+    let nodes = observation.nodes.iter().chain(own);
     let mut sources: Vec<Source> = nodes
         .filter(|(_, facts)| facts.report.is_none() || has_feed(facts))
         .filter_map(|(name, facts)| {

@@ -22,6 +22,7 @@ mod record;
 mod retry;
 mod round;
 mod session;
+mod site;
 mod spec;
 mod view_freshness;
 
@@ -42,6 +43,7 @@ pub use self::node_commands::{Commands, NodeCommands};
 pub use self::record::{RecordError, ViewRecord, ViewWrite, prepare_write};
 pub use self::round::Round;
 pub use self::session::{Arrival, Command, NodeLink, Session};
+pub use self::site::{feed_targets, read_targets};
 pub use self::spec::{ActiveSpec, SpecContext};
 pub use self::view_freshness::ViewHints;
 
@@ -158,10 +160,15 @@ impl Reconciler {
         // The status preserves the losses if the view object was lost.
         let status = self.status.as_ref();
         let in_status = status.map_or(&[][..], |status| &status.data_loss);
+        // A closing view gives no node a role, so the planner sees it only as a part of the spec.
+        let recorded = match &self.recorded {
+            Recorded::View(_) if cluster.sites.is_replica() => Recorded::Absent,
+            recorded => recorded.clone(),
+        };
         Observation {
             cluster,
             wall,
-            recorded: self.recorded.clone(),
+            recorded,
             losses: merge_losses(self.record.losses(), in_status),
             recorded_level: self.record.level(),
             nodes,

@@ -9,6 +9,7 @@ use super::round::Round;
 use crate::limits::LEVEL_FIRST;
 use crate::model::Action;
 use crate::resources::view::loss_summary;
+use crate::rules::site::own_nodes;
 
 /// The commands that a plan has for the cluster's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub struct NodeCommands {
     pub previous_stopped: bool,
     /// The recorded format level, unless it is still the first.
     pub level: Option<u32>,
-    /// The name and IP address of every candidate that has one.
+    /// The name and IP address of every candidate, or node of a replica cluster, that has one.
     pub peers: Vec<(String, String)>,
     /// Each node's part in the feed. A node that is not listed closes its feed port.
     pub feed: BTreeMap<String, FeedConfig>,
@@ -52,11 +53,13 @@ impl NodeCommands {
             loss: loss_summary(&observation.losses),
             ..view.clone()
         });
-        let nodes = observation.nodes.iter();
+        let sites = &observation.cluster.sites;
+        let own = own_nodes(observation).filter(|_| sites.is_replica());
+        let nodes = observation.nodes.iter().chain(own);
         let peers = nodes
             .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
             .collect();
-        let has_feed = plan.groups.iter().any(|group| group.never_promoted);
+        let has_feed = feed::is_needed(round);
         let unreported = observation
             .all_nodes()
             .filter(|(_, facts)| has_feed && facts.report.is_none());

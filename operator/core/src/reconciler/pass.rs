@@ -82,7 +82,7 @@ impl Reconciler {
         mem::take(&mut self.effects)
     }
 
-    fn start(&mut self, hints: ViewHints, now: Micros) {
+    fn start(&mut self, mut hints: ViewHints, now: Micros) {
         if self.spec.cluster().is_none() {
             self.emit_spec_error();
             let retry = Requeue::after(Micros::from_millis(limits::RETRY_MAX_MS));
@@ -90,6 +90,10 @@ impl Reconciler {
             return;
         }
         (self.rounds, self.write_failed) = (0, false);
+        // The nodes of a closed site follow another site's views.
+        hints
+            .adopted_epoch
+            .take_if(|_| self.record.closure().is_some());
         if view_freshness::needs_live_read(&self.recorded, hints, self.confirmed_at, now) {
             let urgency = match self.confirmed_at {
                 None => Urgency::Takeover,
@@ -142,6 +146,7 @@ impl Reconciler {
     fn observe(&mut self, now: Micros) {
         self.rounds += 1;
         self.confirm_write(now);
+        self.update_site_role();
         self.stage = Stage::Observing;
         self.effects.push(Effect::Observe);
     }

@@ -7,6 +7,7 @@ use standby_core::{View, ViewChange, ViewError};
 
 use crate::model::{Precondition, Recorded, check_record};
 use crate::resources::view::{self, merge_losses, set_losses};
+use crate::spec::sites::Closure;
 use crate::spec::validate::ValidatedCluster;
 
 /// The schema's maximum length for the description of a data loss.
@@ -64,6 +65,7 @@ pub struct ViewRecord {
     object: Option<StandbyView>,
     losses: Vec<DataLoss>,
     level: u32,
+    closure: Option<Closure>,
 }
 
 impl ViewRecord {
@@ -79,6 +81,12 @@ impl ViewRecord {
         self.level
     }
 
+    /// The closing view, if the object held one when it was last read or written.
+    #[must_use]
+    pub fn closure(&self) -> Option<&Closure> {
+        self.closure.as_ref()
+    }
+
     /// Removes the stored object. It is valid for at most one write.
     pub fn take_object(&mut self) -> Option<StandbyView> {
         self.object.take()
@@ -92,10 +100,10 @@ impl ViewRecord {
     ) -> Result<Recorded, RecordError> {
         self.object = None;
         let Some(object) = object else {
+            self.closure = None;
             return Ok(Recorded::Absent);
         };
-        self.collect_annotations(&object, wall)?;
-        parse(self.object.insert(object)).map(Recorded::View)
+        self.on_written(object, wall).map(Recorded::View)
     }
 
     /// Stores the response to a write and returns the view as stored. It can differ from the planned view,
@@ -107,6 +115,7 @@ impl ViewRecord {
     ) -> Result<View, RecordError> {
         let view = parse(&object)?;
         self.collect_annotations(&object, wall)?;
+        self.closure = view::closure(&object, &view);
         self.object = Some(object);
         Ok(view)
     }
@@ -155,9 +164,14 @@ pub fn prepare_write(
             "about to record a view that breaks a rule: {checked:?}"
         );
     }
-    let new_loss = precondition.loss().map_or(&[][..], std::slice::from_ref);
+    let mut new_losses: Vec<DataLoss> = precondition.loss().cloned().into_iter().collect();
     let mut desired = view::view(cluster, next, precondition.approval(next));
-    set_losses(&mut desired, &merge_losses(known, new_loss));
+    match precondition {
+        Precondition::Closing { closure, .. } => view::set_closure(&mut desired, closure),
+        Precondition::Site(promotion) => new_losses.extend(promotion.inherited.clone()),
+        _ => {}
+    }
+    set_losses(&mut desired, &merge_losses(known, &new_losses));
     let write = match current {
         Some(current) => ViewWrite::Replace(Box::new(update(current, desired))),
         None => ViewWrite::Create(Box::new(desired)),

@@ -6,6 +6,7 @@ use standby_api::StandbyCluster;
 use standby_core::ClusterId;
 
 use crate::model::{Action, Observation};
+use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
 };
@@ -25,6 +26,9 @@ pub struct SpecContext<'a> {
 /// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
 #[derive(Debug, Default)]
 pub struct ActiveSpec {
+    /// The spec as validated, before `role` is applied to it.
+    validated: Option<ValidatedCluster>,
+    role: Role,
     cluster: Option<Arc<ValidatedCluster>>,
     partial: bool,
     /// The resource could not be deserialized, for example because another version wrote it.
@@ -71,12 +75,32 @@ impl ActiveSpec {
         match validated.and_then(|cluster| check_names(cluster, context)) {
             Ok(cluster) => {
                 (self.error, self.partial) = (None, false);
-                if self.cluster.as_deref() != Some(&cluster) {
-                    self.cluster = Some(Arc::new(cluster));
+                if self.validated.as_ref() != Some(&cluster) {
+                    self.validated = Some(cluster);
+                    self.apply_role();
                 }
             }
             Err(error) => self.fall_back(resource, &error.to_string(), context),
         }
+    }
+
+    pub(super) fn set_role(&mut self, role: Role) {
+        if self.role != role {
+            self.role = role;
+            self.apply_role();
+        }
+    }
+
+    /// No node of a replica cluster may take over, whatever its group.
+    fn apply_role(&mut self) {
+        self.cluster = self.validated.clone().map(|mut cluster| {
+            cluster.sites.role = self.role.clone();
+            cluster.never_promoted = cluster.sites.is_replica();
+            for group in &mut cluster.groups {
+                group.never_promoted |= cluster.never_promoted;
+            }
+            Arc::new(cluster)
+        });
     }
 
     fn fall_back(&mut self, resource: &StandbyCluster, error: &str, context: &SpecContext<'_>) {
@@ -84,7 +108,8 @@ impl ActiveSpec {
             let (id, serial) = ((context.adopted_id)(), (context.highest_serial)());
             let partial = validate_for_failover(resource, context.settings, id, serial);
             self.partial = partial.is_some();
-            self.cluster = partial.map(Arc::new);
+            self.validated = partial;
+            self.apply_role();
         }
         let consequence = if self.partial {
             "until this is fixed, the operator only fails over and recreates missing pods"

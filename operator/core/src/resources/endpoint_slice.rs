@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
-use standby_api::{NodeRole, names};
+use standby_api::{NodeRole, names, site};
 
-use super::meta;
 use super::service::{self, Access, PORT_NAME_CLIENT};
+use super::{feed, limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
 /// The address family of a slice. It is immutable, so each family has its own slice.
@@ -51,9 +51,14 @@ pub fn family(address: IpAddr) -> Family {
 /// The name of a Service's slice.
 #[must_use]
 pub fn name(cluster: &str, access: Access, family: Family) -> String {
-    let service = service::name(cluster, access);
+    slice_name(&service::name(cluster, access), family)
+}
+
+/// The name of the slice of the Service `service`.
+#[must_use]
+pub fn slice_name(service: &str, family: Family) -> String {
     match family {
-        Family::V4 => service,
+        Family::V4 => service.to_owned(),
         Family::V6 => format!("{service}-v6"),
     }
 }
@@ -122,17 +127,34 @@ pub fn group(group: &ValidatedCluster, slice_family: Family, serving: &[Target])
     slice(group, Access::ReadOnly, slice_family, serving.iter())
 }
 
+/// Builds the slice of the Service `NAME-feed`.
+#[must_use]
+pub fn feed(cluster: &ValidatedCluster, slice_family: Family, targets: &[Target]) -> EndpointSlice {
+    let service = site::feed_service_name(&cluster.name);
+    let port = (feed::PORT_NAME, limits::PORT_FEED);
+    slice_of(cluster, &service, port, slice_family, targets.iter())
+}
+
 fn slice<'a>(
     cluster: &ValidatedCluster,
     access: Access,
     slice_family: Family,
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
+    let service = service::name(&cluster.prefix(), access);
+    let port = (PORT_NAME_CLIENT, service::port(cluster, access));
+    slice_of(cluster, &service, port, slice_family, targets)
+}
+
+fn slice_of<'a>(
+    cluster: &ValidatedCluster,
+    service: &str,
+    (port_name, port): (&str, u16),
+    slice_family: Family,
+    targets: impl Iterator<Item = &'a Target>,
+) -> EndpointSlice {
     let mut labels = meta::labels(cluster);
-    labels.insert(
-        "kubernetes.io/service-name".to_owned(),
-        service::name(&cluster.prefix(), access),
-    );
+    labels.insert("kubernetes.io/service-name".to_owned(), service.to_owned());
     labels.insert(
         "endpointslice.kubernetes.io/managed-by".to_owned(),
         names::MANAGED_BY.to_owned(),
@@ -144,11 +166,7 @@ fn slice<'a>(
     // Sort, so that reordered targets cause no update and no work for kube-proxy.
     endpoints.sort_by(|one, other| one.addresses.cmp(&other.addresses));
     EndpointSlice {
-        metadata: meta::owned(
-            cluster,
-            name(&cluster.prefix(), access, slice_family),
-            labels,
-        ),
+        metadata: meta::owned(cluster, slice_name(service, slice_family), labels),
         address_type: match slice_family {
             Family::V4 => "IPv4",
             Family::V6 => "IPv6",
@@ -156,8 +174,8 @@ fn slice<'a>(
         .to_owned(),
         endpoints,
         ports: Some(vec![EndpointPort {
-            name: Some(PORT_NAME_CLIENT.to_owned()),
-            port: Some(service::port(cluster, access).into()),
+            name: Some(port_name.to_owned()),
+            port: Some(port.into()),
             protocol: Some("TCP".to_owned()),
             ..EndpointPort::default()
         }]),

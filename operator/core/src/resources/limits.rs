@@ -7,6 +7,8 @@ pub const NODE_UID: i64 = 65_532;
 pub const DATA_DIR: &str = "/var/lib/standby";
 /// Mount path of a node's TLS Secret.
 pub const TLS_DIR: &str = "/etc/standby/tls";
+/// Mount path of the Secret with which a node connects to another site.
+pub const SITE_DIR: &str = "/etc/standby/site";
 /// Only the owner and the group may read the private key.
 pub const TLS_FILE_MODE: i32 = 0o440;
 

@@ -4,6 +4,7 @@
 
 pub mod ca_rotation;
 pub mod endpoint_slice;
+pub mod feed;
 pub mod group;
 pub mod limits;
 pub mod meta;

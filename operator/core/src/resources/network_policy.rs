@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
-use super::{limits, meta};
+use super::{feed, limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
@@ -39,6 +39,11 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         namespace_selector: Some(LabelSelector::default()),
         ..NetworkPolicyPeer::default()
     };
+    let open_feed = cluster
+        .sites
+        .feed
+        .as_ref()
+        .filter(|_| cluster.group.is_none());
     let rules = [
         Some(allow(client_ports, clients)),
         (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
@@ -47,6 +52,7 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         cluster
             .serves_feed()
             .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
+        open_feed.map(|open| allow([limits::PORT_FEED], feed::admitted(open))),
     ];
     Some(NetworkPolicy {
         metadata: meta::owned(cluster, cluster.prefix(), meta::labels(cluster)),

@@ -1,4 +1,5 @@
-//! The per-cluster CA and the certificates it issues (ECDSA P-256, using ring).
+//! A cluster's CAs and the certificates they issue (ECDSA P-256, using ring). Other sites get their
+//! certificates from a separate feed CA, which no other port trusts.
 //!
 //! Key generation uses system entropy, which makes it the only nondeterministic code in this crate.
 //! [`Authority::renewal`] reports whether a stored certificate must be replaced.
@@ -14,8 +15,12 @@ use rcgen::{
 };
 
 use super::limits;
-use super::secret_keys::{KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
+use super::secret_keys::{
+    KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_FEED_CA, KEY_FEED_CERTIFICATE,
+    KEY_FEED_PRIVATE, KEY_PRIVATE,
+};
 use super::service::{self, Access};
+use crate::spec::groups::{self, member_of};
 
 /// The SAN that identifies a certificate as a node's. Peers require it.
 pub const SAN_NODE: &str = "node.standby.dev";
@@ -23,6 +28,8 @@ pub const SAN_NODE: &str = "node.standby.dev";
 pub const SAN_OPERATOR: &str = "operator.standby.dev";
 /// The SAN that identifies an application.
 pub const SAN_CLIENT: &str = "client.standby.dev";
+/// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
+pub const SAN_FEED: &str = "feed.standby.dev";
 /// The organization in every certificate's subject.
 const ORGANIZATION: &str = "Standby";
 /// The longest common name X.509 allows.
@@ -117,17 +124,52 @@ pub enum Subject<'a> {
         /// The pod's name.
         pod: &'a str,
     },
+    /// A node of a replica group, which also serves the group's Service.
+    Member {
+        /// The cluster's name.
+        cluster: &'a str,
+        /// The cluster's namespace.
+        namespace: &'a str,
+        /// The pod's name.
+        pod: &'a str,
+        /// The group's name.
+        group: &'a str,
+    },
+    /// A node's feed port, as other sites see it.
+    Feed,
+    /// The site with this name, as a subscriber of the feed.
+    Site(&'a str),
     /// An application.
     Client,
     /// The operator, as a client of the nodes.
     Operator,
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
+    /// The subject of the node `pod`.
+    #[must_use]
+    pub fn of_node(cluster: &'a str, namespace: &'a str, pod: &'a str) -> Self {
+        match member_of(cluster, pod) {
+            Some((group, _)) => Self::Member {
+                cluster,
+                namespace,
+                pod,
+                group,
+            },
+            None => Self::Node {
+                cluster,
+                namespace,
+                pod,
+            },
+        }
+    }
+
     fn valid_days(&self) -> i64 {
         match self {
-            Self::Node { .. } | Self::Operator => limits::CERTIFICATE_VALID_DAYS,
-            Self::Client => limits::CLIENT_CERTIFICATE_VALID_DAYS,
+            Self::Node { .. } | Self::Member { .. } | Self::Feed | Self::Operator => {
+                limits::CERTIFICATE_VALID_DAYS
+            }
+            Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
     }
 
@@ -142,15 +184,29 @@ impl Subject<'_> {
             } => {
                 let mut names = vec![(*pod).to_owned(), SAN_NODE.to_owned()];
                 for access in Access::ALL {
-                    let name = service::name(cluster, access);
-                    names.push(format!("{name}.{namespace}"));
-                    names.push(format!("{name}.{namespace}.svc"));
-                    names.push(format!("{name}.{namespace}.svc.cluster.local"));
-                    names.push(name);
+                    names.extend(service_names(service::name(cluster, access), namespace));
                 }
                 names.push("localhost".to_owned());
                 names
             }
+            Self::Member {
+                cluster,
+                namespace,
+                pod,
+                group,
+            } => {
+                let mut names = Self::Node {
+                    cluster,
+                    namespace,
+                    pod,
+                }
+                .names();
+                let service = service::name(&groups::prefix(cluster, group), Access::ReadOnly);
+                names.extend(service_names(service, namespace));
+                names
+            }
+            Self::Feed => vec![SAN_FEED.to_owned()],
+            Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
             Self::Client => vec![SAN_CLIENT.to_owned()],
             Self::Operator => vec![SAN_OPERATOR.to_owned()],
         }
@@ -158,7 +214,9 @@ impl Subject<'_> {
 
     fn kind(&self) -> &'static str {
         match self {
-            Self::Node { .. } => "node",
+            Self::Node { .. } | Self::Member { .. } => "node",
+            Self::Feed => "feed",
+            Self::Site(_) => "site",
             Self::Client => "client",
             Self::Operator => "operator",
         }
@@ -166,15 +224,36 @@ impl Subject<'_> {
 
     fn usages(&self) -> Vec<ExtendedKeyUsagePurpose> {
         match self {
-            Self::Node { .. } => {
+            Self::Node { .. } | Self::Member { .. } => {
                 vec![
                     ExtendedKeyUsagePurpose::ServerAuth,
                     ExtendedKeyUsagePurpose::ClientAuth,
                 ]
             }
-            Self::Client | Self::Operator => vec![ExtendedKeyUsagePurpose::ClientAuth],
+            Self::Feed => vec![ExtendedKeyUsagePurpose::ServerAuth],
+            Self::Client | Self::Operator | Self::Site(_) => {
+                vec![ExtendedKeyUsagePurpose::ClientAuth]
+            }
         }
     }
+
+    /// The Secret keys of its certificate, its private key and the trusted CAs.
+    fn keys(&self) -> [&'static str; 3] {
+        match self {
+            Self::Feed => [KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_FEED_CA],
+            _ => [KEY_CERTIFICATE, KEY_PRIVATE, KEY_CA],
+        }
+    }
+}
+
+/// The DNS names of a Service.
+fn service_names(name: String, namespace: &str) -> [String; 4] {
+    [
+        format!("{name}.{namespace}"),
+        format!("{name}.{namespace}.svc"),
+        format!("{name}.{namespace}.svc.cluster.local"),
+        name,
+    ]
 }
 
 impl Authority {
@@ -258,7 +337,7 @@ impl Authority {
         };
         let names = subject.names();
         let mut params = CertificateParams::new(names.clone()).map_err(fail)?;
-        if matches!(subject, Subject::Node { .. }) {
+        if matches!(subject, Subject::Node { .. } | Subject::Member { .. }) {
             let localhost = IpAddr::V4(Ipv4Addr::LOCALHOST);
             params.subject_alt_names.push(SanType::IpAddress(localhost));
         }
@@ -285,16 +364,17 @@ impl Authority {
         subject: &Subject<'_>,
         now: Timestamp,
     ) -> Option<Renewal> {
-        for key in [KEY_CERTIFICATE, KEY_PRIVATE, KEY_CA] {
+        let keys @ [certificate, _, trusted] = subject.keys();
+        for key in keys {
             if secret_text(secret, key).is_none() {
                 return Some(Renewal::Incomplete(key));
             }
         }
-        if secret_text(secret, KEY_CA) != Some(self.bundle_pem()) {
+        if secret_text(secret, trusted) != Some(self.bundle_pem()) {
             return Some(Renewal::OtherAuthority);
         }
         let Some((from, renew_at, names)) =
-            secret_text(secret, KEY_CERTIFICATE).and_then(|pem| parse_certificate(&pem))
+            secret_text(secret, certificate).and_then(|pem| parse_certificate(&pem))
         else {
             return Some(Renewal::Unreadable);
         };

@@ -25,6 +25,7 @@ use crate::spec::validate::ValidatedCluster;
 pub const CONTAINER: &str = "node";
 const VOLUME_DATA: &str = "data";
 const VOLUME_TLS: &str = "tls";
+const VOLUME_SITE: &str = "site";
 const PORT_NAME_PROBE: &str = "probe";
 /// Length of the spec hash, in bytes.
 const HASH_BYTES: usize = 8;
@@ -118,6 +119,7 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
         "neverPromoted",
         unless_default(&cluster.never_promoted, &false),
     );
+    set("siteSecret", json!(site_secret(cluster)));
     set("pullPolicy", json!(cluster.image_pull_policy));
     set("pullSecrets", json!(cluster.image_pull_secrets));
     set(
@@ -202,7 +204,7 @@ fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
         termination_grace_period_seconds: Some(limits::TERMINATION_GRACE_SECONDS),
         tolerations: Some(tolerations(cluster)),
         topology_spread_constraints: Some(spread(cluster)),
-        volumes: Some(volumes(name)),
+        volumes: Some(volumes(cluster, name)),
         ..PodSpec::default()
     }
 }
@@ -213,12 +215,6 @@ fn container(cluster: &ValidatedCluster, name: &str) -> Container {
         container_port: port.into(),
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
-    };
-    let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
-        name: name.to_owned(),
-        mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
-        ..VolumeMount::default()
     };
     Container {
         name: CONTAINER.to_owned(),
@@ -253,10 +249,7 @@ fn container(cluster: &ValidatedCluster, name: &str) -> Container {
         }),
         // After a failed assertion or fsync, the cause is in the last log lines.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
-        volume_mounts: Some(vec![
-            mount(VOLUME_DATA, limits::DATA_DIR, false),
-            mount(VOLUME_TLS, limits::TLS_DIR, true),
-        ]),
+        volume_mounts: Some(mounts(cluster)),
         ..Container::default()
     }
 }
@@ -301,6 +294,9 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     }
     if cluster.never_promoted {
         arguments.push("--never-promote".to_owned());
+    }
+    if site_secret(cluster).is_some() {
+        arguments.push(format!("--site-dir={}", limits::SITE_DIR));
     }
     arguments.extend_from_slice(&cluster.interface_options.optional_flags);
     arguments
@@ -363,8 +359,30 @@ fn spread(cluster: &ValidatedCluster) -> Vec<TopologySpreadConstraint> {
     ]
 }
 
-fn volumes(name: &str) -> Vec<Volume> {
-    vec![
+/// The Secret with which the node connects to another site. A home site needs it too, to announce
+/// a forced promotion. Replica groups stay within their site.
+fn site_secret(cluster: &ValidatedCluster) -> Option<&String> {
+    let replica_of = cluster.sites.replica_of.as_ref()?;
+    cluster.group.is_none().then_some(&replica_of.secret_name)
+}
+
+fn mounts(cluster: &ValidatedCluster) -> Vec<VolumeMount> {
+    let mount = |name: &str, path: &str, read_only: bool| VolumeMount {
+        name: name.to_owned(),
+        mount_path: path.to_owned(),
+        read_only: read_only.then_some(true),
+        ..VolumeMount::default()
+    };
+    let mut mounts = vec![
+        mount(VOLUME_DATA, limits::DATA_DIR, false),
+        mount(VOLUME_TLS, limits::TLS_DIR, true),
+    ];
+    mounts.extend(site_secret(cluster).map(|_| mount(VOLUME_SITE, limits::SITE_DIR, true)));
+    mounts
+}
+
+fn volumes(cluster: &ValidatedCluster, name: &str) -> Vec<Volume> {
+    let mut volumes = vec![
         Volume {
             name: VOLUME_DATA.to_owned(),
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
@@ -382,5 +400,17 @@ fn volumes(name: &str) -> Vec<Volume> {
             }),
             ..Volume::default()
         },
-    ]
+    ];
+    volumes.extend(site_secret(cluster).map(|secret| Volume {
+        name: VOLUME_SITE.to_owned(),
+        secret: Some(SecretVolumeSource {
+            secret_name: Some(secret.clone()),
+            default_mode: Some(limits::TLS_FILE_MODE),
+            // Without the Secret, the node must still start and serve what it has.
+            optional: Some(true),
+            ..SecretVolumeSource::default()
+        }),
+        ..Volume::default()
+    }));
+    volumes
 }

@@ -4,17 +4,24 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use standby_api::names;
+use standby_api::{names, site};
 
 use super::meta;
 use super::pki::{Authority, Issued};
 pub use super::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
+use super::secret_keys::{KEY_FEED_CA, KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE};
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the Secret that holds the cluster's CA with its key; only the operator reads it.
 #[must_use]
 pub fn authority_name(cluster: &str) -> String {
     format!("{cluster}-ca")
+}
+
+/// The name of the Secret that holds the feed CA with its key.
+#[must_use]
+pub fn feed_authority_name(cluster: &str) -> String {
+    format!("{cluster}-feed-ca")
 }
 
 /// The name of the Secret that applications use.
@@ -38,16 +45,17 @@ pub fn node_name(pod: &str) -> String {
 /// The Secret of the cluster's CA.
 #[must_use]
 pub fn authority(cluster: &ValidatedCluster, authority: &Authority) -> Secret {
+    named_authority(cluster, authority_name(&cluster.name), authority)
+}
+
+/// The Secret `name`, which holds a CA.
+#[must_use]
+pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Authority) -> Secret {
     let data = [
         (KEY_CERTIFICATE, authority.certificate_pem()),
         (KEY_PRIVATE, authority.key_pem()),
     ];
-    secret(
-        cluster,
-        authority_name(&cluster.name),
-        meta::labels(cluster),
-        &data,
-    )
+    secret(cluster, name, meta::labels(cluster), &data)
 }
 
 /// The Secret that applications use.
@@ -81,6 +89,24 @@ pub fn node(cluster: &ValidatedCluster, pod: &str, issued: &Issued) -> Secret {
         meta::instance_labels(cluster, pod),
         issued,
     )
+}
+
+/// Adds the feed port's certificate to a node's Secret.
+pub fn add_feed(node: &mut Secret, issued: &Issued) {
+    let data = [
+        (KEY_FEED_CERTIFICATE, &issued.certificate_pem),
+        (KEY_FEED_PRIVATE, &issued.key_pem),
+        (KEY_FEED_CA, &issued.ca_pem),
+    ];
+    let data = data.map(|(key, text)| (key.to_owned(), ByteString(text.as_bytes().to_vec())));
+    node.data.get_or_insert_default().extend(data);
+}
+
+/// The Secret that the administrator copies to another site.
+#[must_use]
+pub fn site(cluster: &ValidatedCluster, site: &str, issued: &Issued) -> Secret {
+    let name = site::site_secret_name(&cluster.name, site);
+    leaf(cluster, name, meta::labels(cluster), issued)
 }
 
 fn leaf(

@@ -13,3 +13,10 @@ pub const KEY_CA_NEXT: &str = "next.crt";
 pub const KEY_CA_NEXT_PRIVATE: &str = "next.key";
 /// Key of the previous CA: still trusted, but no longer issuing.
 pub const KEY_CA_OLD: &str = "old.crt";
+
+/// Key, in a node's Secret, of the certificate that the feed port presents to other sites.
+pub const KEY_FEED_CERTIFICATE: &str = "feed.crt";
+/// Key of that certificate's private key.
+pub const KEY_FEED_PRIVATE: &str = "feed.key";
+/// Key of the feed CA's certificate, with which the feed port verifies other sites.
+pub const KEY_FEED_CA: &str = "feed-ca.crt";

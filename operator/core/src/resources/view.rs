@@ -1,11 +1,13 @@
 //! The `StandbyView` object, which holds the recorded view, the history of data losses and the
 //! format level.
 
+use standby_api::view::Closed;
 use standby_api::{Consent, DataLoss, StandbyView, StandbyViewSpec, names};
-use standby_core::{Epoch, Loss, View};
+use standby_core::{Epoch, Index, Loss, Position, View};
 
 use super::meta;
 use crate::limits;
+use crate::spec::sites::Closure;
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds a cluster's `StandbyView`. It is created once; later changes replace only its spec, by
@@ -18,6 +20,33 @@ pub fn view(cluster: &ValidatedCluster, view: &View, approval: Option<Consent>) 
     let mut metadata = meta::owned(cluster, cluster.name.clone(), meta::labels(cluster));
     metadata.finalizers = Some(vec![names::FINALIZER_VIEW.to_owned()]);
     StandbyView { metadata, spec }
+}
+
+/// Marks the view as the one that closes the site.
+pub fn set_closure(object: &mut StandbyView, closure: &Closure) {
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    object.spec.closed = Some(Closed {
+        site: closure.site.clone(),
+        superseded_by: closure.superseded_by.map(|epoch| signed(epoch.0)),
+        last_epoch: signed(closure.last.epoch.0),
+        last_index: signed(closure.last.index.0),
+    });
+}
+
+/// Reads what [`set_closure`] wrote. `view` is the object's view.
+#[must_use]
+pub fn closure(object: &StandbyView, view: &View) -> Option<Closure> {
+    let closed = object.spec.closed.as_ref()?;
+    let unsigned = |number: i64| u64::try_from(number).unwrap_or_default();
+    Some(Closure {
+        view: view.clone(),
+        site: closed.site.clone(),
+        superseded_by: closed.superseded_by.map(|epoch| Epoch(unsigned(epoch))),
+        last: Position::new(
+            Epoch(unsigned(closed.last_epoch)),
+            Index(unsigned(closed.last_index)),
+        ),
+    })
 }
 
 /// Reads the approved data losses from the view's annotation. A malformed annotation is an error,

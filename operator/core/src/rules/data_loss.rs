@@ -85,7 +85,7 @@ pub(crate) fn check_loss_approval(
             approval.epoch
         ));
     }
-    check_history_capacity(observation)?;
+    check_history_capacity(observation, 1)?;
     let needs_no_approval = view.complete.iter().any(|node| {
         node.name == *name
             && observation
@@ -157,10 +157,10 @@ pub(crate) fn check_recovery_approval(
             highest.epoch
         ));
     }
-    check_history_capacity(observation)
+    check_history_capacity(observation, 1)
 }
 
-fn check_cluster(observation: &Observation, named: &str) -> Result<(), String> {
+pub(super) fn check_cluster(observation: &Observation, named: &str) -> Result<(), String> {
     let cluster = qualified_name(observation);
     if named != cluster {
         return Err(format!("cluster must be {cluster:?}, was {named:?}"));
@@ -169,11 +169,11 @@ fn check_cluster(observation: &Observation, named: &str) -> Result<(), String> {
 }
 
 /// Loss records are never dropped, so no further approval is accepted once the list is full.
-fn check_history_capacity(observation: &Observation) -> Result<(), String> {
-    if observation.losses.len() >= names::LOSSES_MAX {
+pub(super) fn check_history_capacity(observation: &Observation, new: usize) -> Result<(), String> {
+    if observation.losses.len() + new > names::LOSSES_MAX {
         return Err(format!(
             "{} losses are already recorded, and records are never dropped: create a new cluster",
-            names::LOSSES_MAX
+            observation.losses.len()
         ));
     }
     Ok(())
@@ -198,6 +198,6 @@ pub(crate) fn recovery_record(
     }
 }
 
-fn saturating_i64(number: u64) -> i64 {
+pub(super) fn saturating_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -1,7 +1,8 @@
 //! Side-effect-free queries about a cluster, shared by the assessment and the planner.
 //!
 //! The modules depend on each other in this order: `context`; `groups`, `longest_log`, `rollout`,
-//! `takeover_grace`; `candidates`; `switchover`; `sync_standby`, `data_loss`; `volume_discard`.
+//! `takeover_grace`; `candidates`; `switchover`; `sync_standby`, `data_loss`; `site`,
+//! `volume_discard`.
 
 pub(crate) mod candidates;
 mod context;
@@ -9,6 +10,7 @@ pub(crate) mod data_loss;
 pub(crate) mod groups;
 pub(crate) mod longest_log;
 pub(crate) mod rollout;
+pub(crate) mod site;
 pub(crate) mod switchover;
 pub(crate) mod sync_standby;
 pub(crate) mod takeover_grace;

@@ -11,7 +11,7 @@ use standby_api::reasons::Phase;
 use standby_core::Micros;
 
 use super::context::Context;
-use super::{candidates, takeover_grace};
+use super::{candidates, site, takeover_grace};
 use crate::health::connectivity::peer_alive;
 use crate::limits;
 use crate::model::{NodeReport, PhaseExt};
@@ -19,6 +19,9 @@ use crate::model::{NodeReport, PhaseExt};
 /// Why no volume may be discarded now. `None` allows discarding those that the view does not need.
 pub(crate) fn reason_to_keep_all(ctx: Context<'_>, phase: Phase) -> Option<String> {
     let observation = ctx.observation;
+    if phase == Phase::Replica {
+        return site::reason_to_keep_all(observation);
+    }
     let view = observation.view().filter(|_| phase.has_stable_primary());
     let (Some(view), Some(primary)) = (view, observation.live_primary()) else {
         return Some("no primary is known to be in its role".into());

@@ -115,6 +115,16 @@ pub enum Invalid {
         /// The rejected key.
         key: String,
     },
+    /// A text does not have the required form.
+    #[error("{field} must be {expected}, was {given:?}")]
+    Form {
+        /// The field's path.
+        field: &'static str,
+        /// What is valid.
+        expected: &'static str,
+        /// The rejected value.
+        given: String,
+    },
     /// A resource request exceeds its limit.
     #[error("spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})")]
     Resources {

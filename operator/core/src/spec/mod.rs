@@ -6,4 +6,5 @@ mod invalid;
 pub mod policy;
 pub(crate) mod quantity;
 pub mod requests;
+pub mod sites;
 pub mod validate;

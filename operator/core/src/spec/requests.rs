@@ -1,6 +1,7 @@
 //! Parses user requests from the annotations of a `StandbyCluster`. Whether a request is safe is
 //! decided by the planner.
 
+mod site;
 #[cfg(test)]
 mod tests;
 
@@ -9,7 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use standby_api::names;
 use standby_api::orders::{self, PREFIX, short};
+use standby_api::site::TokenError;
 use standby_core::{Epoch, Index};
+
+pub use self::site::{SiteApproval, SiteRequests};
 
 /// A request of the form `<pod>@<epoch>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +73,15 @@ pub enum RequestError {
     /// The value is not `<pod>@<epoch>`.
     #[error("it must be <pod>@<epoch>, for example db-2@17")]
     NodeAtEpoch,
+    /// The value is not `<site>@<epoch>`.
+    #[error("it must be <site>@<epoch>, for example west@17")]
+    SiteAtEpoch,
+    /// The value is not a promotion token.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The value is not a list of `<pod>/<volume>`.
+    #[error("it must be <pod>/<volume>, separated by commas, as in .status.site.diverged")]
+    Volumes,
     /// The value is not a list of `<pod>@<uid>`.
     #[error("it must be <pod>@<pod uid>, separated by commas; {given:?} is not")]
     PodAtUid {
@@ -131,6 +144,8 @@ pub struct Requests {
     pub restart: BTreeSet<(String, String)>,
     /// The operator must not change the cluster.
     pub paused: bool,
+    /// The requests that concern the site as a whole.
+    pub site: SiteRequests,
     /// Every request annotation, including malformed ones, ordered by name.
     pub given: Vec<RawRequest>,
 }
@@ -193,7 +208,7 @@ impl Requests {
                     _ => return Err(RequestError::TrueOrFalse),
                 }
             }
-            _ => return Err(RequestError::Unknown),
+            _ => self.site.parse(annotation, value)?,
         }
         Ok(())
     }

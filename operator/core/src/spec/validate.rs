@@ -22,6 +22,7 @@ use super::groups;
 use super::interface::{self, InterfaceOptions};
 use super::invalid::check_range;
 use super::quantity;
+use super::sites::{self, Sites};
 use crate::spec::policy::{Limit, Policy, Window};
 
 /// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
@@ -63,6 +64,8 @@ pub struct ValidatedCluster {
     pub never_promoted: bool,
     /// The replica groups, each with the cluster's settings except for those it overrides.
     pub groups: Vec<ValidatedCluster>,
+    /// The cluster's part in replication between sites.
+    pub sites: Sites,
     /// The number of nodes, without those of `groups`.
     pub instances: usize,
     /// Whether writes wait when no synchronous standby is left (V7).
@@ -149,7 +152,9 @@ impl ValidatedCluster {
     /// Whether any node replicates through the feed port.
     #[must_use]
     pub fn serves_feed(&self) -> bool {
-        self.never_promoted || self.groups.iter().any(|group| group.never_promoted)
+        self.never_promoted
+            || self.sites.feed.is_some()
+            || self.groups.iter().any(|group| group.never_promoted)
     }
 }
 
@@ -279,13 +284,21 @@ fn assemble(
     ValidatedCluster {
         name: checked.name,
         namespace: checked.namespace,
-        id: adopted.unwrap_or_else(|| ClusterId(checked.uid.clone())),
+        id: adopted.unwrap_or_else(|| {
+            let shared = spec.replica_of.as_ref().map(|home| &home.cluster_id);
+            ClusterId(shared.unwrap_or(&checked.uid).clone())
+        }),
         uid: checked.uid,
         generation: cluster.metadata.generation.unwrap_or_default(),
         interface: spec.interface,
         group: None,
         never_promoted: false,
         groups: Vec::new(),
+        sites: Sites {
+            feed: spec.feed,
+            replica_of: spec.replica_of,
+            ..Sites::default()
+        },
         instances: checked.instances,
         durability: spec.durability,
         reads: spec.reads,
@@ -356,6 +369,7 @@ impl Validator {
             &spec.pod_metadata.annotations,
         );
         self.resources(&spec.resources);
+        sites::check(spec, &mut self.0);
         let size_bytes = self.size(&spec.storage.size);
         let policy = self.policy(&spec.failover, &spec.maintenance);
         let replace_after_ms = spec.failover.replace_after_ms;

@@ -3,16 +3,18 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::names;
 use standby_api::reasons::{ConditionReason as Reason, Phase};
+use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
 use standby_core::Micros;
 
 use super::fields::truncate_text;
 use super::inputs::Inputs;
+use super::site;
 use crate::health::compatibility::mismatches;
 use crate::health::disk;
 use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
 use crate::model::{Observation, PhaseExt};
-use crate::plan::{ManualAction, Plan, RolloutStep};
+use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
@@ -69,10 +71,16 @@ pub(super) fn conditions(
     } = inputs;
     let available = available(observation, plan);
     let safe = safe(observation, plan);
-    let ready = ready(observation, &available, &safe, healthy);
+    let ready = match plan.own_group().filter(|_| plan.phase == Phase::Replica) {
+        Some(own) => replica_ready(own, healthy),
+        None => ready(observation, &available, &safe, healthy),
+    };
     let mismatch = mismatches(observation).next();
     let mismatch = mismatch.map(|(name, found)| (found.reasons().0, found.describe(name)));
     let stalled = with_problem(stalled(inputs), mismatch);
+    let link = site_link(inputs).map(|(_, link)| link);
+    let link = link.filter(|link| link.reason.needs_intervention());
+    let stalled = with_problem(stalled, link.map(|it| (Reason::SiteLinkBroken, it.message)));
     let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [
@@ -85,6 +93,38 @@ pub(super) fn conditions(
     .into_iter()
     .map(|(kind, state)| condition(inputs, kind, &state))
     .collect()
+}
+
+/// The state of the link to other sites, with the type of its condition.
+fn site_link(inputs: Inputs<'_>) -> Option<(&'static str, site::Link)> {
+    let observation = inputs.observation;
+    if observation.cluster.hibernated {
+        return None;
+    }
+    let upstream = site::replicating(observation).map(|link| (CONDITION_REPLICATING, link));
+    upstream.or_else(|| {
+        Some((
+            CONDITION_SITES_CONNECTED,
+            site::sites_connected(observation)?,
+        ))
+    })
+}
+
+/// `Replicating` in a replica cluster, or `SitesConnected` at a home that lists sites.
+pub(super) fn site_condition(inputs: Inputs<'_>) -> Option<Condition> {
+    let (kind, link) = site_link(inputs)?;
+    let status = if link.works {
+        Status::True
+    } else {
+        Status::False
+    };
+    Some(build_condition(
+        inputs,
+        kind,
+        status.as_str(),
+        link.reason.as_str(),
+        &link.message,
+    ))
 }
 
 fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
@@ -174,6 +214,8 @@ fn available(observation: &Observation, plan: &Plan) -> State {
         plan.phase,
         Phase::FailingOver
             | Phase::SwitchingOver
+            | Phase::Demoting
+            | Phase::Superseded
             | Phase::Confirming
             | Phase::FailoverThrottled
             | Phase::Starting
@@ -264,6 +306,23 @@ fn ready(observation: &Observation, available: &State, safe: &State, healthy: us
     }
 }
 
+/// `Ready` in a replica cluster: every node serves reads. A partition does not change that.
+fn replica_ready(own: &GroupPlan, serving: usize) -> State {
+    let message = format!("{serving} of {} nodes serve reads", own.instances);
+    match own
+        .members
+        .iter()
+        .take(own.instances)
+        .find(|it| !it.serving)
+    {
+        Some(member) => {
+            let message = format!("{message}; {}: {}", member.name, member.why);
+            Status::False.because(Reason::NodesNotHealthy, message)
+        }
+        None => Status::True.because(Reason::ServesReads, message),
+    }
+}
+
 /// Pausing keeps the status of `Ready` but replaces its reason, since the operator repairs nothing
 /// meanwhile.
 fn with_pause(ready: State, plan: &Plan) -> State {
@@ -333,6 +392,12 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &
     }
     let is_settled = matches!(plan.phase, Phase::Healthy | Phase::Alone)
         && (ready.is_true() || out_of_space(observation).is_some());
+    let is_idle = plan.deferred.is_empty()
+        && plan
+            .actions
+            .iter()
+            .all(|it| it.action.is_on_failover_path());
+    let is_settled = is_settled || (plan.phase == Phase::Replica && ready.is_true() && is_idle);
     if stalled.is_true() || plan.phase == Phase::Hibernated || is_settled {
         return Status::False.because(Reason::Steady, "nothing is being changed");
     }

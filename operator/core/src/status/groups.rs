@@ -26,7 +26,7 @@ pub(super) fn rows(inputs: Inputs<'_>) -> Vec<GroupStatus> {
     groups.map(|group| row(inputs, group)).collect()
 }
 
-fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
+pub(super) fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
     let members = group.members.iter().take(names::GROUP_ROWS_MAX);
     let nodes: Vec<GroupNodeStatus> = members.map(|it| node_row(inputs, it)).collect();
     let serving = nodes.iter().filter(|node| node.serving).count();

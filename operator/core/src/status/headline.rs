@@ -5,6 +5,7 @@ use standby_api::reasons::Phase;
 use super::conditions::out_of_space;
 use super::fields::truncate;
 use super::inputs::Inputs;
+use super::site;
 use crate::health::compatibility::mismatches;
 use crate::plan::RolloutStep;
 
@@ -53,6 +54,15 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Hibernating => "Hibernating",
         Phase::Hibernated => "Hibernated",
         Phase::Deleting => "Deleting",
+        Phase::Replica => &match site::replicating(inputs.observation) {
+            Some(link) if !link.works => {
+                format!("Replica cluster, not replicating: {}", link.reason)
+            }
+            _ => "Replica cluster".to_owned(),
+        },
+        Phase::Demoting => "Stopping writes for a site switchover",
+        Phase::PromotingSite => "Becoming the home site",
+        Phase::Superseded => "Superseded: another site was promoted by force",
     };
     truncate(summary, HEADLINE_LENGTH_MAX)
 }

@@ -14,6 +14,7 @@ mod inputs;
 mod nodes;
 mod normalize;
 mod requests;
+mod site;
 
 use standby_api::{StandbyClusterStatus, names};
 
@@ -23,6 +24,7 @@ pub use self::normalize::{differs, strip_numbers};
 use crate::model::Moment;
 use crate::model::Observation;
 use crate::plan::Plan;
+use crate::rules::site::own_nodes;
 use crate::tracker::Tracker;
 
 /// Builds the current status. `spec_error` explains why the spec is invalid, if it is, and
@@ -51,11 +53,17 @@ pub fn status(
         .map(String::as_str)
         .filter(|name| !nodes.iter().any(|row| row.healthy && row.name == *name))
         .collect();
-    let wanted = cluster.wanted.len();
-    let healthy = wanted - unhealthy.len();
+    let (healthy, wanted) = match plan.own_group() {
+        Some(own) => (
+            own.members.iter().filter(|it| it.serving).count(),
+            own.instances,
+        ),
+        None => (cluster.wanted.len() - unhealthy.len(), cluster.wanted.len()),
+    };
     let pods = observation
         .nodes
         .values()
+        .chain(own_nodes(observation).map(|(_, facts)| facts))
         .filter(|facts| facts.pod.is_some())
         .count();
     let synchronous: Vec<String> = view
@@ -65,6 +73,7 @@ pub fn status(
         .collect();
     let mut conditions = conditions::conditions(inputs, healthy, spec_error);
     conditions.extend(groups::condition(inputs));
+    conditions.extend(conditions::site_condition(inputs));
     StandbyClusterStatus {
         conditions,
         observed_generation: Some(cluster.generation),
@@ -78,7 +87,7 @@ pub fn status(
         // one (V10).
         epoch: view
             .map(|view| saturating_i64(view.epoch.0))
-            .or_else(|| previous?.epoch),
+            .or_else(|| previous?.epoch.filter(|_| !cluster.sites.is_replica())),
         primary: view.map(|view| view.primary.name.clone()),
         synchronous_standby: (!synchronous.is_empty()).then(|| synchronous.join(",")),
         synchronous,
@@ -88,6 +97,7 @@ pub fn status(
         selector: Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name)),
         nodes,
         replica_groups: groups::rows(inputs),
+        site: site::status(inputs),
         failovers: failovers::rows(inputs),
     }
 }

@@ -1,6 +1,6 @@
 //! Strips numbers from messages to deduplicate Events and status writes.
 
-use standby_api::StandbyClusterStatus;
+use standby_api::{GroupNodeStatus, StandbyClusterStatus};
 
 /// Removes the numbers from a message, so that messages that differ only in a duration or a count
 /// compare equal. A number must be a separate word to be recognized.
@@ -41,10 +41,13 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
     for group in &mut status.replica_groups {
         (group.lag_ms, group.lag_bytes) = (None, None);
         group.message = strip_numbers(&group.message);
-        for row in &mut group.nodes {
-            (row.lag_ms, row.lag_bytes) = (None, None);
-            (row.applied_index, row.time) = (None, None);
-            row.reason = strip_numbers(&row.reason);
+        group.nodes.iter_mut().for_each(clear_member_progress);
+    }
+    if let Some(site) = &mut status.site {
+        (site.lag_ms, site.lag_bytes) = (None, None);
+        site.nodes.iter_mut().for_each(clear_member_progress);
+        for row in &mut site.sites {
+            row.lag_bytes = None;
         }
     }
     for condition in &mut status.conditions {
@@ -59,6 +62,12 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
     status.why = status.why.as_deref().map(strip_numbers);
     status.phase = status.phase.as_deref().map(strip_numbers);
     status
+}
+
+fn clear_member_progress(row: &mut GroupNodeStatus) {
+    (row.lag_ms, row.lag_bytes) = (None, None);
+    (row.applied_index, row.time) = (None, None);
+    row.reason = strip_numbers(&row.reason);
 }
 
 #[cfg(test)]

@@ -70,7 +70,8 @@ impl Replicas {
         let groups = status.replica_groups.iter();
         let rows = groups
             .filter(|group| group.promotion == Promotion::Never)
-            .flat_map(|group| &group.nodes);
+            .flat_map(|group| &group.nodes)
+            .chain(status.site.iter().flat_map(|site| &site.nodes));
         self.nodes = rows
             .filter_map(|row| Some((row.name.clone(), Replica::restored(row, moment)?)))
             .collect();

@@ -14,6 +14,7 @@ use standby_operator_core::model::{
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
 use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::spec::sites::Sites;
 use standby_operator_core::tracker::Tracker;
 
 /// The hash of the fixture's pod spec.
@@ -46,6 +47,7 @@ pub fn cluster_facts() -> ClusterFacts {
         hibernated: false,
         had_view: false,
         groups: Vec::new(),
+        sites: Sites::default(),
         desired: DesiredResources {
             built_from: TEMPLATE.into(),
             ..DesiredResources::default()

@@ -2,12 +2,13 @@
 
 use jiff::Timestamp;
 use standby_api::profile::Snippet;
+use standby_api::site::SiteRole;
 use standby_api::{
     DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, StandbyClusterStatus, names,
 };
 
 use super::table::{NONE, one_line, or_none, pairs, table, yes_no};
-use super::{NO_CLUSTER, age, pending_requests};
+use super::{NO_CLUSTER, age, locations, pending_requests};
 use crate::cluster::condition;
 use crate::document::{Header, OperatorDocument, StatusDocument};
 use crate::request::command;
@@ -22,6 +23,14 @@ pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
     if !status.nodes.is_empty() {
         sections.push(nodes(document, now));
     }
+    sections.extend(locations::groups(&status.replica_groups));
+    sections.extend(locations::nodes(status));
+    sections.extend(
+        status
+            .site
+            .as_ref()
+            .and_then(|site| locations::sites(&site.sites)),
+    );
     sections.extend(document.clients.iter().map(snippet));
     sections.extend(options(&document.header, &status.options));
     sections.extend(failovers(&status.failovers, now));
@@ -91,7 +100,14 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         ("Status", status.phase.clone().unwrap_or_else(unreconciled)),
     ];
     rows.extend(status.why.clone().map(|why| ("Why", why)));
-    rows.push(("View", view(status)));
+    rows.extend(status.site.iter().flat_map(locations::site_summary));
+    if status
+        .site
+        .as_ref()
+        .is_none_or(|site| site.role == SiteRole::Home)
+    {
+        rows.push(("View", view(status)));
+    }
     rows.push(("Nodes ready", or_none(status.nodes_ready.as_deref())));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));
     if desired.paused {

@@ -3,6 +3,7 @@
 
 mod change;
 mod cluster;
+mod locations;
 mod plan;
 mod report;
 mod table;

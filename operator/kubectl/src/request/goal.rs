@@ -4,7 +4,7 @@ use standby_api::orders::short;
 use standby_api::reasons::{ConditionReason, Phase};
 use standby_api::{OrderOutcome, OrderStatus, StandbyCluster, StandbyClusterStatus, names};
 
-use crate::cluster::{matches_value, reason, true_condition};
+use crate::cluster::{matches_value, members, reason, replica_status, true_condition};
 use crate::document::OutcomeDocument;
 
 /// The state that completes a request.
@@ -109,9 +109,12 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
         Goal::Hibernated(on) => {
             let observed = status.observed_generation == cluster.metadata.generation;
             let available = true_condition(status, names::CONDITION_AVAILABLE).is_some();
+            let serves_reads = replica_status(cluster).is_some()
+                && true_condition(status, names::CONDITION_READY).is_some();
             match *on {
                 true if observed && status.replicas == 0 => done("all nodes are stopped"),
                 false if observed && available => done("the cluster accepts writes"),
+                false if observed && serves_reads => done("the replica cluster serves reads"),
                 _ => Progress::Pending(phase(status)),
             }
         }
@@ -145,6 +148,10 @@ fn unhealthy_restarted_node(value: &str, status: &StandbyClusterStatus) -> Optio
         .split(',')
         .filter_map(|entry| Some(entry.split_once('@')?.0))
         .collect();
+    let mut members = members(status);
+    if let Some(node) = members.find(|it| !it.serving && restarted.contains(&it.name.as_str())) {
+        return Some(format!("{}: {}", node.name, node.reason));
+    }
     let mut nodes = status.nodes.iter();
     let node = nodes.find(|node| !node.healthy && restarted.contains(&node.name.as_str()))?;
     Some(format!("{}: {}", node.name, node.reason))

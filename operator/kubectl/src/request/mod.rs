@@ -6,6 +6,7 @@
 
 mod goal;
 mod promote;
+mod site;
 
 #[cfg(test)]
 mod tests;
@@ -13,9 +14,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
+use standby_api::site::Token;
 use standby_api::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
-use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused};
+use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused, members};
 use crate::error::{Error, Result};
 
 pub use goal::{Goal, Progress, progress};
@@ -66,6 +68,14 @@ pub enum Request {
     Pause(bool),
     /// Hibernate (`true`) or wake (`false`).
     Hibernate(bool),
+    /// Stop writes at the home site in favor of the named site.
+    Demote(String),
+    /// Make a replica cluster the home site without data loss.
+    PromoteSite(Token),
+    /// Make a replica cluster the home site by force.
+    ForcePromoteSite(Approval),
+    /// Discard the diverged volumes of the cluster with this `NAMESPACE/NAME`.
+    Rejoin(String),
 }
 
 /// Identifies one pod object.
@@ -175,6 +185,10 @@ pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
         Request::Restart { nodes, pods } => restart(cluster, nodes.as_deref(), pods),
         Request::Pause(on) => Ok(pause(cluster, *on)),
         Request::Hibernate(on) => Ok(hibernate(cluster, *on)),
+        Request::Demote(to) => site::demote(cluster, to),
+        Request::PromoteSite(token) => site::promote(cluster, token),
+        Request::ForcePromoteSite(approval) => site::force(cluster, approval),
+        Request::Rejoin(confirm) => site::rejoin(cluster, confirm),
     }
 }
 
@@ -205,6 +219,7 @@ pub fn cluster_of(nodes: &[String]) -> Result<String> {
 
 fn switchover(cluster: &StandbyCluster, to: Option<&str>) -> Result<Change> {
     let status = active_status(cluster, "switched over")?;
+    promote::check_may_take_over(cluster, to)?;
     let epoch = epoch(cluster, status)?;
     let target = to.unwrap_or(names::SWITCHOVER_ANY);
     let value = format!("{target}@{epoch}");
@@ -247,7 +262,7 @@ fn fence(cluster: &StandbyCluster, nodes: &[String], stop_writes: bool) -> Resul
         return Ok(Change::new("fence", message, Goal::Nothing));
     }
     for node in &new {
-        node_status(cluster, status, node)?;
+        check_exists(cluster, status, node)?;
     }
     all.extend(new.iter().cloned());
     let outage = write_outage_reason(cluster, status, &all);
@@ -322,7 +337,7 @@ fn unfence(cluster: &StandbyCluster, nodes: Option<&[String]>) -> Result<Change>
         if let Some(nodes) = nodes {
             let status = status_of(cluster)?;
             for node in nodes {
-                node_status(cluster, status, node)?;
+                check_exists(cluster, status, node)?;
             }
         }
         return Ok(Change::new("unfence", message, Goal::Nothing));
@@ -470,6 +485,14 @@ fn epoch(cluster: &StandbyCluster, status: &StandbyClusterStatus) -> Result<i64>
         ),
         suggestion: Some("`kubectl standby why` shows what it is waiting for".into()),
     })
+}
+
+/// Checks that the status lists `node`, among the candidates or in a replica group.
+fn check_exists(cluster: &StandbyCluster, status: &StandbyClusterStatus, node: &str) -> Result<()> {
+    if members(status).any(|member| member.name == node) {
+        return Ok(());
+    }
+    node_status(cluster, status, node).map(|_| ())
 }
 
 fn node_status<'a>(

@@ -3,10 +3,10 @@
 
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::{OptionStatus, StandbyCluster, StandbyClusterStatus, names};
+use standby_api::{OptionStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
 
 use super::{Approval, Change, DataLossApproval, Goal, active_status, epoch, node_status};
-use crate::cluster::{full_name, true_condition};
+use crate::cluster::{full_name, group_of, replica_status, true_condition};
 use crate::error::{Error, Result};
 
 /// Maximum length of `--reason` in characters, so that the whole approval fits in the status.
@@ -50,6 +50,7 @@ struct RecoveryAnnotation<'a> {
 /// Promotes a node that has every acknowledged write.
 pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
     let status = active_status(cluster, "changed")?;
+    check_may_take_over(cluster, Some(node))?;
     let row = node_status(cluster, status, node)?;
     let offered = option(status, ACTION_PROMOTE, Some(node));
     if status.primary.as_deref() == Some(node) && offered.is_none() {
@@ -79,6 +80,29 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
         Some(option) => change.note(option.cost.clone()),
         None => change,
     })
+}
+
+/// Refuses a replica cluster, and a node of a group that never takes over.
+pub(super) fn check_may_take_over(cluster: &StandbyCluster, node: Option<&str>) -> Result<()> {
+    if replica_status(cluster).is_some() {
+        return Err(Error::Refused {
+            why: format!(
+                "{} is a replica cluster and has no primary",
+                full_name(cluster)
+            ),
+            suggestion: Some("`kubectl standby promote-site` makes it the home site".into()),
+        });
+    }
+    match node.and_then(|node| Some((node, group_of(cluster, node)?))) {
+        Some((node, (group, Promotion::Never))) => Err(Error::Refused {
+            why: format!(
+                "{node} never takes over, even with a data-loss approval: its replica group \
+                 {group} has promotion: Never"
+            ),
+            suggestion: Some("`kubectl standby why` shows which nodes could take over".into()),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Explains why a node cannot be promoted and, if the operator offers it, how to force the
@@ -149,6 +173,7 @@ pub(super) fn promote_with_loss(
 ) -> Result<Change> {
     check_approval(cluster, &loss.approval)?;
     let status = active_status(cluster, "changed")?;
+    check_may_take_over(cluster, Some(node))?;
     let row = node_status(cluster, status, node)?;
     if row.promotable {
         return Err(Error::Refused {
@@ -244,18 +269,21 @@ pub(super) fn recover(
         )))
 }
 
-/// Checks that the approval names this cluster and gives a reason.
-fn check_approval(cluster: &StandbyCluster, approval: &Approval) -> Result<()> {
+/// Checks that the user typed this cluster's full name.
+pub(super) fn check_confirmation(cluster: &StandbyCluster, confirm: &str) -> Result<()> {
     let expected = full_name(cluster);
-    if approval.confirm != expected {
+    if confirm != expected {
         return Err(Error::Refused {
-            why: format!(
-                "--cluster must match the target cluster {expected}, was {}",
-                approval.confirm
-            ),
+            why: format!("--cluster must match the target cluster {expected}, was {confirm}"),
             suggestion: Some("check that this is the intended cluster".into()),
         });
     }
+    Ok(())
+}
+
+/// Checks that the approval names this cluster and gives a reason.
+pub(super) fn check_approval(cluster: &StandbyCluster, approval: &Approval) -> Result<()> {
+    check_confirmation(cluster, &approval.confirm)?;
     let length = approval.reason.trim().chars().count();
     if length == 0 || length > REASON_LENGTH_MAX {
         return Err(Error::Usage(format!(

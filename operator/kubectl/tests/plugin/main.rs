@@ -6,5 +6,6 @@ mod operator;
 mod output;
 mod report;
 mod server;
+mod sites;
 mod transfer;
 mod verbs;

@@ -19,7 +19,7 @@ use crate::fixtures::{
 };
 
 /// Compares `text` with `snapshots/<name>.snap`.
-fn assert_snapshot(name: &str, text: &str) {
+pub fn assert_snapshot(name: &str, text: &str) {
     insta::with_settings!({ prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!(name, text);
     });
@@ -44,7 +44,7 @@ fn operator(renewed: &str, is_leader: bool) -> Vec<OperatorDocument> {
     }]
 }
 
-fn status(cluster: &Value) -> StatusDocument {
+pub fn status(cluster: &Value) -> StatusDocument {
     StatusDocument::new(
         &typed(cluster),
         Some(operator("2026-11-21T11:59:59Z", true)),

@@ -165,7 +165,7 @@ impl State {
             return json_of(200, object);
         }
         let kind = path.rsplit('/').next().unwrap_or_default();
-        let list = !["standbyclusters", "standbyviews"]
+        let list = !["standbyclusters", "standbyviews", "secrets"]
             .iter()
             .any(|kind| path.contains(&format!("/{kind}/")));
         if list {

@@ -25,7 +25,7 @@ pub async fn run(server: &Server, line: &str) -> Result<(String, u8)> {
     Ok((String::from_utf8(printed).expect("text"), code))
 }
 
-async fn error(server: &Server, line: &str) -> Error {
+pub async fn error(server: &Server, line: &str) -> Error {
     match run(server, line).await {
         Err(error) => error,
         Ok((printed, code)) => panic!("expected an error, got exit code {code}: {printed}"),

@@ -18,6 +18,7 @@ use standby_operator_core::model::{
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
 use standby_operator_core::spec::requests::Requests;
+use standby_operator_core::spec::sites::Sites;
 use standby_operator_core::tracker::Tracker;
 
 use crate::world::World;
@@ -42,6 +43,7 @@ fn cluster(available: bool) -> ClusterFacts {
         hibernated: false,
         had_view: true,
         groups: Vec::new(),
+        sites: Sites::default(),
         desired: DesiredResources::default(),
         retain_volumes: false,
         may_go_alone: available,
@@ -232,7 +234,9 @@ impl Operator {
             Precondition::Recovery {
                 recorded: planned, ..
             } => recorded == planned.as_ref(),
-            Precondition::DataLoss { .. } => false,
+            Precondition::DataLoss { .. }
+            | Precondition::Closing { .. }
+            | Precondition::Site(_) => false,
         };
         let allowed = as_planned && check_record(&precondition, &next).is_ok();
         allowed.then_some(next)

@@ -135,7 +135,7 @@ impl Actor {
             .renewed_at
             .is_none_or(|at| now.since(at) >= interval);
         let known_slices = written.slices.as_deref().filter(|_| !objects_due);
-        let slices = Slices::to_write(endpoints::read_slices(&cluster, observation), known_slices);
+        let slices = Slices::to_write(endpoints::read_slices(&cluster, round), known_slices);
         let budget = Budget(plan.min_available);
         let budget_due = objects_due || written.budget != Some(budget);
         Work {

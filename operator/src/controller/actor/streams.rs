@@ -99,9 +99,22 @@ fn feed_config(config: &FeedConfig) -> v1::FeedConfig {
             kind: kind.into(),
         }
     };
+    let remote = |endpoint: &String| v1::FeedSource {
+        name: endpoint.clone(),
+        address: endpoint.clone(),
+        kind: v1::FeedSourceKind::Remote.into(),
+    };
+    let sites = config.sites.iter().map(|site| v1::FeedSite {
+        name: site.name.clone(),
+        may_take_over: site.may_take_over,
+    });
+    let local = config.sources.iter().map(source);
     v1::FeedConfig {
-        sources: config.sources.iter().map(source).collect(),
-        ..v1::FeedConfig::default()
+        sources: local.chain(config.upstream.iter().map(remote)).collect(),
+        sites: sites.collect(),
+        announce_to: config.announce_to.iter().map(remote).collect(),
+        committed_epoch: config.committed.map_or(0, |last| last.epoch.0),
+        committed_index: config.committed.map_or(0, |last| last.index.0),
     }
 }
 

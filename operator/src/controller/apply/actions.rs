@@ -22,7 +22,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::{info, warn};
 
 use super::pki::ApplyOutcome;
-use super::{StepError, finalizers, pki, view};
+use super::{StepError, feed, finalizers, pki, view};
 use crate::context::{Context, Key};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
 
@@ -49,6 +49,7 @@ pub async fn objects(
             .await,
         );
     }
+    outcome.check(feed::service(context, cluster).await);
     outcome.check(match network_policy::network_policy(cluster) {
         Some(wanted) => apply(&context.client, &wanted, BACKGROUND)
             .await
@@ -376,8 +377,12 @@ async fn view_needs_volume(
         name: cluster.name.clone(),
     };
     let object = view::read(context, &key, BACKGROUND).await?;
-    let recorded = ViewRecord::default().on_read(object, Timestamp::now())?;
+    let mut record = ViewRecord::default();
+    let recorded = record.on_read(object, Timestamp::now())?;
     Ok(match recorded {
+        // A replica cluster has no complete set.
+        Recorded::View(_) if record.closure().is_some() => Some(false),
+        Recorded::Absent if cluster.sites.is_replica() => Some(false),
         Recorded::View(view) => Some(view.needs(node)),
         Recorded::Unknown | Recorded::Absent => None,
     })

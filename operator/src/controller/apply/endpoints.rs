@@ -2,9 +2,10 @@
 //! recorded, and the read slices as part of background work.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_operator_core::model::Observation;
-use standby_operator_core::reconciler::{Endpoint, address_family, endpoint_target};
-use standby_operator_core::resources::endpoint_slice::{self, Target};
+use standby_operator_core::reconciler::{
+    Endpoint, Round, address_family, feed_targets, read_targets,
+};
+use standby_operator_core::resources::endpoint_slice;
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
@@ -25,18 +26,17 @@ pub async fn read_write(
     Ok(written.metadata.resource_version)
 }
 
-/// The slices of the read Services.
+/// The slices of the read Services and of the feed's.
 #[must_use]
-pub fn read_slices(cluster: &ValidatedCluster, observation: &Observation) -> Vec<EndpointSlice> {
-    let targets: Vec<Target> = observation
-        .nodes
-        .keys()
-        .filter_map(|name| endpoint_target(observation, name))
-        .collect();
-    let family = address_family(observation);
+pub fn read_slices(cluster: &ValidatedCluster, round: &Round) -> Vec<EndpointSlice> {
+    let (targets, family) = (read_targets(round), address_family(&round.observation));
+    let feed = cluster.sites.feed.as_ref();
+    let feed =
+        feed.map(|_| endpoint_slice::feed(cluster, family, &feed_targets(&round.observation)));
     [Access::ReadOnly, Access::Read]
         .into_iter()
         .map(|access| endpoint_slice::read(cluster, access, family, &targets))
+        .chain(feed)
         .collect()
 }
 

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, apply, call_api};
 
 /// A kind whose objects live in the cluster's namespace.
-trait Object:
+pub(super) trait Object:
     kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
     + serde::Serialize
     + serde::de::DeserializeOwned
@@ -108,7 +108,7 @@ async fn find<K: Object>(
     }))
 }
 
-async fn apply_own<K: Object>(
+pub(super) async fn apply_own<K: Object>(
     context: &Context,
     group: &ValidatedCluster,
     object: &K,
@@ -122,7 +122,7 @@ async fn apply_own<K: Object>(
     Ok(())
 }
 
-async fn delete_own<K: Object>(
+pub(super) async fn delete_own<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     name: &str,

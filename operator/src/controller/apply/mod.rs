@@ -4,6 +4,7 @@
 
 pub mod actions;
 pub mod endpoints;
+pub mod feed;
 pub mod finalizers;
 pub mod groups;
 pub mod pki;

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
-use standby_operator_core::resources::pki::{Authority, Issued, Subject};
+use standby_api::site::site_secret_name;
+use standby_operator_core::resources::pki::{Authority, Issued, PkiError, Renewal, Subject};
 use standby_operator_core::resources::{ca_rotation, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
@@ -113,7 +114,9 @@ pub async fn ensure(
     pods: &[String],
 ) -> Result<(), StepError> {
     let (authority, _) = authority(context, cluster).await?;
-    let outcome = leaves(context, cluster, &authority, pods).await;
+    // The next apply of all objects reports a broken feed CA, which must not keep a pod from starting.
+    let feed = feed_authority(context, cluster).await.ok().flatten();
+    let outcome = leaves(context, cluster, &authority, feed.as_ref(), pods).await;
     match outcome.failed {
         Some(error) if outcome.pod_without_certificate => Err(error),
         _ => Ok(()),
@@ -128,10 +131,17 @@ pub async fn ensure_all(
     pods: &[String],
 ) -> Result<ApplyOutcome, StepError> {
     let (authority, stored) = authority(context, cluster).await?;
-    let mut outcome = leaves(context, cluster, &authority, pods).await;
+    let feed = feed_authority(context, cluster).await;
+    let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
+    let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     let all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = stored.filter(|_| all_current) {
         outcome.check(rotate(context, cluster, &stored).await);
+    }
+    if let Some(feed) = outcome.check(feed).flatten() {
+        for site in cluster.sites.listed() {
+            outcome.check(site_leaf(context, cluster, &feed, &site.name).await);
+        }
     }
     Ok(outcome)
 }
@@ -163,7 +173,21 @@ pub async fn renew(
         }
     }
     let (authority, _) = authority(context, cluster).await?;
-    Ok(leaves(context, cluster, &authority, &with_secret).await)
+    let feed_name = secret::feed_authority_name(&cluster.name);
+    let feed = if cluster.sites.feed.is_some() && exists(feed_name).await? {
+        feed_authority(context, cluster).await?
+    } else {
+        None
+    };
+    let mut outcome = leaves(context, cluster, &authority, feed.as_ref(), &with_secret).await;
+    for site in cluster.sites.listed() {
+        if let Some(feed) = &feed
+            && exists(site_secret_name(&cluster.name, &site.name)).await?
+        {
+            outcome.check(site_leaf(context, cluster, feed, &site.name).await);
+        }
+    }
+    Ok(outcome)
 }
 
 /// Performs the next step of a CA rotation, if one is due.
@@ -198,6 +222,7 @@ async fn leaves(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Authority,
+    feed: Option<&Authority>,
     pods: &[String],
 ) -> ApplyOutcome {
     let mut outcome = ApplyOutcome::default();
@@ -208,15 +233,7 @@ async fn leaves(
         outcome.issued_any |= issued;
     }
     for pod in pods {
-        let subject = Subject::Node {
-            cluster: &cluster.name,
-            namespace: &cluster.namespace,
-            pod,
-        };
-        let name = secret::node_name(pod);
-        let node = |issued: &Issued| secret::node(cluster, pod, issued);
-        let node = leaf(context, cluster, authority, &name, &subject, node).await;
-        match outcome.check(node) {
+        match outcome.check(node_leaf(context, cluster, authority, feed, pod).await) {
             Some((_, issued)) => outcome.issued_any |= issued,
             None => outcome.pod_without_certificate = true,
         }
@@ -234,22 +251,51 @@ async fn leaves(
     outcome
 }
 
-/// Returns the CA, and its Secret if that already existed. An existing CA is never replaced,
-/// because all certificates depend on it. Fails while an earlier cluster's CA Secret still exists.
+/// Returns the cluster's CA, and its Secret if that already existed.
 async fn authority(
     context: &Context,
     cluster: &ValidatedCluster,
 ) -> Result<(Authority, Option<Secret>), StepError> {
     let name = secret::authority_name(&cluster.name);
+    named_authority(context, cluster, name, &cluster.name).await
+}
+
+/// Returns the CA that other sites and the feed port trust, if the spec has a feed.
+async fn feed_authority(
+    context: &Context,
+    cluster: &ValidatedCluster,
+) -> Result<Option<Authority>, StepError> {
+    if cluster.sites.feed.is_none() {
+        return Ok(None);
+    }
+    let name = secret::feed_authority_name(&cluster.name);
+    let holder = format!("feed.{}", cluster.name);
+    let (authority, _) = named_authority(context, cluster, name, &holder).await?;
+    Ok(Some(authority))
+}
+
+/// Loads or creates the CA in the Secret `name`. An existing CA is never replaced, because
+/// certificates depend on it. Fails while an earlier cluster's Secret still exists.
+async fn named_authority(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: String,
+    holder: &str,
+) -> Result<(Authority, Option<Secret>), StepError> {
     let ours = |found: &Secret| !is_left_over(found, &cluster.uid);
     let found = get(context, &cluster.namespace, &name).await?;
     if let Some(found) = found.filter(ours) {
         return Ok((Authority::from_secret(&found)?, Some(found)));
     }
-    let created = Authority::new(&cluster.name, &cluster.namespace, Timestamp::now())?;
-    match create(context, &secret::authority(cluster, &created)).await {
+    let created = Authority::new(holder, &cluster.namespace, Timestamp::now())?;
+    match create(
+        context,
+        &secret::named_authority(cluster, name.clone(), &created),
+    )
+    .await
+    {
         Ok(_) => {
-            info!("created the cluster's CA");
+            info!(secret = name, "created a CA");
             return Ok((created, None));
         }
         Err(error) if error.is_conflict() => {}
@@ -262,6 +308,40 @@ async fn authority(
     Ok((Authority::from_secret(&found)?, Some(found)))
 }
 
+/// Ensures a node's Secret, which also holds the feed port's certificate if there is a feed CA.
+async fn node_leaf(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    authority: &Authority,
+    feed: Option<&Authority>,
+    pod: &str,
+) -> Result<(Secret, bool), StepError> {
+    let subject = Subject::of_node(&cluster.name, &cluster.namespace, pod);
+    let renewal = |stored: &Secret, now| {
+        let own = authority.renewal(stored, &subject, now);
+        own.or_else(|| feed?.renewal(stored, &Subject::Feed, now))
+    };
+    let issue = |now| {
+        let mut node = secret::node(cluster, pod, &authority.issue(&subject, now)?);
+        if let Some(feed) = feed {
+            secret::add_feed(&mut node, &feed.issue(&Subject::Feed, now)?);
+        }
+        Ok(node)
+    };
+    ensure_secret(context, cluster, &secret::node_name(pod), renewal, issue).await
+}
+
+async fn site_leaf(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    feed: &Authority,
+    site: &str,
+) -> Result<(Secret, bool), StepError> {
+    let name = site_secret_name(&cluster.name, site);
+    let build = |issued: &Issued| secret::site(cluster, site, issued);
+    leaf(context, cluster, feed, &name, &Subject::Site(site), build).await
+}
+
 async fn leaf(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -269,6 +349,19 @@ async fn leaf(
     name: &str,
     subject: &Subject<'_>,
     build: impl Fn(&Issued) -> Secret,
+) -> Result<(Secret, bool), StepError> {
+    let renewal = |stored: &Secret, now| authority.renewal(stored, subject, now);
+    let issue = |now| Ok(build(&authority.issue(subject, now)?));
+    ensure_secret(context, cluster, name, renewal, issue).await
+}
+
+/// Returns the Secret `name`, and whether it had to be issued.
+async fn ensure_secret(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    renewal: impl Fn(&Secret, Timestamp) -> Option<Renewal>,
+    issue: impl Fn(Timestamp) -> Result<Secret, PkiError>,
 ) -> Result<(Secret, bool), StepError> {
     let now = Timestamp::now();
     let found = get(context, &cluster.namespace, name).await?;
@@ -279,14 +372,14 @@ async fn leaf(
         Some(_) if belongs_to_earlier => {
             "the existing one belongs to an earlier cluster".to_owned()
         }
-        Some(secret) => match authority.renewal(&secret, subject, now) {
+        Some(secret) => match renewal(&secret, now) {
             None => return Ok((secret, false)),
             Some(renewal) => renewal.to_string(),
         },
         None => "none exists".to_owned(),
     };
     info!(secret = name, %why, "issuing a certificate");
-    let secret = build(&authority.issue(subject, now)?);
+    let secret = issue(now)?;
     if !belongs_to_earlier {
         return Ok((apply(&context.client, &secret, BACKGROUND).await?, true));
     }

@@ -304,6 +304,12 @@ impl Caches {
         Some(found.type_ == wanted.type_ && ours.all(|port| ports.contains(port)))
     }
 
+    /// Whether a Service with this name belongs to any cluster.
+    #[must_use]
+    pub fn has_service(&self, namespace: &str, name: &str) -> bool {
+        self.services.get(namespace, name).is_some()
+    }
+
     /// The interface that a cluster's read-write Service was built for, if that Service exists.
     #[must_use]
     pub fn served_interface(&self, key: &Key) -> Option<Interface> {

@@ -40,6 +40,7 @@ fn every_phase_is_reachable() {
     ]);
     // It also omits those caused by a request or a spec change.
     reached.extend([Phase::PreparingSwitchover, Phase::Hibernating]);
+    reached.extend([Phase::Demoting, Phase::Superseded]);
     for phase in Phase::ALL {
         reached.extend(phase_exits(phase).iter().map(|(_, next)| *next));
     }

@@ -187,7 +187,7 @@ impl Planner<'_> {
         self.plan.emit(EventReason::WaitingForHost, message);
     }
 
-    fn stop_member(&mut self, name: &str, facts: &NodeFacts, why: &str) {
+    pub(in crate::plan) fn stop_member(&mut self, name: &str, facts: &NodeFacts, why: &str) {
         let Some(pod) = &facts.pod else { return };
         if pod.deleting_since.is_some() {
             self.await_member_termination(name, facts, pod);
@@ -199,7 +199,13 @@ impl Planner<'_> {
     /// Removes a node that its group no longer has. If a candidate needs its name, that candidate
     /// takes over the volume, which holds only committed entries.
     fn remove_member(&mut self, name: &str, facts: &NodeFacts, whole: &Observation) {
-        let why = "it is not in spec.replicaGroups";
+        let why = if whole.wanted(name) {
+            "it is to be a node that may take over"
+        } else if whole.cluster.group_name_of(name).is_empty() {
+            "it is above spec.instances"
+        } else {
+            "it is not in spec.replicaGroups"
+        };
         self.stop_member(name, facts, why);
         let may_delete = !whole.cluster.retain_volumes && !whole.wanted(name);
         let pvc = facts.pvc.as_ref().filter(|pvc| !pvc.deleting);

@@ -53,7 +53,7 @@ impl Planner<'_> {
         if queue.is_empty() || self.plan.deletes_a_pod() {
             return;
         }
-        let what = format!("replace {} pods of group {}", queue.len(), group.name);
+        let what = format!("replace {} pods of {}", queue.len(), group.title());
         if let MayMove::NotBefore(_) = observation.cluster.policy.may_move(observation.wall) {
             queue.retain(|(_, due)| due.is_dead() || !due.waits_for_window());
         }
@@ -88,8 +88,10 @@ impl Planner<'_> {
             && self.wait_since(pod.since, limits::POD_STUCK_MS)
         {
             let message = format!(
-                "the rolling update of group {} has stopped: {}: {}",
-                group.name, blocker.name, blocker.why
+                "the rolling update of {} has stopped: {}: {}",
+                group.title(),
+                blocker.name,
+                blocker.why
             );
             self.plan.emit(EventReason::RolloutStopped, message);
         }

@@ -3,7 +3,7 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use super::*;
-use crate::test_support::{cluster, context, failure, key, serve};
+use crate::test_support::{cluster, context, failure, key, serve, serve_echo};
 
 /// A recently deleted cluster with the same name.
 fn earlier() -> ValidatedCluster {
@@ -115,4 +115,38 @@ async fn identity_of_an_earlier_cluster_is_ignored() {
         let found = run.await.expect("task finishes").expect("read succeeds");
         assert_eq!(found.is_some(), taken);
     }
+}
+
+#[tokio::test]
+async fn a_feed_adds_certificates_from_its_own_ca() {
+    let (context, mut server) = context();
+    let now = Timestamp::now();
+    let mut home = cluster();
+    home.sites.feed = serde_json::from_value(json!({"sites": [{"name": "b"}]})).expect("a feed");
+    let [ca, feed] = ["db", "feed.db"].map(|it| Authority::new(it, "shop", now).expect("a CA"));
+    let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
+    let subject = Subject::of_node("db", "shop", "db-1");
+    let before_feed = [
+        secret::authority(&home, &ca),
+        secret::named_authority(&home, "db-feed-ca".into(), &feed),
+        secret::client(&home, &issue(&Subject::Client)),
+        secret::node(&home, "db-1", &issue(&subject)),
+    ];
+    let operator = json!(secret::operator(&home, &issue(&Subject::Operator)));
+    let run = tokio::spawn(async move { ensure_all(&context, &home, &["db-1".into()]).await });
+    for stored in before_feed {
+        serve(&mut server, 200, json!(stored)).await;
+    }
+    let (_, node) = serve_echo(&mut server).await;
+    serve(&mut server, 200, operator).await;
+    serve(&mut server, 404, failure(404, "NotFound")).await;
+    let (_, site) = serve_echo(&mut server).await;
+    let outcome = run.await.expect("task finishes").expect("no error");
+    assert!(outcome.failed.is_none());
+
+    let [node, site]: [Secret; 2] = serde_json::from_value(json!([node, site])).expect("Secrets");
+    assert_eq!(ca.renewal(&node, &subject, now), None);
+    assert_eq!(feed.renewal(&node, &Subject::Feed, now), None);
+    assert_eq!(site.name_any(), "db-site-b");
+    assert_eq!(feed.renewal(&site, &Subject::Site("b"), now), None);
 }

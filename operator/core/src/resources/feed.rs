@@ -1,0 +1,59 @@
+//! The Service through which other sites reach the feed, and what it needs in other objects.
+
+use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyPeer};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use standby_api::site::{Feed, FeedServiceType, feed_service_name};
+
+use super::{limits, meta};
+use crate::spec::validate::ValidatedCluster;
+
+/// The name of the port in the Service and its `EndpointSlice`; the two must agree.
+pub(super) const PORT_NAME: &str = "feed";
+
+/// Builds the Service `NAME-feed`, if the spec has a feed.
+#[must_use]
+pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
+    let feed = cluster.sites.feed.as_ref()?;
+    let mut metadata = meta::owned(
+        cluster,
+        feed_service_name(&cluster.name),
+        meta::labels(cluster),
+    );
+    let annotations = &feed.service_annotations;
+    metadata.annotations = (!annotations.is_empty()).then(|| annotations.clone());
+    let kind = match feed.service_type {
+        FeedServiceType::ClusterIp => "ClusterIP",
+        FeedServiceType::NodePort => "NodePort",
+        FeedServiceType::LoadBalancer => "LoadBalancer",
+    };
+    let port = limits::PORT_FEED.into();
+    Some(Service {
+        metadata,
+        spec: Some(ServiceSpec {
+            type_: Some(kind.to_owned()),
+            ports: Some(vec![ServicePort {
+                name: Some(PORT_NAME.to_owned()),
+                port,
+                target_port: Some(IntOrString::Int(port)),
+                node_port: feed.node_port,
+                protocol: Some("TCP".to_owned()),
+                ..ServicePort::default()
+            }]),
+            ..ServiceSpec::default()
+        }),
+        status: None,
+    })
+}
+
+/// The sources that the `NetworkPolicy` admits as other sites. `None` admits all.
+pub(super) fn admitted(feed: &Feed) -> Option<Vec<NetworkPolicyPeer>> {
+    let peer = |cidr: &String| NetworkPolicyPeer {
+        ip_block: Some(IPBlock {
+            cidr: cidr.clone(),
+            except: None,
+        }),
+        ..NetworkPolicyPeer::default()
+    };
+    (!feed.from.is_empty()).then(|| feed.from.iter().map(peer).collect())
+}

@@ -1,0 +1,123 @@
+//! A cluster's part in replication between sites: `spec.feed`, `spec.replicaOf`, and its role.
+
+use std::net::IpAddr;
+
+use standby_api::StandbyClusterSpec;
+use standby_api::site::{self, Feed, FeedSite, ReplicaOf};
+use standby_core::{Epoch, Position, View};
+
+use super::invalid::Invalid;
+
+/// The validated settings for other sites, and the role that the view object implies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sites {
+    /// The feed for other sites.
+    pub feed: Option<Feed>,
+    /// The site to follow while this one is a replica.
+    pub replica_of: Option<ReplicaOf>,
+    /// Not part of the spec: an edit must never create a second writable site.
+    pub role: Role,
+}
+
+/// Whether a site may accept writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// It has an open view, or may create or recover one.
+    #[default]
+    Home,
+    /// All its nodes are never promoted (V12). It has a closing view if it was the home before.
+    Replica(Option<Box<Closure>>),
+}
+
+/// The view that ended a site's time as the home.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Closure {
+    /// The closing view. No node ever adopts it.
+    pub view: View,
+    /// The site that takes over.
+    pub site: String,
+    /// The epoch of that site's forced promotion, or `None` if this site was demoted.
+    pub superseded_by: Option<Epoch>,
+    /// The last committed entry.
+    pub last: Position,
+}
+
+impl Sites {
+    /// Whether the cluster has anything to do with other sites.
+    #[must_use]
+    pub fn is_used(&self) -> bool {
+        self.feed.is_some() || self.replica_of.is_some() || self.is_replica()
+    }
+
+    /// Whether the cluster is a replica cluster.
+    #[must_use]
+    pub fn is_replica(&self) -> bool {
+        self.role != Role::Home
+    }
+
+    /// The closing view, if the recorded view is one.
+    #[must_use]
+    pub fn closure(&self) -> Option<&Closure> {
+        match &self.role {
+            Role::Home => None,
+            Role::Replica(closure) => closure.as_deref(),
+        }
+    }
+
+    /// The sites that may subscribe to the feed.
+    #[must_use]
+    pub fn listed(&self) -> &[FeedSite] {
+        self.feed.as_ref().map_or(&[], |feed| &feed.sites)
+    }
+
+    /// The listed site with this name.
+    #[must_use]
+    pub fn find(&self, name: &str) -> Option<&FeedSite> {
+        self.listed().iter().find(|site| site.name == name)
+    }
+}
+
+/// Checks what the schema cannot, or what an older one did not.
+pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
+    let mut expect = |is_valid: bool, field, expected, given: &String| {
+        if !is_valid {
+            let given = given.clone();
+            errors.push(Invalid::Form {
+                field,
+                expected,
+                given,
+            });
+        }
+    };
+    if let Some(feed) = &spec.feed {
+        for block in &feed.from {
+            let expected = "a CIDR block, such as 10.1.0.0/16";
+            expect(is_cidr(block), "spec.feed.from", expected, block);
+        }
+        for FeedSite { name, .. } in &feed.sites {
+            let expected = "at most 15 of a-z, 0-9 and -, starting with a letter";
+            expect(
+                site::is_site_name(name),
+                "spec.feed.sites.name",
+                expected,
+                name,
+            );
+        }
+    }
+    for endpoint in spec.replica_of.iter().flat_map(|it| &it.endpoints) {
+        let field = "spec.replicaOf.endpoints";
+        expect(site::is_endpoint(endpoint), field, "HOST:PORT", endpoint);
+    }
+}
+
+fn is_cidr(text: &str) -> bool {
+    let Some((address, length)) = text.split_once('/') else {
+        return false;
+    };
+    let length_max = match address.parse() {
+        Ok(IpAddr::V4(_)) => 32,
+        Ok(IpAddr::V6(_)) => 128,
+        Err(_) => return false,
+    };
+    length.parse::<u8>().is_ok_and(|bits| bits <= length_max)
+}
