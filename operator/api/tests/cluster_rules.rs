@@ -386,3 +386,12 @@ fn promotion_and_storage_class_of_a_group_are_immutable() {
     let new = with_groups(&json!([{ "name": "eu", "storage": { "storageClassName": "fast" } }]));
     assert_rejected(Some(&old), &new, "storageClassName is immutable");
 }
+
+#[test]
+fn a_node_port_needs_a_service_type_that_has_one() {
+    let with_feed = |feed| cluster(&json!({ "storage": { "size": "1Gi" }, "feed": feed }));
+    let expected = "nodePort needs serviceType";
+    assert_rejected(None, &with_feed(json!({ "nodePort": 30_383 })), expected);
+    let valid = with_feed(json!({ "nodePort": 30_383, "serviceType": "NodePort" }));
+    assert_eq!(validate(None, &valid), "");
+}

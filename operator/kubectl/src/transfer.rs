@@ -19,7 +19,7 @@ use standby_zeo_transfer::{
 pub use forward::Kubectl;
 
 use crate::client::{ApiCall, ApiClient, with_timeout};
-use crate::cluster::full_name;
+use crate::cluster::{full_name, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits;
@@ -85,9 +85,9 @@ pub(crate) async fn import(
     args: &TransferArgs<ImportOptions>,
 ) -> Result<TransferDocument> {
     // Checking a large file takes minutes, so the cluster is checked before it and again after.
-    Target::find(api, &args.cluster).await?;
+    Target::find(api, &args.cluster, false).await?;
     let import = Import::check(&args.options)?;
-    let target = Target::find(api, &args.cluster).await?;
+    let target = Target::find(api, &args.cluster, false).await?;
     let summary =
         interruptible(target.session(api, async |client| import.run(client).await)).await?;
     Ok(TransferDocument::new(
@@ -102,8 +102,7 @@ pub(crate) async fn export(
     api: &ApiClient,
     args: &TransferArgs<ExportOptions>,
 ) -> Result<TransferDocument> {
-    let mut target = Target::find(api, &args.cluster).await?;
-    target.options.read_only = true;
+    let target = Target::find(api, &args.cluster, true).await?;
     let export = Export::prepare(&args.options)?;
     let summary =
         interruptible(target.session(api, async |client| export.run(client).await)).await?;
@@ -115,15 +114,16 @@ pub(crate) async fn export(
     ))
 }
 
-/// A cluster's primary, and how to connect to it.
+/// A cluster's node, and how to connect to it.
 struct Target {
     cluster: StandbyCluster,
-    primary: String,
+    pod: String,
+    port: u16,
     options: ClientOptions,
 }
 
 impl Target {
-    async fn find(api: &ApiClient, name: &str) -> Result<Self> {
+    async fn find(api: &ApiClient, name: &str, read_only: bool) -> Result<Self> {
         let cluster = api.find(Some(name)).await?;
         let name = full_name(&cluster);
         if cluster.spec.interface != Interface::Zeo {
@@ -133,11 +133,7 @@ impl Target {
                 suggestion: None,
             });
         }
-        let primary = cluster
-            .status
-            .as_ref()
-            .and_then(|status| status.primary.clone());
-        let Some(primary) = primary.filter(|_| !cluster.spec.hibernated) else {
+        let Some((pod, port)) = endpoint(&cluster, read_only) else {
             return Err(Error::Refused {
                 why: format!("{name} has no running primary"),
                 suggestion: Some("`kubectl standby status` shows why".into()),
@@ -145,12 +141,14 @@ impl Target {
         };
         let options = ClientOptions {
             storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
-            tls: tls(api, &cluster, &primary).await?,
+            tls: tls(api, &cluster, &pod).await?,
+            read_only,
             ..ClientOptions::default()
         };
         Ok(Self {
             cluster,
-            primary,
+            pod,
+            port,
             options,
         })
     }
@@ -161,13 +159,34 @@ impl Target {
         work: impl AsyncFnOnce(&mut Client) -> std::result::Result<Summary, TransferError>,
     ) -> Result<Summary> {
         let namespace = self.cluster.namespace().unwrap_or_default();
-        let port = self.cluster.spec.interface.profile().read_write_port;
-        let forward = api.kubectl.forward(&namespace, &self.primary, port).await?;
+        let forward = api
+            .kubectl
+            .forward(&namespace, &self.pod, self.port)
+            .await?;
         let mut client = Client::connect(forward.address, &self.options)
             .await
             .map_err(TransferError::from)?;
         Ok(work(&mut client).await?)
     }
+}
+
+/// The primary and its port. A reader of a replica cluster gets the node with the most data, even a
+/// diverged one, so that the writes which a forced promotion lost can be saved.
+fn endpoint(cluster: &StandbyCluster, read_only: bool) -> Option<(String, u16)> {
+    let status = cluster
+        .status
+        .as_ref()
+        .filter(|_| !cluster.spec.hibernated)?;
+    let profile = cluster.spec.interface.profile();
+    let Some(site) = replica_status(cluster).filter(|_| read_only) else {
+        return Some((status.primary.clone()?, profile.read_write_port));
+    };
+    let with_data = site
+        .nodes
+        .iter()
+        .filter(|node| node.reachable && node.applied_index > Some(0));
+    let node = with_data.max_by_key(|node| node.applied_index)?;
+    Some((node.name.clone(), profile.read_only_port?))
 }
 
 /// Reads the client Secret. Its key stays in memory.

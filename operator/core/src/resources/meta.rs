@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
+    LabelSelector, LabelSelectorRequirement, ObjectMeta, OwnerReference,
+};
 use standby_api::names;
 
 use crate::spec::validate::ValidatedCluster;
@@ -59,9 +61,18 @@ fn group_label(cluster: &ValidatedCluster) -> Option<(String, String)> {
 
 /// Selects the pods that are spread and disrupted together.
 pub(super) fn selector(cluster: &ValidatedCluster) -> LabelSelector {
+    // A replica cluster's own pods differ from its groups' only by lacking a label, and a pod that
+    // two budgets select cannot be evicted.
+    let outside_groups = (cluster.never_promoted && cluster.group.is_none()).then(|| {
+        vec![LabelSelectorRequirement {
+            key: names::LABEL_GROUP.to_owned(),
+            operator: "DoesNotExist".to_owned(),
+            values: None,
+        }]
+    });
     LabelSelector {
         match_labels: Some(peer_labels(cluster)),
-        ..LabelSelector::default()
+        match_expressions: outside_groups,
     }
 }
 

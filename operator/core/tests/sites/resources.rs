@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::pki::{Authority, Renewal, Subject};
-use standby_operator_core::resources::{feed, network_policy, pod, secret};
+use standby_operator_core::resources::{feed, network_policy, pdb, pod, secret};
 use standby_operator_core::spec::validate::{InvalidCluster, Settings, ValidatedCluster, validate};
 use x509_parser::pem::parse_x509_pem;
 
@@ -60,6 +60,15 @@ fn a_replica_shares_the_cluster_id_and_starts_without_its_secret() {
         (&secret["secretName"], &secret["optional"]),
         (&json!("up"), &json!(true))
     );
+}
+
+#[test]
+fn the_budget_of_a_replica_cluster_leaves_out_its_groups() {
+    let mut cluster = validated("replicaOf", replica_of("b")).expect("a valid spec");
+    cluster.never_promoted = true;
+    let budget = json!(pdb::pod_disruption_budget(&cluster, 2));
+    let expected = json!([{"key": "standby.dev/group", "operator": "DoesNotExist"}]);
+    assert_eq!(budget["spec"]["selector"]["matchExpressions"], expected);
 }
 
 #[test]

@@ -143,3 +143,29 @@ async fn a_failed_export_names_the_cause_and_leaves_no_file() {
         assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }
 }
+
+#[tokio::test]
+async fn a_replica_cluster_is_exported_from_its_longest_log() {
+    let node = |name: &str, applied: u8, reachable: bool| {
+        json!({"name": name, "reachable": reachable, "serving": false, "appliedIndex": applied,
+            "reason": "diverged"})
+    };
+    let nodes = [
+        node("db-1", 8, true),
+        node("db-2", 9, true),
+        node("db-3", 10, false),
+    ];
+    let mut cluster = zeo("Disabled");
+    cluster["status"] = json!({"site": {"role": "Superseded", "clusterId": "c", "nodes": nodes}});
+    let (server, directory) = (Server::with(&[cluster]), tempfile::tempdir().unwrap());
+    let file = directory.path().join("Data.fs");
+    for (verb, expected) in [
+        ("export", "pod/db-2 :8101"),
+        ("import", "has no running primary"),
+    ] {
+        let error = run(&server, verb, &file, r#"echo "$*" >&2"#)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
