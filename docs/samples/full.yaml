@@ -97,3 +97,17 @@ spec:
     quotaBackendBytes: 2147483648
     # One hour. Default: compact only near the quota. With 0, only clients compact.
     autoCompactionRetentionMs: 3600000
+  # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
+  # feed:
+  #   serviceType: NodePort
+  #   nodePort: 30383
+  #   serviceAnnotations: {example.org/internal: "true"}
+  #   from: [10.1.0.0/16]
+  #   sites:
+  #     - {name: west, mayTakeOver: false}
+  # Creates a replica cluster; `kubectl standby site-manifest` prints it. Default: a home site.
+  # replicaOf:
+  #   site: east
+  #   clusterId: 7c9e6679-7425-40de-944b-e07fc1f90ae7
+  #   endpoints: ["feed.west.example.org:2383"]
+  #   secretName: db-upstream
