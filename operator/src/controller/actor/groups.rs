@@ -202,3 +202,6 @@ async fn run(context: &Context, batch: Batch) -> GroupsDone {
     }
     done
 }
+
+#[cfg(test)]
+mod tests;

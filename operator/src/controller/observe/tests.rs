@@ -331,3 +331,15 @@ fn pod_can_leave_a_cordoned_host_only_if_its_volume_fits_elsewhere() {
     );
     assert!(!could_leave("not looked up yet", &all));
 }
+
+#[test]
+fn retained_pvc_of_a_group_gives_its_id_only_if_it_may_take_over() {
+    for (component, expected) in [("node", Some("kept")), ("replica", None)] {
+        let pvc = json!({"metadata": {"name": "db-eu-1",
+            "labels": {"app.kubernetes.io/component": component},
+            "annotations": {names::ANNOTATION_CLUSTER_ID: "kept"}}});
+        let pvcs = [Arc::new(serde_json::from_value(pvc).expect("a PVC"))];
+        let id = identity(None, &pvcs, "db", "new");
+        assert_eq!(id.as_ref().map(|id| id.0.as_str()), expected);
+    }
+}

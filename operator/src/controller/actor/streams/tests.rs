@@ -68,3 +68,33 @@ fn pushed_urls_follow_the_interface_and_the_tls_mode() {
         assert_eq!(push.level, 2);
     }
 }
+
+#[test]
+fn sources_are_pushed_with_the_feed_port() {
+    let source = |name: &str, ip: Option<&str>, is_member| Source {
+        name: name.into(),
+        ip: ip.map(Into::into),
+        is_member,
+    };
+    let mut commands = NodeCommands::default();
+    let config = commands.feed.entry("db-eu-2".into()).or_default();
+    config.sources = vec![
+        source("db-eu-1", None, true),
+        source("db-1", Some("10.0.0.1"), false),
+    ];
+    let cluster = with_heartbeat(250);
+    assert_eq!(push_view(&cluster, &commands, "db-1").feed, None);
+    let feed = push_view(&cluster, &commands, "db-eu-2")
+        .feed
+        .expect("a feed");
+    let pushed: Vec<_> = feed
+        .sources
+        .iter()
+        .map(|it| (&*it.address, it.kind()))
+        .collect();
+    let expected = [
+        ("", v1::FeedSourceKind::Member),
+        ("10.0.0.1:2383", v1::FeedSourceKind::Home),
+    ];
+    assert_eq!(pushed, expected);
+}
