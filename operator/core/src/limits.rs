@@ -97,6 +97,9 @@ pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;
 pub const MEMBER_SILENT_MS: u64 = 3_000;
 /// Requeue interval while a silent member is still in the Service of a reachable group.
 pub const MEMBER_SILENT_POLL_MS: u64 = 1_000;
+/// How long a group must have been reachable before a silent member is replaced, however short
+/// `failover.replaceAfterMs` is. After a partition, members and kubelets reconnect one by one.
+pub const GROUP_RECONNECT_MS: u64 = 30_000;
 /// Maximum age of a group member's data that counts as caught up.
 pub const MEMBER_LAG_MAX_MS: u64 = 5_000;
 /// A member leaves its group's Service once its data is this much older than another member's. It

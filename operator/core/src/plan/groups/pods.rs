@@ -166,7 +166,9 @@ impl Planner<'_> {
             .host_downtime(now)
             .min(now.since(since.max(pod.since)));
         let timeout = observation.cluster.replace_after;
-        if !self.plan.wait_for(downtime, timeout) {
+        if !self.plan.wait_for(downtime, timeout)
+            || !self.wait_since(since, limits::GROUP_RECONNECT_MS)
+        {
             return;
         }
         let stranded = pvc.bound_to_host.as_ref();

@@ -113,8 +113,11 @@ fn member_on_a_dead_host_is_moved_only_after_the_others_were_heard_for_a_while()
     operator.pass(&mut observation, 0);
     observation.member(1).stream = Stream::Alive;
     observation.member(2).stream = Stream::Alive;
-    assert_eq!(changes(&operator.pass(&mut observation, 600)), [""; 0]);
-    let plan = operator.pass(&mut observation, 661);
+    observation.cluster.replace_after = Micros::from_millis(1_000);
+    for second in [600, 620] {
+        assert_eq!(changes(&operator.pass(&mut observation, second)), [""; 0]);
+    }
+    let plan = operator.pass(&mut observation, 631);
     assert_eq!(changes(&plan), ["delete pod db-eu-3 by force"]);
 }
 
