@@ -69,14 +69,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
-# Create the -rw, -ro and -r Services, and recreate them immediately if they are deleted.
+# Create the Services, and recreate them immediately if they are deleted. Those of replica groups and
+# the feed are read first, so that a foreign Service with that name is left alone.
 - apiGroups: [""]
   resources: [services]
-  verbs: [list, watch, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # Publish the endpoints, including a new primary's, and revert changes made by others.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
-  verbs: [list, watch, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # OpenShift only: write pod addresses to EndpointSlices, and run as the images' user.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
