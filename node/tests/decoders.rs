@@ -53,6 +53,7 @@ fn samples() -> Vec<Bytes> {
         sequence: 4,
         commit: Index(9),
         stuck: Micros(17),
+        age: Micros(23),
     };
     vec![
         wire::encode(&hello),

@@ -92,6 +92,9 @@ pub enum Message {
         commit: Index,
         /// How long writes have been waiting without any commit.
         stuck: Micros,
+        /// How long ago `commit` was known to cover every acknowledged write, or `u64::MAX`. It
+        /// grows on a primary that may have been replaced, and gives the feed its lag.
+        age: Micros,
     },
     /// Follower to primary: the reply to a heartbeat. Grants a read lease, counted from when the
     /// heartbeat was sent (V5).

@@ -130,3 +130,6 @@ fn failure(kind: FailureKind) -> v1::FeedFailure {
         FailureKind::Diverged => v1::FeedFailure::Diverged,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -52,7 +52,7 @@ impl<O: Send + 'static> FeedContext<O> {
         Ok(Either::Right(Box::new(stream)))
     }
 
-    /// Reads the credential anew, so that a replaced Secret takes effect at the next attempt.
+    /// Reads the credential again, so that a replaced Secret takes effect at the next attempt.
     pub(super) async fn site_credential(&self) -> Result<SiteCredential, Failure> {
         let Some(dir) = self.site_dir.clone() else {
             let detail = "the node was started without --site-dir";

@@ -300,3 +300,6 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
         Ok(self.sink.send(encoded).await?)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -103,23 +103,7 @@ pub fn encode_extended(message: &Message, extension: Extension) -> Bytes {
 
 fn kind_of(message: &Message) -> WireKind {
     match message {
-        Message::Hello(hello) => WireKind::Hello(WireHello {
-            cluster_id: hello.cluster_id.0.clone(),
-            node: Some((&hello.node).into()),
-            view: hello.view.as_ref().map(Into::into),
-            base: Some(hello.log.base.into()),
-            epochs: hello
-                .log
-                .epochs
-                .iter()
-                .map(|(e, i)| Position::new(*e, *i).into())
-                .collect(),
-            last: Some(hello.log.last.into()),
-            commit: hello.commit.0,
-            damaged: hello.damaged,
-            attempt: hello.attempt,
-            ..WireHello::default()
-        }),
+        Message::Hello(hello) => WireKind::Hello(encode_hello(hello)),
         Message::Welcome {
             epoch,
             start,
@@ -162,12 +146,36 @@ fn kind_of(message: &Message) -> WireKind {
             sequence,
             commit,
             stuck,
-        } => WireKind::Heartbeat(beat(*epoch, *sequence, *commit, *stuck)),
+            age,
+        } => WireKind::Heartbeat(WireBeat {
+            age_us: age.0,
+            ..beat(*epoch, *sequence, *commit, *stuck)
+        }),
         Message::HeartbeatReply {
             epoch,
             sequence,
             durable,
         } => WireKind::HeartbeatReply(beat(*epoch, *sequence, *durable, Micros(0))),
+    }
+}
+
+fn encode_hello(hello: &Hello) -> WireHello {
+    WireHello {
+        cluster_id: hello.cluster_id.0.clone(),
+        node: Some((&hello.node).into()),
+        view: hello.view.as_ref().map(Into::into),
+        base: Some(hello.log.base.into()),
+        epochs: hello
+            .log
+            .epochs
+            .iter()
+            .map(|(e, i)| Position::new(*e, *i).into())
+            .collect(),
+        last: Some(hello.log.last.into()),
+        commit: hello.commit.0,
+        damaged: hello.damaged,
+        attempt: hello.attempt,
+        ..WireHello::default()
     }
 }
 
@@ -238,6 +246,7 @@ fn beat(epoch: Epoch, sequence: u64, index: Index, stuck: Micros) -> WireBeat {
         index: index.0,
         stuck_us: stuck.0,
         applied: None,
+        age_us: 0,
     }
 }
 
@@ -297,6 +306,7 @@ fn decode_kind(kind: WireKind) -> Result<Packet, WireError> {
             sequence: beat.sequence,
             commit: Index(beat.index),
             stuck: Micros(beat.stuck_us),
+            age: Micros(beat.age_us),
         },
         WireKind::HeartbeatReply(beat) => Message::HeartbeatReply {
             epoch: Epoch(beat.epoch),

@@ -167,6 +167,8 @@ async fn resync_resumes_and_fans_out<W: Workload>(mib: u64, limit: u64) {
     let mut writer = client::<W>(&cluster, 0).await;
     for n in 0..mib {
         writer.create(n, large_value(n)).await.expect("written");
+        // The node closes a control session that stays idle.
+        cluster.fresh_report(0).await.expect("a report");
     }
     wait_released(&cluster, 0).await;
     let link = add_group(&mut cluster, 2, limit).await;

@@ -18,8 +18,8 @@ pub const REDIAL_MAX: Micros = Micros::from_millis(1_000);
 pub const STABLE_AFTER: Micros = Micros::from_millis(1_000);
 /// A node is detached once no serving primary has been reachable through its sources for this long.
 pub const DETACHED_AFTER: Micros = Micros::from_millis(10_000);
-/// A probed source counts as attached if it had contact with a serving primary within this time.
-pub const PROBE_ATTACHED_WITHIN: Micros = Micros::from_millis(3_000);
+/// A source counts as attached if it had contact with a serving primary within this time.
+pub const ATTACHED_WITHIN: Micros = Micros::from_millis(3_000);
 /// Pause between rounds of probes for a better source.
 pub const PROBE_EVERY: Micros = Micros::from_millis(2_000);
 /// A detached source is left only after another one has been reachable this long. When a partition

@@ -2,9 +2,8 @@
 //! preferred one. One link feeds the node, and at most one more probes another source.
 
 use super::limits::{
-    DETACHED_AFTER, DIAL_MEMBER_TIMEOUT, DIAL_TIMEOUT, FALLBACK_AFTER, MEMBERS_ONLY_FOR,
-    PING_EVERY, PROBE_ATTACHED_WITHIN, PROBE_EVERY, REDIAL_MAX, REDIAL_MIN, SILENT_AFTER,
-    STABLE_AFTER,
+    ATTACHED_WITHIN, DETACHED_AFTER, DIAL_MEMBER_TIMEOUT, DIAL_TIMEOUT, FALLBACK_AFTER,
+    MEMBERS_ONLY_FOR, PING_EVERY, PROBE_EVERY, REDIAL_MAX, REDIAL_MIN, SILENT_AFTER, STABLE_AFTER,
 };
 use super::{Failure, Output, Request, Source, SourceKind, SourceState, Subscribe};
 use crate::backoff::Backoff;
@@ -61,6 +60,10 @@ impl Link {
         let expired = now.since(self.heard_at) >= limit;
         expired.then(|| Failure::unreachable(format!("{what} {} ms", limit.as_millis())))
     }
+}
+
+fn is_attached(state: &SourceState) -> bool {
+    state.silent.is_some_and(|silent| silent < ATTACHED_WITHIN)
 }
 
 /// The sources and the connections to them.
@@ -169,7 +172,10 @@ impl Links {
             link.attached_at = link.attached_at.max(at.since(silent));
         }
         if link.is_accepted() {
-            self.failures.retain(|(source, _)| *source != link.source);
+            // While a primary's entries arrive, whatever other sources said is their own fault.
+            let attached = is_attached(state);
+            self.failures
+                .retain(|(source, _)| !attached && *source != link.source);
         }
     }
 
@@ -226,7 +232,7 @@ impl Links {
         self.outputs.push(Output::Close(session));
         self.failures.retain(|(known, _)| *known != source);
         let Some(main) = &self.main else { return };
-        let attached = state.silent.is_some_and(|it| it < PROBE_ATTACHED_WITHIN);
+        let attached = is_attached(state);
         let (detached, is_member) = (main.is_detached(now), source.kind == SourceKind::Member);
         // A snapshot is neither started nor moved just to use another node at the same distance.
         let is_cheap = if main.phase == Phase::Streaming {

@@ -144,8 +144,9 @@ impl Replica {
                 sequence,
                 commit,
                 stuck,
+                age,
             } => {
-                self.on_heartbeat(session, epoch, sequence, commit, stuck);
+                self.on_heartbeat(session, epoch, sequence, commit, (stuck, age));
             }
             Message::Reject(RejectReason::ForeignCluster) => {
                 self.set_refusal(RefusalReason::RejectedAsForeign);
@@ -321,7 +322,7 @@ impl Replica {
         epoch: Epoch,
         sequence: u64,
         commit: Index,
-        stuck: Micros,
+        (stuck, age): (Micros, Micros),
     ) {
         if epoch < self.epoch() {
             // V2: grant no lease for an epoch below the stored one. Send the newer view instead.
@@ -364,14 +365,7 @@ impl Replica {
         };
         self.outputs.push(Output::Send(session, reply));
         self.advance_commit();
-        // A primary that has not committed in its epoch may not know the latest commit index.
-        let serves = self
-            .log
-            .position_at(commit)
-            .is_none_or(|at| at.epoch == epoch);
-        if serves {
-            self.record_primary_commit(commit, Micros(0));
-        }
+        self.record_primary_commit(commit, age);
     }
 
     /// Sends the durable index to the primary.

@@ -59,12 +59,15 @@ impl Replica {
         diverged.then(|| format!("it has diverged from its own source {}", source.name))
     }
 
-    /// Records how current this node is if it serves as primary: no later primary can have served
-    /// before every awaited node last replied.
+    /// Before a heartbeat, records how current a serving primary is: no later primary can have
+    /// served before every awaited node last replied.
     pub(super) fn record_primacy(&mut self) {
         let Role::Primary(primary) = &self.role else {
             return;
         };
+        if self.now < primary.heartbeat_due {
+            return;
+        }
         let mut silent = Micros(0);
         for node in &primary.wait_for {
             let Some(peer) = primary.peers.values().find(|peer| peer.node == *node) else {
@@ -79,6 +82,9 @@ impl Replica {
 
     /// Records that the primary's commit index was `commit`, `age` ago.
     pub(super) fn record_primary_commit(&mut self, commit: Index, age: Micros) {
+        if age == Micros(u64::MAX) {
+            return;
+        }
         let (own, now) = (self.commit, self.now);
         self.freshness.record_contact(now, age);
         self.freshness.record_commit(own, commit, now, age);

@@ -347,6 +347,7 @@ impl Replica {
             heartbeat, lease, ..
         } = self.timing;
         let (now, epoch, commit) = (self.now, self.epoch(), self.commit);
+        self.record_primacy();
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
@@ -365,17 +366,18 @@ impl Replica {
             .retain(|_, sent| now.since(*sent) < lease);
         primary.heartbeats_sent.insert(sequence, now);
         let stuck = now.since(primary.progress_at);
+        let age = self.freshness.age(commit, now).unwrap_or(Micros(u64::MAX));
         for session in primary.peers.keys() {
             let heartbeat = Message::Heartbeat {
                 epoch,
                 sequence,
                 commit,
                 stuck,
+                age,
             };
             self.outputs.push(Output::Send(*session, heartbeat));
             primary.heartbeat_sent = now;
         }
-        self.record_primacy();
     }
 
     /// When the next [`super::Input::Tick`] is needed.

@@ -76,6 +76,8 @@ pub(super) struct WireBeat {
     pub stuck_us: u64,
     #[prost(uint64, optional, tag = "5")]
     pub applied: Option<u64>,
+    #[prost(uint64, tag = "6")]
+    pub age_us: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

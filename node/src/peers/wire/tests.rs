@@ -70,6 +70,7 @@ fn every_message_round_trips() {
         sequence: 4,
         commit,
         stuck: Micros(17),
+        age: Micros(23),
     });
     round_trip(&Message::HeartbeatReply {
         epoch,

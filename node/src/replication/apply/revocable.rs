@@ -50,3 +50,6 @@ impl SnapshotSource for Revocable {
         chunk
     }
 }
+
+#[cfg(test)]
+mod tests;

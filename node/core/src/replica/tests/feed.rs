@@ -158,6 +158,37 @@ fn a_primary_without_its_standby_is_not_current() {
 }
 
 #[test]
+fn a_replica_is_only_as_current_as_its_primary() {
+    let mut primary = serving_primary();
+    primary.after(100);
+    let heartbeat = primary
+        .after(5_000)
+        .into_iter()
+        .find_map(|output| match output {
+            Output::Send(_, heartbeat @ Message::Heartbeat { .. }) => Some(heartbeat),
+            _ => None,
+        });
+    let mut replica = matched_follower();
+    replica.receive(9, heartbeat.expect("a heartbeat is due"));
+    let state = replica.replica.offer(replica.now).state;
+    let expected = Some(Micros::from_millis(5_100));
+    assert_eq!((state.age, state.silent), (expected, expected));
+}
+
+#[test]
+fn another_source_s_refusal_is_forgotten_once_a_primary_s_entries_arrive() {
+    let mut node = member().never_promoted();
+    let session = node.connect(&["stale", "home"]);
+    let refusal = Reply::Refused(Failure::new(FailureKind::Diverged, "why"));
+    let (session, _) = dialed(&node.reply(session, refusal)).expect("the next source");
+    node.feed(feed::Input::Connected(session));
+    node.accept(session, at(1, 1));
+    node.feed(feed::Input::Closed(session, Failure::unreachable("down")));
+    let (_, failure) = node.subscription().failure.expect("a failure");
+    assert_eq!(failure.kind, FailureKind::Unreachable);
+}
+
+#[test]
 fn pushed_views_and_peers_are_ignored() {
     let mut node = member().never_promoted();
     node.after(1);

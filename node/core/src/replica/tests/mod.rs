@@ -243,6 +243,7 @@ impl Node {
             sequence,
             commit: Index(0),
             stuck: Micros(0),
+            age: Micros(0),
         };
         self.receive(session, heartbeat)
     }

@@ -1,0 +1,28 @@
+use super::*;
+
+/// An endless snapshot that holds a reference while it is open.
+struct Endless {
+    _files: Arc<()>,
+}
+
+impl SnapshotSource for Endless {
+    fn position(&self) -> Position {
+        Position::START
+    }
+
+    fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError> {
+        Ok(Some(SnapshotChunk::new()))
+    }
+}
+
+#[test]
+fn a_revoked_snapshot_releases_its_files_and_fails_instead_of_ending() {
+    let (files, mut outgoing) = (Arc::new(()), Outgoing::default());
+    let mut snapshot = outgoing.track(Box::new(Endless {
+        _files: Arc::clone(&files),
+    }));
+    assert!(matches!(snapshot.next_chunk(), Ok(Some(_))));
+    outgoing.revoke_all();
+    assert_eq!(Arc::strong_count(&files), 1);
+    assert!(snapshot.next_chunk().is_err());
+}
