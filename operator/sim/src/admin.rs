@@ -4,17 +4,24 @@
 use std::rc::Rc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::reasons::Phase;
+use standby_api::reasons::{GroupReason, Phase};
 use standby_api::{StandbyClusterSpec, names};
 
+use crate::api::{ApiRequest, group_spec};
 use crate::report::FaultKind;
 use crate::time::SECOND;
 use crate::workload::Workload;
 use crate::world::{Event, World};
 
 impl<W: Workload> World<W> {
-    /// `spec.instances`.
+    /// The number of candidates in the spec.
     pub fn wanted(&self) -> usize {
+        let groups = (0..self.groups.len()).filter(|at| !self.profile.groups[*at].never_promoted);
+        self.instances() + groups.map(|at| self.wanted_in(at)).sum::<usize>()
+    }
+
+    /// `spec.instances`.
+    fn instances(&self) -> usize {
         usize::try_from(self.api.objects.cluster.spec.instances).unwrap_or(0)
     }
 
@@ -37,6 +44,7 @@ impl<W: Workload> World<W> {
         if !self.api.up {
             return;
         }
+        self.delete_diverged_volumes();
         let phase = self.phase();
         if phase == Some(Phase::AwaitingManualFailover) && self.rng.permille(500) {
             return self.request_promotion();
@@ -130,7 +138,7 @@ impl<W: Workload> World<W> {
     }
 
     fn scale(&mut self) {
-        let current = self.wanted();
+        let current = self.instances();
         // A single instance has different durability guarantees, so it is never scaled.
         if current < 2 {
             return;
@@ -152,6 +160,32 @@ impl<W: Workload> World<W> {
         self.note(|| format!("admin: instances {current} to {to}"));
         let to = i32::try_from(to).expect("the value fits");
         self.change_spec(|spec| spec.instances = to);
+    }
+
+    /// Resizes a group, removes it, or adds it again.
+    pub(crate) fn scale_group(&mut self, group: usize) {
+        let (profile, to) = (self.profile.groups[group].clone(), self.rng.index(4));
+        self.report.fault(FaultKind::GroupScaled);
+        self.note(|| format!("admin: group {} to {to}", profile.name));
+        self.change_spec(|spec| {
+            let groups = &mut spec.replica_groups;
+            groups.retain(|it| it.name != profile.name);
+            groups.extend((to > 0).then(|| group_spec(&profile, to)));
+        });
+    }
+
+    /// Deletes the PVCs of members that a forced promotion has left behind, as the status advises.
+    fn delete_diverged_volumes(&mut self) {
+        let plans = (0..self.groups.len()).filter_map(|group| self.group_plan(group));
+        let members = plans.flat_map(|plan| &plan.members);
+        let diverged = members.filter(|member| member.state == GroupReason::Diverged);
+        for name in diverged.map(|it| it.name.clone()).collect::<Vec<_>>() {
+            if let Some(pvc) = self.api.objects.pvcs.get(&name).filter(|pvc| !pvc.deleting) {
+                let request = ApiRequest::DeletePvc(name, pvc.uid.clone());
+                self.record_fault(FaultKind::DivergedVolumeDeleted);
+                self.apply_as_admin(request);
+            }
+        }
     }
 
     /// Undoes everything that keeps the cluster from healing: fencing, pausing and hibernation.
@@ -225,7 +259,7 @@ impl<W: Workload> World<W> {
 
     /// Deletes a pod gracefully.
     pub fn admin_deletes_pod(&mut self, name: &str, uid: &str) {
-        let request = crate::api::ApiRequest::DeletePod(name.to_owned(), uid.to_owned(), false);
+        let request = ApiRequest::DeletePod(name.to_owned(), uid.to_owned(), false);
         self.apply_as_admin(request);
     }
 }

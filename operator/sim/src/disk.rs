@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use standby_core::feed::Source;
 use standby_core::{Entry, Epoch, Index, LogOutline, NodeId, Position, View};
 
 use crate::rng::Rng;
@@ -87,6 +88,10 @@ pub struct Durable<I> {
     pub view: Option<View>,
     /// The peer addresses pushed with the view.
     pub peers: Vec<(String, u32)>,
+    /// The node's sources, if its feed port is open.
+    pub feed: Option<Vec<Source>>,
+    /// Every entry of the log is committed (V12).
+    pub committed_only: bool,
     pub log: Log,
     /// The state machine as of the last checkpoint.
     pub image: I,
@@ -99,6 +104,7 @@ pub struct Durable<I> {
 pub enum DiskJob<I> {
     StoreView(View),
     Append(Vec<Entry>),
+    MarkCommittedOnly,
     /// Removes the entries after this index.
     Truncate(Index),
     /// Replaces the log and the state with a snapshot.
@@ -120,6 +126,7 @@ impl<I> Durable<I> {
         match job {
             DiskJob::StoreView(view) => self.view = Some(view),
             DiskJob::Append(entries) => self.log.entries.extend(entries),
+            DiskJob::MarkCommittedOnly => self.committed_only = true,
             DiskJob::Truncate(index) => self.log.truncate_after(index),
             DiskJob::Install { position, image } => {
                 self.log = Log {
@@ -179,6 +186,8 @@ pub struct Volume<I> {
     pub gone: bool,
     /// For a local volume, the host it is pinned to.
     pub host: Option<usize>,
+    /// For a node that never takes over, the last entry that its clients may have read.
+    pub served: Index,
     /// An earlier state to roll back to.
     pub backup: Option<Box<Durable<I>>>,
 }
@@ -199,6 +208,7 @@ impl<I: Default> Volume<I> {
             damage: None,
             gone: false,
             host,
+            served: Index(0),
             backup: None,
         }
     }

@@ -38,6 +38,18 @@ pub enum Invariant {
     RollbackIsDetected,
     /// V11: an intact volume is never discarded.
     IntactVolumeIsKept,
+    /// V12: a node that never takes over holds only committed entries and the views of their epochs.
+    GroupsHoldOnlyCommitted,
+    /// V12: such a node is never waited for, complete or primary.
+    GroupsAreNeverReliedOn,
+    /// V12: such a node never serves an older state than before, even after a restart.
+    GroupReadsNeverGoBack,
+    /// The home heals while its groups are partitioned or down.
+    HomeHealsWithoutGroups,
+    /// A group stays in its Service while it cannot reach the home.
+    PartitionedGroupServes,
+    /// In a settled group, exactly one member replicates from the home.
+    OneMemberPulls,
     /// The state machine applies every committed entry and snapshot without an error.
     EntriesApply,
     /// A watcher sees every event exactly once and in order.

@@ -14,6 +14,8 @@ pub struct History {
     pub acknowledged: Option<Position>,
     /// Nodes whose volume is permanently lost.
     pub retired: BTreeSet<NodeId>,
+    /// The entries that were committed and then lost by a forced promotion.
+    lost: BTreeSet<Position>,
 }
 
 impl History {
@@ -28,10 +30,25 @@ impl History {
         self.entries.get(at).map(|(epoch, _)| *epoch)
     }
 
-    /// Forgets the entries after `index`, which no node has anymore.
+    /// Whether the entry at `position` was committed and then lost.
+    pub fn is_lost(&self, position: Position) -> bool {
+        self.lost.contains(&position)
+    }
+
+    /// Whether an entry of `epoch` was ever committed.
+    pub fn had_commit_in(&self, epoch: Epoch) -> bool {
+        let kept = self
+            .entries
+            .binary_search_by_key(&epoch, |(epoch, _)| *epoch);
+        kept.is_ok() || self.lost.iter().any(|lost| lost.epoch == epoch)
+    }
+
+    /// Forgets the entries after `index`, which no candidate has anymore.
     pub fn forget_after(&mut self, index: Index) {
-        self.entries
-            .truncate(usize::try_from(index.0).expect("the value fits"));
+        let kept = usize::try_from(index.0).expect("the value fits");
+        let lost = self.entries.drain(kept..).zip(index.0 + 1..);
+        self.lost
+            .extend(lost.map(|((epoch, _), index)| Position::new(epoch, Index(index))));
         self.acknowledged = None;
     }
 

@@ -2,7 +2,7 @@
 //! run.
 //!
 //! Nodes run the real replication core, and the etcd state machine or the ZEO store, commit core and
-//! garbage collector. Two operators run the real reconciler, planner and leader election. The API
+//! garbage collector. Replica groups follow the real feed. Two operators run the real reconciler, planner and leader election. The API
 //! server, kubelets, hosts, network, disks, clocks and clients are simulated.
 //!
 //! A run consists of several storms of random faults. Every [`Invariant`] is checked throughout,

@@ -43,6 +43,9 @@ struct Arguments {
     /// detects it.
     #[arg(long, value_name = "NAME")]
     mutant: Option<AnyMutant>,
+    /// Give every seed replica groups, instead of one in four.
+    #[arg(long)]
+    groups: bool,
     /// Print the event log.
     #[arg(long)]
     verbose: bool,
@@ -137,10 +140,13 @@ fn run_all(arguments: &Arguments) -> Result<bool> {
         Interface::Etcd => "",
         Interface::Zeo => " --interface zeo",
     };
+    let groups = if arguments.groups { " --groups" } else { "" };
     for failure in &total.failed {
         let seed = failure.seed;
         eprintln!("{failure}");
-        eprintln!("replay with: cargo xtask sim{interface} --seed {seed} --runs 1 --verbose\n");
+        eprintln!(
+            "replay with: cargo xtask sim{interface}{groups} --seed {seed} --runs 1 --verbose\n"
+        );
     }
     total.write(arguments.json.as_deref())?;
     eprintln!(
@@ -158,6 +164,8 @@ fn work(arguments: &Arguments, next: &AtomicU64, total: &Mutex<Total>) {
         interface: arguments.interface,
         mutant: arguments.mutant,
         scenario: None,
+        groups: arguments.groups,
+        no_storms: false,
         verbose: arguments.verbose,
     };
     loop {

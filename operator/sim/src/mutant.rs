@@ -5,8 +5,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use standby_core::Micros;
 use standby_core::replica::Mutant;
-use standby_operator_core::model::Observation;
+use standby_operator_core::model::{HostFacts, Observation, Stream};
 use standby_operator_core::reconciler::NodeCommands;
 use standby_operator_core::tracker::Tracker;
 
@@ -21,14 +22,23 @@ pub enum OperatorMutant {
     NoTakeoverGrace,
     /// The new primary is notified that its predecessor has stopped, without proof (V5).
     StopUnproven,
+    /// An unreachable node that never takes over counts as a missing candidate (V12).
+    HomeWaitsForGroups,
+    /// An unreachable member of a group counts as dead.
+    SilentMemberIsDead,
+    /// No member of a group is a source for the others.
+    EveryMemberPulls,
 }
 
 impl OperatorMutant {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 7] = [
         Self::ConnectedIsComplete,
         Self::NameIsNode,
         Self::NoTakeoverGrace,
         Self::StopUnproven,
+        Self::HomeWaitsForGroups,
+        Self::SilentMemberIsDead,
+        Self::EveryMemberPulls,
     ];
 
     /// Alters the planner's input.
@@ -53,13 +63,30 @@ impl OperatorMutant {
                 }
             }
             Self::NoTakeoverGrace => tracker.recorded_epoch = Some(view.epoch),
-            Self::StopUnproven => {}
+            Self::HomeWaitsForGroups | Self::SilentMemberIsDead => {
+                let replicas = observation.replicas.iter_mut();
+                for (name, facts) in replicas.filter(|(_, it)| matches!(it.stream, Stream::Lost(_)))
+                {
+                    if self == Self::SilentMemberIsDead {
+                        facts.host = HostFacts::Gone(Micros(0));
+                    } else if facts.host != HostFacts::Ready {
+                        observation.cluster.wanted.push(name.clone());
+                        observation.nodes.insert(name.clone(), facts.clone());
+                    }
+                }
+            }
+            Self::StopUnproven | Self::EveryMemberPulls => {}
         }
     }
 
     /// Alters the commands that a plan sends to the nodes.
     pub(crate) fn alter_output(self, commands: &mut NodeCommands) {
         commands.previous_stopped |= self == Self::StopUnproven;
+        if self == Self::EveryMemberPulls {
+            for config in commands.feed.values_mut() {
+                config.sources.retain(|source| !source.is_member);
+            }
+        }
     }
 }
 
@@ -100,6 +127,20 @@ pub enum AnyMutant {
 }
 
 impl AnyMutant {
+    /// Whether only a cluster with replica groups can show the bug.
+    pub(crate) fn needs_groups(self) -> bool {
+        match self {
+            Self::Node(mutant) => Mutant::FEED.contains(&mutant),
+            Self::Operator(mutant) => matches!(
+                mutant,
+                OperatorMutant::HomeWaitsForGroups
+                    | OperatorMutant::SilentMemberIsDead
+                    | OperatorMutant::EveryMemberPulls
+            ),
+            Self::Zeo(_) => false,
+        }
+    }
+
     pub(crate) fn for_nodes(self) -> Option<Mutant> {
         match self {
             Self::Node(mutant) => Some(mutant),
@@ -154,6 +195,9 @@ impl AnyMutant {
                 OperatorMutant::NameIsNode => "NameIsNode",
                 OperatorMutant::NoTakeoverGrace => "NobodyHeardFirst",
                 OperatorMutant::StopUnproven => "EndUnproven",
+                OperatorMutant::HomeWaitsForGroups => "HomeWaitsForGroups",
+                OperatorMutant::SilentMemberIsDead => "SilentMemberIsDead",
+                OperatorMutant::EveryMemberPulls => "EveryMemberPulls",
             },
             Self::Zeo(mutant) => match mutant {
                 ZeoMutant::FinishBeforeCommit => "FinishBeforeCommit",
@@ -167,7 +211,7 @@ impl AnyMutant {
 
     /// Every mutant.
     pub fn all() -> impl Iterator<Item = Self> {
-        let nodes = Mutant::ALL.into_iter().map(Self::Node);
+        let nodes = Mutant::ALL.into_iter().chain(Mutant::FEED).map(Self::Node);
         nodes
             .chain(OperatorMutant::ALL.map(Self::Operator))
             .chain(ZeoMutant::ALL.map(Self::Zeo))

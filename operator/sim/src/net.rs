@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
 use crate::workload::Workload;
@@ -56,6 +57,10 @@ pub struct Network {
     /// Sites below this index are hosts. Packets between two hosts take at least `distance`.
     hosts: usize,
     distance: Time,
+    /// The group of each site, and its distance from the home. The API server is at home.
+    locations: Vec<Option<(usize, Time)>>,
+    /// The groups that are partitioned from everything but the clients.
+    cut_off: Vec<bool>,
     /// Sites without power, which neither send nor receive.
     pub powered_off: Vec<bool>,
     /// Connections that are open, or not yet known to be dead.
@@ -64,12 +69,19 @@ pub struct Network {
 }
 
 impl Network {
-    /// A fully connected network of `hosts` hosts, the API server and the clients.
-    pub fn new(hosts: usize, distance: Time) -> Self {
-        let sites = hosts + 2;
+    /// A fully connected network of the hosts, the API server and the clients.
+    pub fn new(profile: &Profile) -> Self {
+        let sites = profile.hosts + 2;
+        let location = |site| {
+            profile
+                .group_at(site)
+                .map(|at| (at, profile.groups[at].distance))
+        };
         Self {
-            hosts,
-            distance,
+            hosts: profile.hosts,
+            distance: profile.distance,
+            locations: (0..sites).map(location).collect(),
+            cut_off: vec![false; profile.groups.len()],
             sites,
             blocked_links: vec![false; sites * sites],
             loss: vec![0; sites * sites],
@@ -89,6 +101,26 @@ impl Network {
         self.powered_off[from]
             || self.powered_off[to]
             || (from != to && self.blocked_links[self.at(from, to)])
+            || self
+                .remote_ends(from, to)
+                .any(|(group, _)| self.cut_off[group])
+    }
+
+    /// The groups whose wide-area link a packet crosses. Clients exist in every location.
+    fn remote_ends(&self, from: usize, to: usize) -> impl Iterator<Item = (usize, Time)> {
+        let ends = [self.locations[from], self.locations[to]];
+        let crosses = ends[0] != ends[1] && from.max(to) <= self.hosts;
+        ends.into_iter().flatten().filter(move |_| crosses)
+    }
+
+    /// Whether a group is partitioned.
+    pub fn is_cut_off(&self, group: usize) -> bool {
+        self.cut_off[group]
+    }
+
+    /// Partitions or reconnects a group.
+    pub fn set_cut_off(&mut self, group: usize, cut_off: bool) {
+        self.cut_off[group] = cut_off;
     }
 
     /// Whether packets pass in both directions.
@@ -117,6 +149,7 @@ impl Network {
     /// Clears all link faults.
     pub fn heal(&mut self) {
         self.blocked_links.fill(false);
+        self.cut_off.fill(false);
         self.loss.fill(0);
         self.slow.fill(0);
     }
@@ -141,7 +174,8 @@ impl Network {
         };
         let slow = self.slow[self.at(from, to)];
         let far = from != to && from < self.hosts && to < self.hosts;
-        let distance = if far { self.distance } else { 0 };
+        let remote: Time = self.remote_ends(from, to).map(|(_, time)| time).sum();
+        let distance = remote.max(if far { self.distance } else { 0 });
         base + distance + late + if slow > 0 { rng.below(slow) } else { 0 }
     }
 }

@@ -1,7 +1,25 @@
 //! The parameters of a run: cluster spec, infrastructure and fault rates.
 
+use std::ops::Range;
+
+use standby_operator_core::spec::groups::member_of;
+
 use crate::rng::Rng;
 use crate::time::{MS, SECOND, Time};
+
+/// A replica group, in a location of its own.
+#[derive(Clone, Debug)]
+pub struct GroupProfile {
+    pub name: &'static str,
+    /// The initial number of members.
+    pub instances: usize,
+    /// `promotion: Never`.
+    pub never_promoted: bool,
+    /// The hosts of its location, which run no other node.
+    pub hosts: Range<usize>,
+    /// One-way latency to the home.
+    pub distance: Time,
+}
 
 /// Parameters drawn from the seed at the start of a run.
 #[derive(Clone, Debug)]
@@ -11,8 +29,9 @@ pub struct Profile {
     pub cluster_id: String,
     /// `spec.instances`.
     pub instances: usize,
+    /// Number of hosts. Those of the home come first, then those of each group.
     pub hosts: usize,
-    /// Number of zones that the hosts are spread over.
+    /// Number of zones that the home's hosts are spread over.
     pub zones: usize,
     pub clients: usize,
     /// Scales the delay between a client's requests.
@@ -48,9 +67,59 @@ pub struct Profile {
     pub faults_during_bootstrap: bool,
     /// Minimum latency between two hosts; zero in most runs.
     pub distance: Time,
+    /// `spec.replicaGroups`.
+    pub groups: Vec<GroupProfile>,
 }
 
 impl Profile {
+    /// Adds one or two groups. The first one never takes over.
+    pub fn add_groups(&mut self, rng: &mut Rng) {
+        let count = if rng.permille(400) { 2 } else { 1 };
+        for name in ["east", "west"].into_iter().take(count) {
+            let is_first = self.groups.is_empty();
+            // A single instance has different durability guarantees, so it stays the only candidate.
+            let never_promoted = is_first || self.instances == 1 || rng.permille(500);
+            let hosts = self.hosts..self.hosts + 1 + rng.index(2);
+            self.hosts = hosts.end;
+            let distance_max = if never_promoted { 200 * MS } else { 60 * MS };
+            self.groups.push(GroupProfile {
+                name,
+                instances: usize::from(is_first) + 1 + rng.index(2),
+                never_promoted,
+                hosts,
+                distance: rng.between(5 * MS, distance_max),
+            });
+        }
+    }
+
+    /// The group whose location has this host.
+    pub fn group_at(&self, host: usize) -> Option<usize> {
+        self.groups.iter().position(|it| it.hosts.contains(&host))
+    }
+
+    /// The group of the pod or PVC `name`.
+    pub fn group_of(&self, name: &str) -> Option<usize> {
+        let (group, _) = member_of("db", name)?;
+        self.groups.iter().position(|it| it.name == group)
+    }
+
+    /// Whether the node `name` belongs to a group that never takes over.
+    pub fn is_never_promoted(&self, name: &str) -> bool {
+        self.group_of(name)
+            .is_some_and(|at| self.groups[at].never_promoted)
+    }
+
+    /// The groups that never take over.
+    pub fn never_promoted_groups(&self) -> Vec<usize> {
+        let all = 0..self.groups.len();
+        all.filter(|at| self.groups[*at].never_promoted).collect()
+    }
+
+    /// Whether the placement of the pod `name` allows `host`.
+    pub fn may_run(&self, name: &str, host: usize) -> bool {
+        self.group_of(name) == self.group_at(host)
+    }
+
     /// The maximum drift of any clock in this run, in parts per million.
     pub fn max_drift_ppm(&self) -> u64 {
         if self.excessive_drift {
@@ -123,6 +192,7 @@ impl Profile {
             } else {
                 0
             },
+            groups: Vec::new(),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! A randomized run: storms of faults, each followed by healing.
 
 use crate::failure::{Failure, catch};
-use crate::invariants::{Invariant, healed};
+use crate::invariants::Invariant;
+use crate::invariants::healed::{self, Scope};
 use crate::mutant::AnyMutant;
 use crate::profile::Profile;
 use crate::report::Report;
@@ -15,10 +16,8 @@ use crate::world::{Event, World};
 
 /// Time for the cluster to start before the first storm.
 const STARTUP_TIME: Time = 12 * SECOND;
-/// The cluster must heal within this time, plus the maximum container restart backoff.
-const HEAL_TIMEOUT: Time = 150 * SECOND;
-/// Writes that must be acknowledged after a storm.
-const WRITES_AFTER_STORM: u64 = 3;
+/// One in this many seeds has replica groups.
+const SEEDS_PER_GROUP_SEED: u64 = 4;
 /// Number of storms in a run.
 const STORMS: u64 = 5;
 /// Time for all nodes to catch up after the clients stop.
@@ -45,6 +44,10 @@ pub struct RunOptions {
     pub mutant: Option<AnyMutant>,
     /// The scenario to run, instead of a random one.
     pub scenario: Option<Scenario>,
+    /// Give every seed replica groups. Otherwise one in four has them, unless a mutant is enabled.
+    pub groups: bool,
+    /// Run only the scenario, without storms.
+    pub no_storms: bool,
     /// Print the event log.
     pub verbose: bool,
 }
@@ -59,7 +62,10 @@ pub fn run(seed: u64, options: RunOptions) -> Result<Report, Failure> {
 
 fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     let mut rng = Rng::new(seed);
-    let profile = Profile::draw(seed, &mut rng);
+    let mut profile = Profile::draw(seed, &mut rng);
+    if has_groups(seed, options) {
+        profile.add_groups(&mut rng);
+    }
     let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;
@@ -70,15 +76,13 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     let scenario = options.scenario.or(drawn);
     let scenario_after = world.rng.below(STORMS);
     for storm in 0..STORMS {
-        world.start_storm();
-        let end = world.now + world.profile.storm_duration;
-        world.run_until(end);
-        world.end_storm();
-        world.withdraw_blocking_requests();
-        heal(&mut world);
+        if !options.no_storms {
+            run_storm(&mut world);
+        }
+        healed::await_healing(&mut world, Scope::All);
         if let Some(scenario) = scenario.filter(|_| storm == scenario_after) {
             scenario.run(&mut world);
-            heal(&mut world);
+            healed::await_healing(&mut world, Scope::All);
         }
     }
     world.clients.stopped = true;
@@ -100,6 +104,23 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     report
 }
 
+fn has_groups(seed: u64, options: RunOptions) -> bool {
+    let is_drawn = seed % SEEDS_PER_GROUP_SEED == SEEDS_PER_GROUP_SEED - 1;
+    options.groups || options.mutant.map_or(is_drawn, AnyMutant::needs_groups)
+}
+
+/// Injects random faults and ends them. Sometimes the home must then heal before its groups return.
+fn run_storm(world: &mut World<impl Workload>) {
+    world.start_storm();
+    world.run_until(world.now + world.profile.storm_duration);
+    world.end_storm();
+    world.withdraw_blocking_requests();
+    if world.maybe_lose_groups() {
+        healed::await_healing(world, Scope::Home);
+        world.clear_faults();
+    }
+}
+
 /// Deletes the cluster and checks that the operator releases it and retains its volumes.
 fn delete(world: &mut World<impl Workload>) {
     world.delete_cluster();
@@ -117,30 +138,4 @@ fn delete(world: &mut World<impl Workload>) {
             "a PVC that must be retained would be deleted with the cluster".into(),
         );
     }
-}
-
-/// Runs until the cluster is healthy and acknowledges writes again.
-fn heal(world: &mut World<impl Workload>) {
-    let began = world.now;
-    let written = world.report.acknowledged;
-    let deadline = began + HEAL_TIMEOUT + world.profile.restart_backoff;
-    loop {
-        world.run_until(world.now + SECOND / 2);
-        world.clear_repaired_volumes();
-        let missing = healed::not_ready(world).or_else(|| healed::missing(world));
-        let writes = world.report.acknowledged >= written + WRITES_AFTER_STORM;
-        if missing.is_none() && writes {
-            break;
-        }
-        if world.now >= deadline {
-            let what = missing.unwrap_or_else(|| "no writes are acknowledged".into());
-            let text = format!(
-                "{} s after the faults: {what}",
-                (world.now - began) / SECOND
-            );
-            world.violated(Invariant::Liveness, text);
-        }
-    }
-    world.report.heals += 1;
-    world.report.longest_heal = world.report.longest_heal.max(world.now - began);
 }

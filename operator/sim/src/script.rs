@@ -190,14 +190,10 @@ impl Script {
 
     /// Crashes a node, which stays down until [`Self::restart`].
     pub fn kill(&mut self, node: usize) {
-        let Some((proc, _)) = self.process(node) else {
-            return;
-        };
-        // The kubelet does not schedule a restart while it considers one to be pending.
-        for pod in self.world.hosts.all[node].pods.values_mut() {
-            pod.starting = true;
+        if let Some((proc, _)) = self.process(node) {
+            self.world
+                .terminate_until_started(proc, "killed by the script");
         }
-        self.world.terminate_process(proc, "killed by the script");
     }
 
     /// Crashes a node if it is running, and starts it again at once.
@@ -280,6 +276,7 @@ impl Script {
             await_nodes: BTreeSet::new(),
             previous_stopped: false,
             peers: pods.map(|pod| (pod.name.clone(), pod.ip)).collect(),
+            feed: None,
         }
     }
 

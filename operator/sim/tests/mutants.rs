@@ -22,7 +22,7 @@ fn assert_violates(mutant: impl Into<AnyMutant>, scenario: Option<Scenario>, exp
         interface,
         mutant: Some(mutant),
         scenario,
-        verbose: false,
+        ..RunOptions::default()
     };
     let mut others = Vec::new();
     for seed in 0..SEEDS_MAX {
@@ -183,5 +183,41 @@ fn detects_handing_out_an_oid_twice() {
         ZeoMutant::ReservedOidsForgotten,
         None,
         Invariant::OidsAreUnique,
+    );
+}
+
+#[test]
+fn detects_feeding_uncommitted_entries() {
+    assert_violates(
+        Mutant::FeedSendsUncommitted,
+        None,
+        Invariant::GroupsHoldOnlyCommitted,
+    );
+}
+
+#[test]
+fn detects_feeding_a_view_without_a_committed_entry() {
+    assert_violates(
+        Mutant::FeedSendsUncommittedView,
+        None,
+        Invariant::GroupsHoldOnlyCommitted,
+    );
+}
+
+#[test]
+fn detects_a_group_member_that_restarts_behind_its_readers() {
+    assert_violates(
+        Mutant::RestartAtCheckpoint,
+        None,
+        Invariant::GroupReadsNeverGoBack,
+    );
+}
+
+#[test]
+fn detects_a_group_member_that_acts_as_a_candidate() {
+    assert_violates(
+        Mutant::NeverPromotedAdoptsViews,
+        None,
+        Invariant::GroupsAreNeverReliedOn,
     );
 }

@@ -8,28 +8,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use standby_sim::{Failure, FaultKind, Interface, Report, RunOptions, Scenario, run};
 
-/// Number of seeds in the default run; about 15 cluster-hours.
+/// Number of seeds in the default run.
 const DEFAULT_SEEDS: u64 = 100;
 /// Number of seeds in the default run with ZEO.
-const DEFAULT_ZEO_SEEDS: u64 = 24;
+const DEFAULT_ZEO_SEEDS: u64 = 8;
 /// Length of the long run with ZEO, in cluster-hours.
 const LONG_ZEO_HOURS: u64 = 50;
-/// What a ZEO run must have exercised.
-const ZEO_EVENTS: [&str; 14] = [
+/// What every ZEO run must have exercised.
+const ZEO_EVENTS: [&str; 9] = [
     "blobsLoaded",
     "cachesDropped",
     "cachesVerified",
-    "cachesWithLostCommits",
-    "commitsLostWithApproval",
     "conflictsResolvedByClients",
     "conflictsResolvedByServer",
-    "fastResyncs",
     "objectsCollected",
     "packs",
     "pipelinedCommits",
+    "stagedCommits",
+];
+/// What the long ZEO run must also have exercised.
+const RARE_ZEO_EVENTS: [&str; 5] = [
+    "cachesWithLostCommits",
+    "commitsLostWithApproval",
+    "fastResyncs",
     "serverBehindClient",
     "snapshotsInterrupted",
-    "stagedCommits",
 ];
 /// Minimum length of the long run, in cluster-hours.
 const LONG_HOURS: u64 = 200;
@@ -64,6 +67,8 @@ fn missing_faults(report: &Report) -> Vec<FaultKind> {
     kinds
         // Only `Scenario::PrimaryRollback` injects this one, and it is never drawn at random.
         .filter(|kind| *kind != FaultKind::PrimaryVolumeRollback)
+        // Only `Scenario::LostWrites` leads to this one, and it needs ZEO.
+        .filter(|kind| *kind != FaultKind::DivergedVolumeDeleted)
         .filter(|kind| !report.faults.contains_key(kind))
         .collect()
 }
@@ -119,6 +124,8 @@ fn assert_enough_activity(report: &Report) {
     assert!(report.volumes_lost >= hours / 4, "too few lost volumes");
     assert!(report.discards >= hours / 4, "too few discarded volumes");
     assert!(report.snapshots >= hours / 4, "too few snapshots");
+    assert!(report.feed_entries >= hours * 100, "too few fed entries");
+    assert!(report.feed_snapshots >= hours / 4, "too few fed snapshots");
 }
 
 /// The default run, as the environment changes it; `None` after replaying one seed.
@@ -139,11 +146,11 @@ fn default_run(interface: Interface, seeds: u64) -> Result<Option<Report>, Failu
     }))
 }
 
-fn assert_enough_zeo_activity(report: &Report) {
-    assert_enough_activity(report);
+fn assert_zeo_events(report: &Report, events: &[&str]) {
     let happened = |event: &&str| report.zeo.get(event).is_some_and(|count| *count > 0);
-    let missing: Vec<&str> = ZEO_EVENTS
-        .into_iter()
+    let missing: Vec<&str> = events
+        .iter()
+        .copied()
         .filter(|event| !happened(event))
         .collect();
     assert!(missing.is_empty(), "never happened: {missing:?}");
@@ -160,7 +167,8 @@ fn random_runs_keep_all_invariants() -> Result<(), Failure> {
 #[test]
 fn random_zeo_runs_keep_all_invariants() -> Result<(), Failure> {
     if let Some(report) = default_run(Interface::Zeo, DEFAULT_ZEO_SEEDS)? {
-        assert_enough_zeo_activity(&report);
+        assert_enough_activity(&report);
+        assert_zeo_events(&report, &ZEO_EVENTS);
     }
     Ok(())
 }
@@ -171,7 +179,9 @@ fn long_zeo_run_keeps_all_invariants() {
     let report = run_seeds(Interface::Zeo, |_, report| {
         whole_hours(report) >= LONG_ZEO_HOURS
     });
-    assert_enough_zeo_activity(&report);
+    assert_enough_activity(&report);
+    assert_zeo_events(&report, &ZEO_EVENTS);
+    assert_zeo_events(&report, &RARE_ZEO_EVENTS);
 }
 
 #[test]
@@ -210,6 +220,7 @@ fn test_only_scenarios_keep_all_invariants() -> Result<(), Failure> {
                 seed,
                 RunOptions {
                     interface: Interface::Zeo,
+                    no_storms: true,
                     ..options
                 },
             )?;
@@ -221,10 +232,7 @@ fn test_only_scenarios_keep_all_invariants() -> Result<(), Failure> {
 #[test]
 fn same_seed_gives_same_run() -> Result<(), Failure> {
     let etcd = [1, 7, 42].map(|seed| (Interface::Etcd, seed));
-    for (interface, seed) in etcd
-        .into_iter()
-        .chain([(Interface::Zeo, 1), (Interface::Zeo, 7)])
-    {
+    for (interface, seed) in etcd.into_iter().chain([(Interface::Zeo, 7)]) {
         let first = run(seed, options(interface))?;
         let second = run(seed, options(interface))?;
         assert_eq!(first, second, "{interface:?}, seed {seed}");

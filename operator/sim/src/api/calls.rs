@@ -321,6 +321,7 @@ impl<W: Workload> World<W> {
         }
         let view = View::try_from(&spec).expect("check_change accepted it");
         let approval = spec.consent.as_ref().map(|approval| approval.kind);
+        invariants::never_promoted::relied_on(self, &view.complete);
         invariants::views_are_safe::check(self, which, &view, approval);
         self.note(|| format!("operator {which} records {view}"));
         self.report.views += 1;

@@ -7,12 +7,12 @@ mod watch;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use standby_api::{DataLoss, StandbyCluster, StandbyViewSpec};
+use standby_api::{DataLoss, GroupStatus, ReplicaGroup, StandbyCluster, StandbyViewSpec};
 use standby_core::{Epoch, View};
 use standby_operator_core::model::Container;
 
 use crate::operator::CacheUpdate;
-use crate::profile::Profile;
+use crate::profile::{GroupProfile, Profile};
 use crate::time::Time;
 use crate::workload::Workload;
 use crate::world::World;
@@ -120,6 +120,8 @@ pub struct Api {
     /// Views whose epoch was reused after a restore of the store.
     pub superseded_views: Vec<View>,
     pub losses: Losses,
+    /// `status.replicaGroups`, the only part of the status that is stored.
+    pub group_status: Vec<GroupStatus>,
     /// The operator has removed its finalizer from the cluster.
     pub released: bool,
     /// A backup of the store.
@@ -129,6 +131,18 @@ pub struct Api {
     next_uid: u64,
     watch_sequence: u64,
     notified: Option<Objects>,
+}
+
+/// The entry of `spec.replicaGroups` for a group of this size.
+pub fn group_spec(group: &GroupProfile, instances: usize) -> ReplicaGroup {
+    let promotion = if group.never_promoted {
+        "Never"
+    } else {
+        "Candidate"
+    };
+    let object =
+        serde_json::json!({"name": group.name, "instances": instances, "promotion": promotion});
+    serde_json::from_value(object).expect("the simulated group is valid")
 }
 
 fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
@@ -142,6 +156,7 @@ fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
     } else {
         "Automatic"
     };
+    let groups = profile.groups.iter().map(|it| group_spec(it, it.instances));
     let object = serde_json::json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",
@@ -153,6 +168,7 @@ fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
             "failover": {"mode": mode},
             "storage": {"size": "1Gi"},
             "hibernated": profile.starts_hibernated,
+            "replicaGroups": groups.collect::<Vec<_>>(),
         },
     });
     serde_json::from_value(object).expect("the simulated StandbyCluster is valid")
@@ -186,6 +202,7 @@ impl Api {
             views: BTreeMap::new(),
             superseded_views: Vec::new(),
             losses: Losses::new(),
+            group_status: Vec::new(),
             released: false,
             backup: None,
             calls: BTreeMap::new(),

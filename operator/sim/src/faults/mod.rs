@@ -1,6 +1,7 @@
 //! Fault injection. A storm is a period of random faults. They often come in quick succession, so
 //! that they hit transitions in progress.
 
+mod groups;
 mod random;
 mod transitions;
 mod volumes;
@@ -24,6 +25,8 @@ pub enum FaultEvent {
     LinkHeals(usize, usize),
     /// A site is no longer isolated.
     SiteHeals(usize),
+    /// A group is no longer partitioned.
+    GroupReconnects(usize),
     /// The API server is available again.
     ApiRecovers,
     /// The API server is no longer slow.
@@ -127,6 +130,11 @@ impl<W: Workload> World<W> {
                     self.net.set_blocked(other, site, false);
                 }
             }
+            FaultEvent::GroupReconnects(group) if self.faults.active => {
+                self.net.set_cut_off(group, false);
+            }
+            // The storm's end has healed it, and a later partition must last.
+            FaultEvent::GroupReconnects(_) => {}
             FaultEvent::ApiRecovers => {
                 self.api.up = true;
                 self.api.hung = false;

@@ -34,7 +34,7 @@ impl<W: Workload> World<W> {
     }
 
     /// Draws the duration of a fault: usually short, sometimes up to a minute.
-    fn span(&mut self) -> Time {
+    pub(super) fn span(&mut self) -> Time {
         match self.rng.below(10) {
             0..4 => self.rng.between(50 * MS, SECOND),
             4..8 => self.rng.between(SECOND, 8 * SECOND),
@@ -70,6 +70,9 @@ impl<W: Workload> World<W> {
     }
 
     pub(super) fn inject_random_fault(&mut self) {
+        if !self.groups.is_empty() && self.rng.permille(250) {
+            return self.inject_group_fault();
+        }
         match self.rng.below(100) {
             0..36 => self.inject_process_fault(),
             36..56 => self.inject_link_fault(),

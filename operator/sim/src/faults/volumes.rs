@@ -197,7 +197,7 @@ impl<W: Workload> World<W> {
             })
         });
         if !complete_running
-            || self.running().count() < self.wanted()
+            || self.candidates().count() < self.wanted()
             || self.api.objects.view.is_none()
         {
             return;

@@ -1,4 +1,4 @@
-//! The properties that the simulation checks. V1 to V11 are the rules in `docs/dev/protocol.md`.
+//! The properties that the simulation checks. V1 to V12 are the rules in `docs/dev/protocol.md`.
 //! Client responses (V5) are checked by each [`crate::workload`].
 
 pub mod acknowledged_is_durable;
@@ -6,6 +6,8 @@ pub mod adopted_epoch_is_kept;
 pub mod committed_is_never_truncated;
 pub mod complete_nodes_are_in_sync;
 pub mod healed;
+pub mod never_promoted;
+pub mod partitioned_group_serves;
 pub mod recovery_uses_higher_epoch;
 pub mod rollback_is_detected;
 pub mod single_history;

@@ -49,7 +49,7 @@ impl<W: Workload> World<W> {
             };
             let mut best: Option<(usize, usize)> = None;
             for host in 0..self.hosts.all.len() {
-                if !fit(host, &self.api) {
+                if !fit(host, &self.api) || !self.profile.may_run(&name, host) {
                     continue;
                 }
                 let here = self.api.pods_on(host);

@@ -47,6 +47,20 @@ impl<W: Workload> World<W> {
         self.wake_kubelet(host, after);
     }
 
+    /// Terminates a process whose container then stays down until it is started explicitly.
+    pub fn terminate_until_started(&mut self, proc: ProcRef, reason: &str) {
+        // The kubelet does not schedule a restart while it considers one to be pending.
+        let pods = self
+            .hosts
+            .all
+            .iter_mut()
+            .flat_map(|it| it.pods.values_mut());
+        for pod in pods.filter(|pod| pod.proc == Some(proc)) {
+            pod.starting = true;
+        }
+        self.terminate_process(proc, reason);
+    }
+
     /// Persists the applied state of an exiting process if its durable log covers that state, so
     /// that the next process does not have to apply those entries again.
     pub(crate) fn persist_applied_state(&mut self, proc: ProcRef, exit: Exit) {

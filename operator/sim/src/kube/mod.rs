@@ -93,7 +93,9 @@ impl Hosts {
             .map(|at| Host {
                 up: true,
                 lost: false,
-                zone: at % profile.zones,
+                zone: profile
+                    .group_at(at)
+                    .map_or(at % profile.zones, |group| profile.zones + group),
                 clock: draw_clock(profile, rng),
                 pods: BTreeMap::new(),
                 last_heartbeat: 0,
@@ -403,6 +405,7 @@ impl<W: Workload> World<W> {
             host,
             volume,
             clock,
+            never_promoted: self.profile.is_never_promoted(&pod.name),
         };
         let process = Process::start(
             placement,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use standby_api::reasons::Phase;
-use standby_api::{StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_api::{GroupStatus, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::Micros;
 use standby_operator_core::model::{
     ClusterFacts, Moment, NodeReport, PlannedAction, check_record, cluster_facts,
@@ -23,14 +23,16 @@ use super::OperatorEvent;
 use super::background::Batch;
 use super::observe::FirstSeen;
 use super::stream::NodeStream;
-use crate::invariants::Invariant;
+use crate::invariants::{self, Invariant};
 use crate::mutant::AnyMutant;
-use crate::time::Time;
+use crate::time::{SECOND, Time};
 use crate::workload::Workload;
 use crate::world::World;
 
 /// Time from the end of a pass until the actor checks whether another one is due.
 const PASS_GAP: Time = 50;
+/// Maximum interval between writes of the groups' status.
+const GROUP_STATUS_INTERVAL: Time = 10 * SECOND;
 
 /// The leader's state for the cluster.
 #[derive(Debug, Default)]
@@ -53,6 +55,8 @@ pub struct Actor {
     pub(super) facts: Option<ClusterFacts>,
     /// Results that wait for the current pass to end.
     done: Vec<Done>,
+    /// When the groups' status was last written.
+    status_written_at: Time,
     in_pass: bool,
     /// Another pass has been requested.
     woken: bool,
@@ -86,8 +90,18 @@ impl Actor {
         Some(status(observation, plan, tracker, None, None, moment))
     }
 
+    /// The latest observation and plan.
+    pub fn round(&self) -> Option<&Round> {
+        self.round.as_ref().map(|(round, _)| &**round)
+    }
+
+    /// The last report from the pod `name`.
+    pub fn last_report(&self, name: &str) -> Option<&NodeReport> {
+        self.streams.get(name)?.link.report()
+    }
+
     /// Loads the spec if the resource has changed.
-    fn load_spec(&mut self, resource: Rc<StandbyCluster>, moment: Moment) {
+    fn load_spec(&mut self, resource: Rc<StandbyCluster>, groups: &[GroupStatus], moment: Moment) {
         let known = self.resource.as_ref();
         if known.is_some_and(|known| Rc::ptr_eq(known, &resource)) {
             return;
@@ -102,7 +116,13 @@ impl Actor {
             highest_serial: &|| 0,
             name_conflict: &|_| None,
         };
-        self.reconciler.load_spec(&resource, None, &context, moment);
+        let mut with_status = (*resource).clone();
+        with_status.status = (!groups.is_empty()).then(|| StandbyClusterStatus {
+            replica_groups: groups.to_vec(),
+            ..StandbyClusterStatus::default()
+        });
+        self.reconciler
+            .load_spec(&with_status, None, &context, moment);
         let cluster = self.reconciler.spec().cluster();
         self.facts = cluster.map(|cluster| cluster_facts(cluster, &resource));
         self.resource = Some(resource);
@@ -187,7 +207,7 @@ impl<W: Workload> World<W> {
         let (Some(actor), Some(resource)) = (&mut operator.actor, resource) else {
             return;
         };
-        actor.load_spec(resource, moment);
+        actor.load_spec(resource, &self.api.group_status, moment);
         actor.in_pass = true;
         let streams = actor.streams.values();
         let reports = streams.filter_map(|stream| stream.link.report());
@@ -277,9 +297,34 @@ impl<W: Workload> World<W> {
         actor.round = Some((round.clone(), local));
         let previous = previous.map(|(phase, _)| phase);
         self.report.coverage.record(previous, plan.phase);
+        invariants::partitioned_group_serves::check(self, round);
+        self.write_group_status(which, round);
         if unchanged.is_none() {
             self.note(|| format!("operator {which}: {}: {}", plan.phase, plan.why));
             self.on_phase_entered(plan.phase);
+        }
+    }
+
+    /// Stores the groups' status, from which the next leader learns which members were serving.
+    fn write_group_status(&mut self, which: usize, round: &Round) {
+        let planned = round.plan.groups.iter().flat_map(|group| &group.members);
+        let stored = self.api.group_status.iter().flat_map(|group| &group.nodes);
+        let changed = planned
+            .map(|member| (&member.name, member.serving))
+            .ne(stored.map(|row| (&row.name, row.serving)));
+        let reachable = self.api.up
+            && self
+                .net
+                .reaches(self.operators[which].host, self.api_site());
+        let now = self.now;
+        let Some(actor) = self.actor(which).filter(|_| reachable) else {
+            return;
+        };
+        let is_due =
+            !round.plan.groups.is_empty() && now >= actor.status_written_at + GROUP_STATUS_INTERVAL;
+        if changed || is_due {
+            actor.status_written_at = now;
+            self.api.group_status = actor.status().expect("a plan exists").replica_groups;
         }
     }
 

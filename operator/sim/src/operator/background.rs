@@ -120,13 +120,13 @@ fn request_for(
 ) -> Option<ApiRequest> {
     Some(match action {
         Action::CreatePvc { node } => {
-            let cluster = cluster_of(world, which)?;
+            let cluster = cluster_of(world, which)?.for_node(node);
             let (retain, bytes) = (cluster.storage.retain, cluster.storage.size_bytes);
             ApiRequest::CreatePvc(node.clone(), !retain, bytes)
         }
         Action::ExpandPvc { node, bytes } => ApiRequest::ExpandPvc(node.clone(), *bytes),
         Action::CreatePod { node } => {
-            let built_from = pod::built_from(cluster_of(world, which)?);
+            let built_from = pod::built_from(cluster_of(world, which)?.for_node(node));
             ApiRequest::CreatePod(node.clone(), built_from)
         }
         Action::DeletePod { node, uid, force } => {

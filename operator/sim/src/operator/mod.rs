@@ -143,6 +143,11 @@ impl Operator {
         (self.up && self.paused_until > now).then_some(self.paused_until)
     }
 
+    /// Whether its cache has exactly these pods.
+    pub fn has_pods(&self, pods: &Rc<BTreeMap<String, Pod>>) -> bool {
+        Rc::ptr_eq(&self.cache.pods.1, pods)
+    }
+
     /// A summary for failure reports.
     pub fn describe(&self) -> String {
         let plan = self.actor.as_ref().map(|actor| actor.describe());

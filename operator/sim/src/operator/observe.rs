@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
+use std::net::Ipv4Addr;
 
 use jiff::Timestamp;
 use standby_core::Micros;
@@ -9,6 +10,15 @@ use standby_operator_core::model::{HostFacts, Moment, NodeFacts, Observation, Po
 
 use crate::workload::Workload;
 use crate::world::World;
+
+/// The address of the pod with IP number zero.
+const POD_NETWORK: u32 = Ipv4Addr::new(10, 0, 0, 0).to_bits();
+
+/// The IP number of an address in an observation.
+pub(super) fn ip_number(address: &str) -> u32 {
+    let address: Ipv4Addr = address.parse().expect("simulated addresses are IPv4");
+    address.to_bits() - POD_NETWORK
+}
 
 /// When the operator first observed each pod, pod deletion and host state.
 #[derive(Debug, Default)]
@@ -60,7 +70,7 @@ impl<W: Workload> World<W> {
                 topology_known: true,
                 bound_to_host: pvc.host.map(|host| format!("h{host}")),
                 volume_host,
-                schedulable_elsewhere: self.has_spare_host(which),
+                schedulable_elsewhere: self.has_spare_host(which, name),
                 lost: false,
                 requested_bytes: pvc.bytes,
                 expandable: Some(true),
@@ -81,7 +91,9 @@ impl<W: Workload> World<W> {
             }
             let zone = |host: usize| format!("z{}", self.hosts.all[host].zone);
             facts.pod = Some(PodFacts {
-                ip: pod.ip.map(|ip| format!("10.0.{}.{}", ip / 250, ip % 250)),
+                ip: pod
+                    .ip
+                    .map(|ip| Ipv4Addr::from_bits(POD_NETWORK + ip).to_string()),
                 host: pod.host.map(|host| format!("h{host}")),
                 zone: pod.host.map(zone),
                 finished: pod.finished,
@@ -128,12 +140,16 @@ impl<W: Workload> World<W> {
         *known
     }
 
-    /// Whether another host has capacity for a pod.
-    fn has_spare_host(&self, which: usize) -> bool {
+    /// Whether another host has capacity for the pod `name`.
+    fn has_spare_host(&self, which: usize, name: &str) -> bool {
         let cache = &self.operators[which].cache;
         let taken = |host: usize| cache.pods.1.values().any(|pod| pod.host == Some(host));
         let able = |(at, host): (usize, &crate::api::HostObject)| {
-            host.exists && host.ready && !host.cordoned && !taken(at)
+            host.exists
+                && host.ready
+                && !host.cordoned
+                && !taken(at)
+                && self.profile.may_run(name, at)
         };
         cache.hosts.1.iter().enumerate().any(able)
     }
@@ -143,6 +159,13 @@ impl<W: Workload> World<W> {
         let Moment { now, wall } = self.operator_moment(which);
         let mut seen = std::mem::take(&mut self.actor(which)?.seen);
         let mut nodes = self.nodes(which, &mut seen, now);
+        for (name, node) in &mut nodes {
+            node.never_promoted = self.profile.is_never_promoted(name);
+            // The node controller marks the pods of an unreachable host as not ready.
+            if let Some(pod) = node.pod.as_mut().filter(|_| node.never_promoted) {
+                pod.ready &= node.host == HostFacts::Ready;
+            }
+        }
         self.sync_streams(which);
         let actor = self.actor(which)?;
         actor.seen = seen;

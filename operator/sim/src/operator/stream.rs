@@ -4,10 +4,12 @@
 use std::rc::Rc;
 
 use standby_core::Micros;
+use standby_core::feed::{Source, SourceKind};
 use standby_operator_core::reconciler::limits::NODE_CONNECT_MS;
 use standby_operator_core::reconciler::{self, Commands, NodeCommands, NodeLink, Session};
 
 use super::OperatorEvent;
+use super::observe::ip_number;
 use crate::net::{ConnId, End};
 use crate::time::MS;
 use crate::workload::Workload;
@@ -25,6 +27,20 @@ pub(super) struct NodeStream {
     conn: Option<ConnId>,
     /// Invalidates the events scheduled for an earlier connection.
     stamp: u64,
+}
+
+/// A source as the control protocol carries it.
+fn source(source: &reconciler::Source) -> Source {
+    let address = source.ip.as_deref().map(|ip| ip_number(ip).to_string());
+    Source {
+        name: source.name.clone(),
+        address: address.unwrap_or_default(),
+        kind: if source.is_member {
+            SourceKind::Member
+        } else {
+            SourceKind::Home
+        },
+    }
 }
 
 impl<W: Workload> World<W> {
@@ -142,18 +158,21 @@ impl<W: Workload> World<W> {
     pub(super) fn command_nodes(&mut self, which: usize, commands: &NodeCommands) {
         let pods = &self.operators[which].cache.pods.1;
         let address = |(name, _): &(String, String)| Some((name.clone(), pods.get(name)?.ip?));
-        let push = Rc::new(Push {
-            view: commands.view.clone(),
-            await_nodes: commands.await_nodes.clone(),
-            previous_stopped: commands.previous_stopped,
-            peers: commands.peers.iter().filter_map(address).collect(),
-        });
+        let peers: Vec<(String, u32)> = commands.peers.iter().filter_map(address).collect();
         let Some(actor) = self.actor(which) else {
             return;
         };
         let mut changed = Vec::new();
         for (pod, stream) in &mut actor.streams {
-            let commands = commands.for_node(pod, push.clone());
+            let feed = commands.feed.get(pod);
+            let push = Push {
+                view: commands.view_for(pod).cloned(),
+                await_nodes: commands.await_nodes.clone(),
+                previous_stopped: commands.previous_stopped,
+                peers: peers.clone(),
+                feed: feed.map(|config| config.sources.iter().map(source).collect()),
+            };
+            let commands = commands.for_node(pod, Rc::new(push));
             if stream.commands != commands {
                 stream.commands = commands;
                 changed.push(pod.clone());

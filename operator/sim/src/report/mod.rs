@@ -9,6 +9,14 @@ use standby_operator_core::model::{Action, phase_exits};
 
 pub use fault_kind::FaultKind;
 
+/// The phases that need a second cluster, which is not simulated.
+const SITE_PHASES: [Phase; 4] = [
+    Phase::Replica,
+    Phase::Demoting,
+    Phase::PromotingSite,
+    Phase::Superseded,
+];
+
 /// The phases and phase transitions that were reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
@@ -40,10 +48,13 @@ impl Coverage {
         }
     }
 
-    /// Every phase and every documented transition, with how often it was reached.
+    /// Every phase and documented transition of a single cluster, with how often it was reached.
     pub fn table(&self) -> Vec<(String, u64)> {
         let mut rows = Vec::new();
-        for phase in Phase::ALL {
+        for phase in Phase::ALL
+            .into_iter()
+            .filter(|it| !SITE_PHASES.contains(it))
+        {
             let count = self.phases.get(&phase).copied().unwrap_or(0);
             rows.push((phase.to_string(), count));
             let exits: BTreeSet<Phase> = phase_exits(phase).iter().map(|(_, to)| *to).collect();
@@ -101,6 +112,10 @@ pub struct Report {
     pub discards: u64,
     /// Snapshots sent.
     pub snapshots: u64,
+    /// Entries sent on the feed.
+    pub feed_entries: u64,
+    /// Snapshots started on the feed.
+    pub feed_snapshots: u64,
     /// Times the cluster healed after a storm or scenario.
     pub heals: u64,
     /// The longest time to heal, in microseconds.
@@ -113,7 +128,7 @@ pub struct Report {
     pub events_watched: u64,
     /// etcd leases that expired.
     pub leases_expired: u64,
-    /// What happened in the ZEO workload, by kind.
+    /// What happened in the ZEO workload and to snapshots, by kind.
     pub zeo: BTreeMap<&'static str, u64>,
     /// Injected faults, by kind.
     pub faults: BTreeMap<FaultKind, u64>,
@@ -199,6 +214,8 @@ impl Report {
         self.volumes_lost += other.volumes_lost;
         self.discards += other.discards;
         self.snapshots += other.snapshots;
+        self.feed_entries += other.feed_entries;
+        self.feed_snapshots += other.feed_snapshots;
         self.heals += other.heals;
         self.longest_heal = self.longest_heal.max(other.longest_heal);
         self.watches += other.watches;
@@ -264,6 +281,7 @@ impl Report {
                 "operatorsCameToLead": self.leadership_acquired, "operatorsLostTheLead": self.leadership_lost,
                 "heals": self.heals, "longestHealSeconds": crate::time::seconds(self.longest_heal),
             },
+            "feed": {"entries": self.feed_entries, "snapshots": self.feed_snapshots},
             "actions": self.actions,
             "zeo": self.zeo,
         })

@@ -1,5 +1,5 @@
-//! All volumes are lost but that of a replica which lags, and the administrator approves its
-//! promotion. Clients have seen the writes that it lacks.
+//! All candidates' volumes are lost but that of a replica which lags, and the administrator approves its
+//! promotion. Clients have seen the writes that it lacks, and groups keep them.
 
 use standby_api::names;
 
@@ -37,8 +37,9 @@ pub(super) fn run<W: Workload>(world: &mut World<W>, roles: &Roles) {
         .map(|(proc, process)| (proc, process.volume))
         .collect();
     for (proc, volume) in running {
+        let is_lost = volume != at && !world.is_never_promoted(proc);
         world.terminate_process(proc, "all but one volume lost");
-        if volume != at {
+        if is_lost {
             world.report.volumes_lost += 1;
             world.replace_volume(volume);
         }

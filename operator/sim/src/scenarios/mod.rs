@@ -4,9 +4,12 @@
 mod approved_data_loss;
 mod control_plane_outage;
 mod force_deleted_primary;
+mod group_partition;
+mod home_zone_failure;
 mod lost_writes;
 mod overwritten_endpoint;
 mod primary_rollback;
+mod puller_failure;
 mod restored_view;
 
 use standby_api::reasons::Phase;
@@ -40,35 +43,52 @@ pub enum Scenario {
     /// Only a lagging replica's volume survives, and its promotion loses acknowledged writes. It
     /// does nothing with etcd, whose history checker assumes that no write is lost.
     LostWrites,
+    /// A group is partitioned while the home fails over, recovers its view and replaces its pods.
+    GroupPartition,
+    /// The hosts of all candidates fail, and only an operator and the groups survive (V12).
+    HomeZoneFailure,
+    /// The member that pulls from the home for its group fails while no operator runs.
+    PullerFailure,
 }
 
 impl Scenario {
     /// Draws the scenario of a run, if any.
     pub fn draw<W: Workload>(world: &mut World<W>) -> Option<Self> {
+        let has_groups = !world.groups.is_empty();
         match world.rng.below(100) {
             0..8 => Some(Self::ControlPlaneOutage),
             8..18 => Some(Self::ApprovedDataLoss),
             18..30 => Some(Self::RestoredView),
             30..55 if W::SURVIVES_DATA_LOSS => Some(Self::LostWrites),
+            55..70 if has_groups => Some(Self::GroupPartition),
+            70..85 if has_groups => Some(Self::HomeZoneFailure),
+            85.. if has_groups => Some(Self::PullerFailure),
             _ => None,
         }
     }
 
-    /// Runs the scenario. Does nothing unless the cluster is healthy and has at least three nodes.
+    /// Runs the scenario. Does nothing unless the cluster has what it needs: a group that never takes
+    /// over, or three healthy candidates.
     pub fn run(self, world: &mut World<impl Workload>) {
-        let Some(roles) = Roles::find(world) else {
-            return;
-        };
+        let mut groups = world.profile.never_promoted_groups().into_iter();
+        let group = groups.find(|group| world.wanted_in(*group) > 0);
         world.note(|| format!("scenario: {self:?}"));
         world.in_scenario = true;
-        match self {
-            Self::ControlPlaneOutage => control_plane_outage::run(world),
-            Self::ApprovedDataLoss => approved_data_loss::run(world, &roles),
-            Self::RestoredView => restored_view::run(world, &roles),
-            Self::ForceDeletedPrimary => force_deleted_primary::run(world, &roles),
-            Self::OverwrittenEndpoint => overwritten_endpoint::run(world),
-            Self::LostWrites => lost_writes::run(world, &roles),
-            Self::PrimaryRollback => primary_rollback::run(world, &roles),
+        match (self, &Roles::find(world), group) {
+            (Self::ControlPlaneOutage, Some(_), _) => control_plane_outage::run(world),
+            (Self::ApprovedDataLoss, Some(roles), _) => approved_data_loss::run(world, roles),
+            (Self::RestoredView, Some(roles), _) => restored_view::run(world, roles),
+            (Self::ForceDeletedPrimary, Some(roles), _) => force_deleted_primary::run(world, roles),
+            (Self::OverwrittenEndpoint, Some(_), _) => overwritten_endpoint::run(world),
+            (Self::LostWrites, Some(roles), _) => lost_writes::run(world, roles),
+            (Self::PrimaryRollback, Some(roles), _) => primary_rollback::run(world, roles),
+            (Self::GroupPartition, _, Some(group)) => group_partition::run(world, group),
+            (Self::HomeZoneFailure, _, Some(group)) => home_zone_failure::run(world, group),
+            (Self::PullerFailure, _, Some(group)) => puller_failure::run(world, group),
+            _ => {
+                world.in_scenario = false;
+                return world.note(|| "the cluster does not fit the scenario".into());
+            }
         }
         world.clear_faults();
         world.withdraw_blocking_requests();
@@ -78,7 +98,7 @@ impl Scenario {
     }
 }
 
-/// The processes of the cluster, by role.
+/// The candidates, by role.
 struct Roles {
     primary: ProcRef,
     standby: ProcRef,
@@ -87,11 +107,13 @@ struct Roles {
 }
 
 impl Roles {
-    /// Returns `None` unless the cluster is healthy, idle and has at least three nodes.
+    /// Returns `None` unless the cluster is healthy, idle and has at least three candidates.
     fn find(world: &World<impl Workload>) -> Option<Self> {
+        let pods = world.api.objects.pods.keys();
+        let pods = pods.filter(|name| !world.profile.is_never_promoted(name));
         let quiet = world.phase() == Some(Phase::Healthy)
-            && world.running().count() == world.wanted()
-            && world.api.objects.pods.len() == world.wanted()
+            && world.candidates().count() == world.wanted()
+            && pods.count() == world.wanted()
             && world
                 .api
                 .objects
@@ -99,7 +121,7 @@ impl Roles {
                 .values()
                 .all(|pod| pod.deleting.is_none());
         let (primary, standby) = (world.primary()?, world.standby()?);
-        let running = world.running().map(|(proc, _)| proc);
+        let running = world.candidates().map(|(proc, _)| proc);
         let others: Vec<ProcRef> = running
             .filter(|proc| *proc != primary && *proc != standby)
             .collect();

@@ -26,8 +26,6 @@ pub trait Workload: Sized + 'static {
     const INTERFACE: &'static str;
     /// The features that the nodes report.
     const FEATURES: &'static [&'static str] = &[];
-    /// The state machine keeps what it has received of an interrupted snapshot.
-    const RESUMABLE_SNAPSHOTS: bool = false;
     /// The oracle can follow a loss of acknowledged writes; see [`Workload::on_writes_lost`].
     const SURVIVES_DATA_LOSS: bool = false;
 

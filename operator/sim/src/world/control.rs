@@ -10,10 +10,12 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    Capabilities, FeedReport, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall,
+    Capabilities, FEATURE_FEED, FeedReport, LinkState, NodeReport, NodeRole, Peer, PrimaryLink,
+    Subscription, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
+use crate::invariants;
 use crate::net::{ConnId, End};
 use crate::time::{MS, Time};
 use crate::workload::Workload;
@@ -28,6 +30,8 @@ impl<W: Workload> World<W> {
     pub fn on_node_packet(&mut self, proc: ProcRef, conn: ConnId, packet: Packet) {
         match packet {
             Packet::Core(message) => self.step(proc, Input::Message(SessionId(conn), message)),
+            Packet::FeedRequest(request) => self.on_feed_request(proc, conn, request),
+            Packet::FeedReply(reply) => self.on_feed_reply(proc, conn, reply),
             Packet::Snapshot(snapshot) => self.install_snapshot(proc, conn, snapshot),
             Packet::Command(command) => self.on_command(proc, conn, command),
             Packet::Report(..) | Packet::Fin => {}
@@ -57,8 +61,17 @@ impl<W: Workload> World<W> {
         self.report_to(proc, conn, sequence);
     }
 
-    /// Stores the pushed peer addresses and passes the pushed view to the replication core.
+    /// Stores the pushed addresses and sources, and passes the pushed view to the replication core.
     pub fn apply_push(&mut self, proc: ProcRef, push: &Push) {
+        invariants::never_promoted::relied_on(self, &push.await_nodes);
+        let epoch = self.proc(proc).map(|process| process.replica.epoch());
+        if push
+            .view
+            .as_ref()
+            .is_none_or(|view| Some(view.epoch) >= epoch)
+        {
+            self.configure_feed(proc, push.feed.as_ref());
+        }
         if let Some(process) = self.proc_mut(proc) {
             process.peers.clone_from(&push.peers);
             let at = process.volume;
@@ -89,10 +102,9 @@ impl<W: Workload> World<W> {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        let cannot_acknowledge = process
-            .replica
-            .view()
-            .is_none_or(|view| !view.can_acknowledge());
+        let view = process.replica.view();
+        let cannot_acknowledge =
+            !process.never_promoted && view.is_none_or(|view| !view.can_acknowledge());
         if process.report_scheduled
             || !(status_changed || cannot_acknowledge || process.replica.has_pending_progress())
         {
@@ -125,7 +137,8 @@ impl<W: Workload> World<W> {
         } else {
             process.primary_unreachable_since.get_or_insert(now);
         }
-        let digest = digest(&status, process.terminating.is_some());
+        let subscription = process.reported_subscription(now);
+        let digest = digest(&status, subscription, process.terminating.is_some());
         if process.digest == digest {
             return;
         }
@@ -138,8 +151,8 @@ impl<W: Workload> World<W> {
     fn build_report(&self, proc: ProcRef) -> Option<NodeReport> {
         let process = self.proc(proc)?;
         let status = process.replica.status(process.clock.at(self.now));
-        let millis = |span: Micros| Micros::from_millis(span.as_millis());
         let full = self.volumes[process.volume].full;
+        let features = W::FEATURES.iter().chain(&[FEATURE_FEED]);
         Some(NodeReport {
             at: Micros(0),
             pod_uid: String::new(),
@@ -162,18 +175,7 @@ impl<W: Workload> World<W> {
             wants_switchover: process.terminating.is_some(),
             wants_switchover_to: None,
             peers: status.peers.iter().map(peer).collect(),
-            link: status.primary_link.as_ref().map(|link| PrimaryLink {
-                state: match link.state {
-                    Link::Up => LinkState::Up,
-                    Link::Silent => LinkState::Silent,
-                    Link::Refused => LinkState::Refused,
-                    Link::NotPrimary => LinkState::NotPrimary,
-                },
-                silent: millis(link.silent),
-                #[allow(clippy::cast_precision_loss, reason = "a small number")]
-                phi: link.phi_milli as f64 / 1_000.0,
-                commits_stuck: millis(link.stuck),
-            }),
+            link: status.primary_link.as_ref().map(primary_link),
             stall: status.write_stall.as_ref().map(|stall| WriteStall {
                 waiting: millis(stall.waiting),
                 local_disk: stall.local_disk,
@@ -194,18 +196,41 @@ impl<W: Workload> World<W> {
             disk_full: full,
             quota_reached: false,
             capabilities: Capabilities {
-                features: W::FEATURES.iter().map(|name| (*name).to_owned()).collect(),
+                features: features.map(|name| (*name).to_owned()).collect(),
                 level_max: 0,
             },
             level: 0,
             has_holes: process.state.has_holes(),
             refused_command: None,
-            feed: FeedReport::default(),
+            feed: FeedReport {
+                subscription: process.reported_subscription(self.now),
+                ..FeedReport::default()
+            },
             applying: Micros(0),
             syncing: Micros(0),
             version: String::new(),
             view: status.view.map(View::without_loss),
         })
+    }
+}
+
+/// Rounds a duration down to the precision of the control protocol.
+fn millis(span: Micros) -> Micros {
+    Micros::from_millis(span.as_millis())
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a small number")]
+fn primary_link(link: &standby_core::replica::PrimaryLink) -> PrimaryLink {
+    PrimaryLink {
+        state: match link.state {
+            Link::Up => LinkState::Up,
+            Link::Silent => LinkState::Silent,
+            Link::Refused => LinkState::Refused,
+            Link::NotPrimary => LinkState::NotPrimary,
+        },
+        silent: millis(link.silent),
+        phi: link.phi_milli as f64 / 1_000.0,
+        commits_stuck: millis(link.stuck),
     }
 }
 
@@ -215,7 +240,7 @@ fn peer(peer: &PeerStatus) -> Peer {
         node: peer.node.clone(),
         connected: peer.session.is_some(),
         durable: peer.durable,
-        silent: Micros::from_millis(peer.silent.as_millis()),
+        silent: millis(peer.silent),
         phi: peer.phi_milli as f64 / 1_000.0,
         awaited: peer.awaited,
         complete: peer.complete,
@@ -225,8 +250,13 @@ fn peer(peer: &PeerStatus) -> Peer {
 }
 
 /// Hash of the facts whose change triggers a report. Mirrors the real node's `Digest`.
-fn digest(status: &Status, terminating: bool) -> u64 {
+fn digest(status: &Status, subscription: Option<Subscription>, terminating: bool) -> u64 {
     let mut hash = DefaultHasher::new();
+    if let Some(feed) = subscription {
+        let failure = feed.failure.as_ref().map(std::mem::discriminant);
+        let state = std::mem::discriminant(&feed.state);
+        (state, feed.source, feed.attached, failure).hash(&mut hash);
+    }
     std::mem::discriminant(&status.role).hash(&mut hash);
     status
         .view

@@ -27,14 +27,13 @@ impl<W: Workload> World<W> {
             process.controls.swap_remove(at);
             return;
         }
-        process.streams.remove(&conn);
-        process.pending_snapshots.remove(&conn);
-        process.snapshots.remove(&conn);
+        process.forget_receiver(conn);
         let was_primary_link = process.outgoing == Some(conn);
         if was_primary_link {
             process.outgoing = None;
             process.redial = REDIAL_MIN;
         }
+        self.source_lost(proc, conn);
         self.step(proc, Input::Closed(SessionId(conn)));
         if was_primary_link {
             self.schedule_dial(proc, REDIAL_MIN);
@@ -167,7 +166,7 @@ impl<W: Workload> World<W> {
         let Some(since) = process.primary_unreachable_since else {
             return;
         };
-        if now < since + VIEW_QUERY_AFTER || process.peers.is_empty() {
+        if now < since + VIEW_QUERY_AFTER || process.peers.is_empty() || process.never_promoted {
             return;
         }
         process.next_peer += 1;

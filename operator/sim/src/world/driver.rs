@@ -1,6 +1,7 @@
 //! The node's driver: executes the replication core's outputs against the simulated disk and
 //! network. It must make no decision that `node/src` does not make in the same way.
 
+use standby_core::feed::{self, Reply};
 use standby_core::replica::{Input, Output, ReadTicket, RoleKind};
 use standby_core::{Index, Message};
 
@@ -28,6 +29,7 @@ impl<W: Workload> World<W> {
             NodeEvent::Tick(at) => self.tick(proc, at),
             NodeEvent::Dial => self.dial(proc),
             NodeEvent::Dialed(host) => self.dialed(proc, host),
+            NodeEvent::SourceDialed(session) => self.source_dialed(proc, session),
             NodeEvent::SendCommit(session) => self.send_commit_index(proc, session),
             NodeEvent::ReadSnapshot(session) => self.read_snapshot(proc, session),
             NodeEvent::Publish => self.report_if_changed(proc),
@@ -36,7 +38,9 @@ impl<W: Workload> World<W> {
                 self.schedule(CHECKPOINT_INTERVAL, Event::Node(proc, event));
             }
             NodeEvent::WorkloadTick => {
-                W::on_tick(self, proc);
+                if !self.holds_lost_writes(proc) {
+                    W::on_tick(self, proc);
+                }
                 self.schedule(WORKLOAD_TICK, Event::Node(proc, event));
             }
             NodeEvent::QueryView => {
@@ -53,6 +57,11 @@ impl<W: Workload> World<W> {
     /// Handles a new process's first outputs and starts its timers.
     pub fn on_process_started(&mut self, proc: ProcRef) {
         self.drain_outputs(proc, true);
+        invariants::never_promoted::serves(self, proc);
+        let volume = self.proc(proc).map(|process| &self.volumes[process.volume]);
+        if let Some(sources) = volume.and_then(|volume| volume.durable.feed.clone()) {
+            self.step_feed(proc, feed::Input::Sources(sources));
+        }
         self.schedule(
             CHECKPOINT_INTERVAL,
             Event::Node(proc, NodeEvent::Checkpoint),
@@ -70,6 +79,10 @@ impl<W: Workload> World<W> {
                 _,
                 Message::Append { .. } | Message::Heartbeat { .. } | Message::Ack { .. }
             ) | Input::Durable(_)
+                | Input::Feed(feed::Input::Reply(
+                    _,
+                    Reply::Entries { .. } | Reply::Heartbeat { .. }
+                ))
         );
         let Some(process) = self.proc_mut(proc) else {
             return;
@@ -93,6 +106,7 @@ impl<W: Workload> World<W> {
                 if self.proc(proc).is_none() {
                     return;
                 }
+                invariants::never_promoted::check(self, proc, &output);
                 self.execute_output(proc, output);
             }
             self.pump(proc);
@@ -190,12 +204,13 @@ impl<W: Workload> World<W> {
                     process.commit = index;
                 }
                 self.apply(proc);
+                invariants::never_promoted::serves(self, proc);
             }
             Output::ReadReady(ticket, _) => self.finish_read(proc, ticket, true),
             Output::ReadRefused(ticket) => self.finish_read(proc, ticket, false),
             Output::Role(kind) => self.role_changed(proc, kind),
             Output::Discard => self.discard(proc),
-            Output::Feed(_) => unreachable!("every simulated node is a candidate"),
+            Output::Feed(output) => self.execute_feed(proc, output),
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use standby_core::feed::{Reply, Request, Source};
+use standby_core::replica::SessionId;
 use standby_core::{Epoch, Message, NodeId, View};
 use standby_operator_core::model::NodeReport;
 
@@ -19,6 +21,10 @@ use crate::workload::WorkloadEvent;
 pub enum Packet {
     /// A replication message between nodes.
     Core(Message),
+    /// From a subscriber to its source.
+    FeedRequest(Request),
+    /// From a source to its subscriber.
+    FeedReply(Reply),
     /// A snapshot of the state machine.
     Snapshot(Snapshot),
     /// From the operator to a node.
@@ -29,7 +35,7 @@ pub enum Packet {
     Fin,
 }
 
-/// What the operator pushes to every node.
+/// What the operator pushes to a node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Push {
     pub view: Option<View>,
@@ -37,8 +43,10 @@ pub struct Push {
     pub await_nodes: std::collections::BTreeSet<NodeId>,
     /// The previous primary is proven to have stopped.
     pub previous_stopped: bool,
-    /// The name and IP address of every pod.
+    /// The name and IP address of every candidate.
     pub peers: Vec<(String, u32)>,
+    /// The node's sources, if it takes part in the feed.
+    pub feed: Option<Vec<Source>>,
 }
 
 /// A command from the operator to a node. The first field is its sequence number.
@@ -133,6 +141,8 @@ pub enum NodeEvent {
     Dial,
     /// A connection attempt to this host completes or fails.
     Dialed(usize),
+    /// A connection attempt to a source of the feed completes or fails.
+    SourceDialed(SessionId),
     /// Sends the commit index on its own, since no entries came to carry it.
     SendCommit(ConnId),
     /// Reads more of the snapshot for a follower.

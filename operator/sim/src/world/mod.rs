@@ -4,14 +4,18 @@ mod control;
 mod dialer;
 mod driver;
 mod event;
+mod groups;
 mod process;
+mod publisher;
 mod snapshots;
 mod storage;
 mod streams;
+mod subscriber;
 
 pub use event::{Command, Event, NodeEvent, Packet, Push};
 pub use process::{Placement, Process, Stream};
 
+use self::groups::GroupState;
 use crate::api::{Api, Response};
 use crate::disk::Volume;
 use crate::failure::Failure;
@@ -58,6 +62,8 @@ pub struct World<W: Workload> {
     pub clients: Clients,
     pub workload: W,
     pub history: History,
+    /// The state of each group of the profile.
+    pub groups: Vec<GroupState>,
     pub faults: Faults,
     pub mutant: Option<AnyMutant>,
     /// A scenario is running, so the administrator approves no recovery on their own.
@@ -82,7 +88,7 @@ impl<W: Workload> World<W> {
         let mut world = Self {
             now: 0,
             queue: Queue::default(),
-            net: Network::new(profile.hosts, profile.distance),
+            net: Network::new(&profile),
             hosts,
             volumes: Vec::new(),
             procs: Vec::new(),
@@ -92,6 +98,7 @@ impl<W: Workload> World<W> {
             clients: Clients::default(),
             workload: W::new(&profile, mutant, &mut rng),
             history: History::default(),
+            groups: vec![GroupState::default(); profile.groups.len()],
             faults: Faults::new(&profile),
             mutant,
             in_scenario: false,
@@ -179,6 +186,8 @@ impl<W: Workload> World<W> {
                 process.node,
                 process.replica.status(now)
             ));
+            let subscription = process.replica.subscription(now);
+            lines.extend(subscription.map(|it| format!("{}: {it:?}", process.node)));
         }
         lines.push(format!("recorded: {:?}", self.api.recorded()));
         for (name, pod) in self.api.objects.pods.iter() {

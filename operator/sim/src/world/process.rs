@@ -4,18 +4,20 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, Start, Timing};
+use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, SessionId, Start, Timing};
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
 use standby_interface::StateMachine;
 
+use super::publisher::Served;
 use super::snapshots::OutgoingSnapshot;
+use super::subscriber::FeedLink;
 use crate::disk::{Log, Volume};
 use crate::net::ConnId;
 use crate::time::{Clock, Time};
 use crate::workload::Workload;
 
-/// Maximum number of entries in one message to a follower.
-const BATCH_ENTRIES: usize = 64;
+/// Maximum number of entries in one message to a follower or subscriber.
+pub(super) const BATCH_ENTRIES: usize = 64;
 
 /// The entries that a stream needs have been dropped from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +41,7 @@ pub struct Stream {
 }
 
 /// A running node process.
+#[allow(clippy::struct_excessive_bools, reason = "independent states")]
 pub struct Process<W: Workload> {
     /// Unique across all processes.
     pub run: u64,
@@ -49,6 +52,8 @@ pub struct Process<W: Workload> {
     /// Index into `World::volumes`.
     pub volume: usize,
     pub clock: Clock,
+    /// It was started with `--never-promote` (V12).
+    pub never_promoted: bool,
     pub replica: Replica,
     /// The log, including entries that are not durable yet.
     pub log: Log,
@@ -61,6 +66,10 @@ pub struct Process<W: Workload> {
     /// Followers that wait for a snapshot, with the minimum index it must cover.
     pub pending_snapshots: BTreeMap<ConnId, Index>,
     pub snapshots: BTreeMap<ConnId, OutgoingSnapshot>,
+    /// Connections to sources of the feed.
+    pub feed_links: BTreeMap<SessionId, FeedLink>,
+    /// Connections on the feed port.
+    pub subscribers: BTreeMap<ConnId, Served>,
     /// The primary to follow.
     pub follow: Option<NodeId>,
     /// The connection to the primary.
@@ -113,6 +122,44 @@ pub struct Placement {
     /// Index into `World::volumes`.
     pub volume: usize,
     pub clock: Clock,
+    pub never_promoted: bool,
+}
+
+/// The replication core of a starting process. Mirrors `node/src/run/committed.rs`.
+fn start_replica<I>(
+    placement: &Placement,
+    volume: &Volume<I>,
+    cluster_id: &str,
+    now: Time,
+    mutant: Option<Mutant>,
+) -> Replica {
+    let durable = &volume.durable;
+    let start = Start {
+        cluster_id: ClusterId(cluster_id.to_owned()),
+        node: volume.node.clone(),
+        run: placement.run.to_string(),
+        view: durable.view.clone(),
+        log: durable.log.outline(),
+        applied: durable.applied.index,
+        refusal: volume
+            .damage
+            .clone()
+            .map(|what| RefusalReason::DamagedLog { what }),
+        timing: Timing::default(),
+    };
+    let now = placement.clock.at(now);
+    let mut replica = if placement.never_promoted {
+        Replica::never_promoted(start, now)
+    } else {
+        Replica::new(start, now)
+    };
+    if let Some(mutant) = mutant {
+        replica.mutate(mutant);
+    }
+    if durable.committed_only {
+        replica.recall_committed(durable.log.last());
+    }
+    replica
 }
 
 impl<W: Workload> Process<W> {
@@ -126,23 +173,7 @@ impl<W: Workload> Process<W> {
         mutant: Option<Mutant>,
     ) -> Self {
         let durable = &volume.durable;
-        let start = Start {
-            cluster_id: ClusterId(cluster_id.to_owned()),
-            node: volume.node.clone(),
-            run: placement.run.to_string(),
-            view: durable.view.clone(),
-            log: durable.log.outline(),
-            applied: durable.applied.index,
-            refusal: volume
-                .damage
-                .clone()
-                .map(|what| RefusalReason::DamagedLog { what }),
-            timing: Timing::default(),
-        };
-        let mut replica = Replica::new(start, placement.clock.at(now));
-        if let Some(mutant) = mutant {
-            replica.mutate(mutant);
-        }
+        let replica = start_replica(&placement, volume, cluster_id, now, mutant);
         let (state, server) = workload.open(&durable.image);
         Self {
             run: placement.run,
@@ -152,6 +183,7 @@ impl<W: Workload> Process<W> {
             host: placement.host,
             volume: placement.volume,
             clock: placement.clock,
+            never_promoted: placement.never_promoted,
             replica,
             log: durable.log.clone(),
             state,
@@ -160,6 +192,8 @@ impl<W: Workload> Process<W> {
             streams: BTreeMap::new(),
             pending_snapshots: BTreeMap::new(),
             snapshots: BTreeMap::new(),
+            feed_links: BTreeMap::new(),
+            subscribers: BTreeMap::new(),
             follow: None,
             outgoing: None,
             dialing: false,
@@ -186,6 +220,14 @@ impl<W: Workload> Process<W> {
     /// The position of the last applied entry.
     pub fn applied(&self) -> Position {
         self.state.applied()
+    }
+
+    /// Stops sending entries and snapshots on a connection.
+    pub fn forget_receiver(&mut self, conn: ConnId) {
+        self.streams.remove(&conn);
+        self.subscribers.remove(&conn);
+        self.pending_snapshots.remove(&conn);
+        self.snapshots.remove(&conn);
     }
 
     /// The committed entries that have not been applied yet.

@@ -1,4 +1,4 @@
-//! Sends and installs snapshots. A resumable one is read while the source keeps changing, and is
+//! Sends and installs snapshots. Each is read while the source keeps changing, and is
 //! often interrupted.
 
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use standby_interface::{MachineError, SnapshotSource, StateMachine};
 
 use super::{Event, NodeEvent, Packet, ProcRef, World};
 use crate::disk::DiskJob;
-use crate::invariants::Invariant;
+use crate::invariants::{self, Invariant};
 use crate::net::{ConnId, End};
 use crate::report::FaultKind;
 use crate::time::MS;
@@ -77,7 +77,7 @@ impl<W: Workload> World<W> {
             return;
         };
         loop {
-            if W::RESUMABLE_SNAPSHOTS && self.rng.permille(100) {
+            if self.rng.permille(100) {
                 let after = self.rng.below(400 * MS);
                 self.schedule(after, Event::Node(proc, NodeEvent::ReadSnapshot(session)));
                 let process = self.proc_mut(proc).expect("checked above");
@@ -93,7 +93,7 @@ impl<W: Workload> World<W> {
         let mut snapshot = Snapshot {
             position: outgoing.source.position(),
             chunks: outgoing.chunks,
-            interrupted: W::RESUMABLE_SNAPSHOTS && self.rng.permille(400),
+            interrupted: self.rng.permille(400),
         };
         if snapshot.interrupted {
             let kept = self.rng.index(snapshot.chunks.len() + 1);
@@ -111,12 +111,16 @@ impl<W: Workload> World<W> {
         if position.index < before.index {
             return;
         }
-        if !process.replica.begin_snapshot(SessionId(conn)) {
+        let session = process.feed_session(conn).unwrap_or(SessionId(conn));
+        if !process.replica.begin_snapshot(session) {
             // Close the connection like the real node, which could not distinguish the following
             // messages from the snapshot's data.
             self.close_session(proc, conn);
             return;
         }
+        invariants::never_promoted::restores(self, proc, position);
+        self.revoke_fed_snapshots(proc);
+        let process = self.proc_mut(proc).expect("checked above");
         let interrupted = snapshot.interrupted;
         if let Err(error) = restore(&mut process.state, snapshot) {
             self.snapshot_failed(proc, &error);
@@ -132,7 +136,7 @@ impl<W: Workload> World<W> {
         self.volumes[at]
             .waiting
             .push_back(DiskJob::Install { position, image });
-        W::on_restored(self, proc);
+        self.notify_restored(proc);
         self.start_sync(proc);
     }
 
@@ -151,9 +155,15 @@ impl<W: Workload> World<W> {
             Err(error) => self.snapshot_failed(proc, &error),
         }
         process.replica.suspend_snapshot(process.clock.at(now));
-        W::on_restored(self, proc);
+        self.notify_restored(proc);
         self.close_session(proc, conn);
         self.drain_outputs(proc, true);
+    }
+
+    fn notify_restored(&mut self, proc: ProcRef) {
+        if !self.holds_lost_writes(proc) {
+            W::on_restored(self, proc);
+        }
     }
 
     /// No simulated fault damages a state, so every error is a bug.

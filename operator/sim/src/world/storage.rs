@@ -97,7 +97,7 @@ impl<W: Workload> World<W> {
                 DiskJob::Checkpoint { release, .. } => {
                     inputs.extend(release.map(Input::Released));
                 }
-                DiskJob::Truncate(_) => {}
+                DiskJob::Truncate(_) | DiskJob::MarkCommittedOnly => {}
             }
             self.volumes[at].durable.perform(job);
         }
@@ -137,6 +137,9 @@ impl<W: Workload> World<W> {
                 }
             }
         }
+        if self.holds_lost_writes(proc) {
+            return self.send_snapshots(proc);
+        }
         for (entry, outcome) in entries.iter().zip(outcomes) {
             invariants::single_history::check(self, proc, entry, &outcome);
             let index = entry.position.index;
@@ -170,7 +173,8 @@ impl<W: Workload> World<W> {
         };
         let status = process.replica.status(now);
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
-        let peers = connected.map(|peer| peer.durable).min();
+        let subscribers = process.subscribers.values().filter_map(|it| it.needs_after);
+        let peers = connected.map(|peer| peer.durable).chain(subscribers).min();
         let through = peers.unwrap_or(position.index).min(position.index);
         // Retain the entries that connected peers still need, up to a limit.
         let floor = Index(position.index.0.saturating_sub(4 * keep));

@@ -62,6 +62,7 @@ impl<W: Workload> World<W> {
 
     /// Sends all pending entries and snapshots.
     pub(super) fn pump(&mut self, proc: ProcRef) {
+        self.pump_feed(proc);
         let Some(process) = self.proc(proc) else {
             return;
         };

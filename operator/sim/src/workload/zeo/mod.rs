@@ -83,7 +83,6 @@ impl WorkloadEvent for ZeoEvent {
 impl Workload for Zeo {
     const INTERFACE: &'static str = "Zeo";
     const FEATURES: &'static [&'static str] = &["zeo"];
-    const RESUMABLE_SNAPSHOTS: bool = true;
     const SURVIVES_DATA_LOSS: bool = true;
 
     type Machine = ZeoState;

@@ -124,7 +124,7 @@ impl World<Zeo> {
     }
 
     pub(super) fn on_request(&mut self, proc: ProcRef, id: ConnectionId, request: Request) {
-        let Some(process) = self.proc(proc) else {
+        let Some(process) = self.proc(proc).filter(|_| !self.holds_lost_writes(proc)) else {
             return self.send_to_client(id, Response::Closed);
         };
         match (process.server.connections.get(&id), request) {
