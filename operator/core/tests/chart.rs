@@ -3,6 +3,8 @@
 //! These tests need `helm` and fail without it. They use `STANDBY_HELM` if it is set, and otherwise
 //! search `PATH` and the cache of `cargo xtask`.
 
+mod alerts;
+
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -16,15 +18,19 @@ fn find_helm() -> PathBuf {
     if let Some(helm) = env::var_os("STANDBY_HELM") {
         return helm.into();
     }
+    find_program("helm", cached_helm_directories()).expect(
+        "helm not found: run `cargo xtask test`, which builds it, or install helm on PATH, \
+         or set STANDBY_HELM to its path",
+    )
+}
+
+/// Searches `PATH`, and then the `cached` directories.
+fn find_program(name: &str, cached: Vec<PathBuf>) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path)
-        .chain(cached_helm_directories())
-        .map(|directory| directory.join("helm"))
+        .chain(cached)
+        .map(|directory| directory.join(name))
         .find(|file| file.is_file())
-        .expect(
-            "helm not found: run `cargo xtask test`, which builds it, or install helm on PATH, \
-             or set STANDBY_HELM to its path",
-        )
 }
 
 /// The directories in which `cargo xtask` has built helm.
@@ -69,7 +75,7 @@ fn render(values: &str, extra_arguments: &[&str]) -> String {
         "standby",
         ".",
         "--namespace=standby-system",
-        "--kube-version=1.34.0",
+        "--kube-version=1.30.0",
         &values,
     ];
     let output = helm(&[&arguments, extra_arguments].concat());
@@ -138,6 +144,17 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
     assert!(roles[0].contains(rule), "{}", roles[0]);
 }
 
+/// `helm upgrade --reuse-values` renders the chart without the defaults of new values.
+#[test]
+fn values_of_the_first_release_suffice() {
+    let absent = "flowSchema=null,requireTwoHosts=null,networkPolicy.egress=null,\
+                  metrics.etcdMixin=null,metrics.prometheusRule=null,metrics.dashboard=null";
+    assert_eq!(
+        render("default", &["--set", absent]),
+        render("default", &[])
+    );
+}
+
 #[test]
 fn invalid_values_are_rejected_by_name() {
     for (value, name) in [
@@ -151,6 +168,18 @@ fn invalid_values_are_rejected_by_name() {
         (
             "metrics.service=false,metrics.serviceMonitor.enabled=true",
             "Set metrics.service=true",
+        ),
+        (
+            "metrics.prometheusRule.enabled=true,metrics.prometheusRule.disabled={Down}",
+            "there is no alert \"Down\"",
+        ),
+        (
+            "metrics.prometheusRule.runbookUrl=a#b",
+            "/metrics/prometheusRule/runbookUrl",
+        ),
+        (
+            "networkPolicy.egress.apiServerPorts={70000}",
+            "/networkPolicy/egress/apiServerPorts/0",
         ),
     ] {
         let output = helm(&["template", "standby", ".", "--set", value]);
