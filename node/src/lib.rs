@@ -10,6 +10,7 @@ pub mod feed;
 pub mod interfaces;
 pub mod limits;
 pub mod logging;
+pub mod metrics;
 pub mod peers;
 pub mod probe;
 pub mod recovery;

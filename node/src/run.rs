@@ -31,7 +31,7 @@ use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
-use crate::probe::{self, NodeMetrics};
+use crate::probe;
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::Tls;
 
@@ -96,8 +96,7 @@ async fn serve<I: Interface>(
     let tasks = TaskTracker::new();
     let (watch, mut unserved) = PortWatch::until(shutdown.clone());
     let (role, registry) = (engine.handles.role.clone(), Registry::new());
-    let metrics = NodeMetrics::new(Arc::clone(&engine.shared), role.clone())?;
-    registry.register(Box::new(metrics))?;
+    crate::metrics::start(&registry, &engine.shared, &role)?;
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);

@@ -54,17 +54,18 @@ pub async fn run<O, S>(
     if guard.is_err() {
         return;
     }
-    let (read, write) = tokio::io::split(stream);
+    let (read, write) = tokio::io::split(context.shared.meters.count_traffic(stream));
+    let heartbeats = context.shared.meters.heartbeat_timer();
     // A guard, because the dialer may drop this future before it returns.
     let _guard = NotifyOnDrop {
         context: &context,
         end: Some(Command::Input(Input::Closed(session))),
     };
     let timeout = dialed.then(|| Duration::from_millis(PRIMARY_SILENT_MS));
-    let reader = Reader::new(&context, session, link, certified).run(read, timeout);
-    let writer = Writer::new(&context, write).run(commands);
+    let reader = Reader::new(&context, session, link, certified).timed_by(&heartbeats);
+    let writer = Writer::new(&context, write, &heartbeats).run(commands);
     let end = tokio::select! {
-        end = reader => end,
+        end = reader.run(read, timeout) => end,
         end = writer => end,
     };
     if let Err(error) = end {

@@ -66,6 +66,9 @@ pub async fn run<O: Send + 'static, D: Dial>(
             backoff.reset();
             continue;
         };
+        if outcome.is_err() {
+            context.shared.meters.dial_failed(&target.name);
+        }
         if outcome == Err(Refused(true)) {
             // The driver stops only when the process exits.
             let _ = context.driver.send(Command::Input(Input::ConnectRefused));

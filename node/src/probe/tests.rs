@@ -14,9 +14,8 @@ fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
         primary_alive: false,
     };
     let role = watch::Sender::new(unassigned).subscribe();
-    let metrics = NodeMetrics::new(shared, role.clone()).expect("valid metric definitions");
     let registry = Registry::new();
-    let registered = registry.register(Box::new(metrics));
+    let registered = crate::metrics::register(&registry, &shared, role.clone());
     registered.expect("the registry is empty");
     (registry, role)
 }
@@ -25,7 +24,8 @@ fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
 fn docs_list_exactly_the_node_metrics() {
     let families = registry().0.gather();
     let registered = families.iter().map(|family| family.name().to_owned());
-    let registered: BTreeSet<String> = registered.collect();
+    let ours = registered.filter(|name| name.starts_with("standby_node_"));
+    let registered: BTreeSet<String> = ours.collect();
     let documented: BTreeSet<String> = include_str!("../../../docs/monitoring.md")
         .split(|c: char| !c.is_ascii_lowercase() && c != '_')
         .filter(|word| word.starts_with("standby_node_"))

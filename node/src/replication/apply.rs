@@ -227,6 +227,7 @@ impl<M: StateMachine> ApplyThread<M> {
             let awaited = waiters.peek().map(|(index, _)| *index);
             let unawaited = entries
                 .partition_point(|entry| awaited.is_none_or(|index| entry.position.index < index));
+            let timer = self.shared.meters.apply.start_timer();
             let done = if unawaited > 0 {
                 let count = self.machine.replay(&entries[..unawaited]);
                 count.map(|count| (count, Vec::new()))
@@ -234,6 +235,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 let outcomes = self.machine.apply(&entries);
                 outcomes.map(|outcomes| (outcomes.len(), outcomes))
             };
+            timer.observe_duration();
             self.shared.applying.stop();
             let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
             assert!(

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryFutureExt as _;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
 use standby_interface::{
     MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
@@ -198,7 +199,7 @@ impl<O: Send + 'static> NodeReplication<O> {
 
 impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
     fn propose(&self, payload: Bytes, frees_space: bool) -> ReplicationFuture<'_, (Position, O)> {
-        Box::pin(async move {
+        let proposal = async move {
             check_entry_size(&payload)?;
             if !frees_space {
                 check_disk_space(&self.shared, None)?;
@@ -211,7 +212,8 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
             let outcome = Self::answer(answer, PROPOSAL_TIMEOUT_MS).await;
             drop(waiting);
             outcome
-        })
+        };
+        Box::pin(proposal.inspect_err(|_| self.shared.meters.proposals_failed.inc()))
     }
 
     fn read_barrier(&self) -> ReplicationFuture<'_, ()> {

@@ -123,9 +123,11 @@ impl LogThread {
     }
 
     fn sync(&mut self) {
+        let timer = self.shared.meters.log_sync.start_timer();
         self.log
             .sync()
             .unwrap_or_else(|error| fatal("syncing the log", &error));
+        timer.observe_duration();
         self.notify(Input::Durable(self.log.last()));
     }
 

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch};
 
 use super::ordered::OrderedQueue;
 use super::{Capabilities, FeedShared};
+use crate::metrics::Meters;
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.
@@ -126,6 +127,8 @@ pub struct Shared {
     pub applying: Stopwatch,
     /// Times the log thread's current job.
     pub syncing: Stopwatch,
+    /// Prometheus counters and histograms.
+    pub meters: Meters,
     /// Ordered commands on their way to the log.
     pub(super) ordered: OrderedQueue,
     /// What this build supports.
@@ -176,6 +179,7 @@ impl Shared {
             restore_backlog: LogBacklog::default(),
             applying: Stopwatch::default(),
             syncing: Stopwatch::default(),
+            meters: Meters::default(),
             ordered: OrderedQueue::default(),
             capabilities: Capabilities::own(),
             level: watch::Sender::new(FIRST_LEVEL),

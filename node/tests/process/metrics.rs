@@ -1,10 +1,15 @@
 //! The node's metrics, as scraped by Prometheus.
 
-use standby_testkit::LoopbackCluster;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use standby_testkit::{LoopbackCluster, NodeProcess};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::support::binary;
+use crate::support::{binary, client, create_all, start, take_over};
+use crate::workload::Zeo;
 
 /// The whole response, with its status line.
 pub async fn http_get(address: &str, path: &str) -> String {
@@ -36,4 +41,99 @@ async fn client_port_serves_current_metrics() {
     assert_eq!(value("standby_node_epoch"), epoch);
     assert!(value("standby_node_commit_index") > 0);
     assert!(value("standby_node_disk_free_bytes") > 0);
+}
+
+/// The series that the dashboards and alerts of etcd's mixin query, except `up`.
+const ETCD_MIXIN: &str = "etcd_server_has_leader etcd_server_leader_changes_seen_total \
+    etcd_server_proposals_failed_total etcd_server_quota_backend_bytes \
+    grpc_server_started_total grpc_server_handled_total grpc_server_handling_seconds_bucket \
+    etcd_disk_wal_fsync_duration_seconds_bucket etcd_disk_backend_commit_duration_seconds_bucket \
+    etcd_mvcc_db_total_size_in_bytes etcd_mvcc_db_total_size_in_use_in_bytes \
+    etcd_network_peer_round_trip_time_seconds_bucket etcd_network_peer_sent_failures_total \
+    etcd_network_peer_sent_bytes_total etcd_network_peer_received_bytes_total \
+    etcd_network_client_grpc_sent_bytes_total etcd_network_client_grpc_received_bytes_total \
+    process_resident_memory_bytes";
+
+/// The names of the node metrics in `text`.
+fn metric_names(text: &str) -> BTreeSet<&str> {
+    let prefixes = [
+        "standby_node_",
+        "standby_zeo_",
+        "etcd_",
+        "grpc_server_",
+        "process_",
+    ];
+    text.split(|c: char| !c.is_ascii_lowercase() && c != '_')
+        .filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix)))
+        .collect()
+}
+
+/// The sum of the samples that start with `series`.
+fn sum(scrape: &str, series: &str) -> u64 {
+    let samples = scrape.lines().filter(|line| line.starts_with(series));
+    let values = samples.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+    values.sum()
+}
+
+/// Scrapes a node until `series` is at least `minimum`.
+async fn scrape_until(node: &NodeProcess, series: &str, minimum: u64) -> String {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    loop {
+        let scrape = http_get(&node.probe_address(), "/metrics").await;
+        if sum(&scrape, series) >= minimum {
+            return scrape;
+        }
+        assert!(Instant::now() < deadline, "{series} < {minimum}: {scrape}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_moves_the_metrics_that_dashboards_and_alerts_use() {
+    let mut cluster = start::<Client>(3).await;
+    create_all(&mut client::<Client>(&cluster, 0).await, 0..5).await;
+    let round_trips = "etcd_network_peer_round_trip_time_seconds_count{To=\"node-1\"}";
+    let primary = scrape_until(cluster.node(0), round_trips, 1).await;
+    let succeeded = "grpc_server_handled_total{grpc_code=\"OK\",grpc_method=\"Txn\"";
+    assert_eq!(sum(&primary, succeeded), 5);
+    assert_eq!(sum(&primary, "etcd_server_proposals_failed_total"), 0);
+    for series in [
+        "etcd_server_has_leader",
+        "etcd_disk_wal_fsync_duration_seconds_count",
+        "etcd_disk_backend_commit_duration_seconds_count",
+        "etcd_network_peer_sent_bytes_total",
+        "etcd_network_peer_received_bytes_total",
+        "etcd_network_client_grpc_sent_bytes_total",
+        "etcd_network_client_grpc_received_bytes_total",
+    ] {
+        assert!(sum(&primary, series) > 0, "{series}: {primary}");
+    }
+
+    cluster.kill(0).expect("the primary is running");
+    let failed_dials = "etcd_network_peer_sent_failures_total{To=\"node-0\"}";
+    scrape_until(cluster.node(2), failed_dials, 1).await;
+    take_over(&mut cluster, 1, 2).await;
+    let changes = "etcd_server_leader_changes_seen_total";
+    let follower = scrape_until(cluster.node(2), changes, 2).await;
+    assert_eq!(sum(&follower, changes), 2, "epochs were counted");
+
+    let zeo = start::<Zeo>(1).await;
+    let zeo = scrape_until(zeo.node(0), "standby_node_primary", 1).await;
+    let scrapes = [primary, follower, zeo].concat();
+    let exported = metric_names(&scrapes);
+    for queries in [
+        ETCD_MIXIN,
+        include_str!("../../../charts/standby/files/alerts.yaml"),
+        include_str!("../../../charts/standby/files/dashboard.json"),
+    ] {
+        let used = metric_names(queries);
+        let missing: Vec<_> = used.difference(&exported).collect();
+        assert!(!used.is_empty() && missing.is_empty(), "{missing:?}");
+    }
+    let documented = metric_names(include_str!("../../../docs/monitoring.md"));
+    for line in scrapes.lines().filter(|line| line.starts_with("# TYPE")) {
+        let is_known = |name: &&str| documented.contains(name) || name.starts_with("process_");
+        let known = metric_names(line).iter().all(is_known);
+        assert!(known, "docs/monitoring.md lacks {line}");
+    }
 }

@@ -20,6 +20,7 @@ use super::forward::Forwarder;
 use super::listen::ClientServer;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
+use crate::metrics::{self, Measured};
 use crate::services::cluster::ClusterService;
 use crate::services::kv::KvService;
 use crate::services::lease::LeaseService;
@@ -145,6 +146,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let checks = Arc::new(HealthChecks::new(kv, role, alarms));
         let http = HttpApi::new(checks, self.options.registry.clone())?;
         let forwarder = self.options.forwarder.clone();
-        Ok(Dispatch::new(services, health, http, forwarder))
+        let dispatch = Dispatch::new(services, health, http, forwarder);
+        metrics::register(node, &self.options.registry)?;
+        Measured::new(dispatch, &self.options.registry)
     }
 }

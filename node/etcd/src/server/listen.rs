@@ -174,6 +174,7 @@ where
                 response
             }
         });
+        let io = crate::metrics::count_traffic(io);
         let builder = http_settings();
         let connection = builder.serve_connection(
             TokioIo::new(DelayedPingAcks::new(PrefaceTimeout::new(io))),

@@ -15,6 +15,7 @@ use tokio_util::io::InspectReader;
 
 use super::{CloseReason, NotifyOnDrop, SHUTTING_DOWN, codec, warn};
 use crate::limits::{LOG_BACKLOG_BYTES, RESTORE_BACKLOG_BYTES};
+use crate::metrics::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension, Packet, WireError};
 use crate::replication::{ApplyJob, Capabilities, Command, Notification, PeerLink};
@@ -26,6 +27,7 @@ pub(crate) struct Reader<'a, O> {
     link: mpsc::UnboundedSender<PeerLink>,
     /// The names in the peer's certificate, if it presented one.
     certified: Option<Vec<String>>,
+    heartbeats: Option<&'a HeartbeatTimer>,
     /// Reports an interruption if it is dropped before the snapshot is complete.
     snapshot: Option<NotifyOnDrop<'a, O>>,
 }
@@ -42,8 +44,15 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
             session,
             link,
             certified,
+            heartbeats: None,
             snapshot: None,
         }
+    }
+
+    /// Passes every message to `heartbeats` as well.
+    pub(super) fn timed_by(mut self, heartbeats: &'a HeartbeatTimer) -> Self {
+        self.heartbeats = Some(heartbeats);
+        self
     }
 
     /// Reads until the connection closes. Only a connection to the primary has a `timeout`.
@@ -115,6 +124,9 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         extension: Option<Extension>,
     ) -> Result<(), CloseReason> {
         check_name(&message, self.certified.as_deref())?;
+        if let Some(heartbeats) = self.heartbeats {
+            heartbeats.received(&message);
+        }
         match (&message, extension) {
             (Message::Hello(_), extension) => {
                 let peer = match extension {

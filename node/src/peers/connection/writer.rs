@@ -15,6 +15,7 @@ use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
 use super::snapshot::{Progress, Snapshot};
 use super::{CloseReason, codec, warn};
 use crate::limits::{APPEND_BYTES, COMMIT_NOTICE_MS};
+use crate::metrics::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension};
 use crate::replication::{Capabilities, Cursor, Fatal, PeerLink, exit_fatally};
@@ -43,6 +44,7 @@ struct Stream {
 pub(super) struct Writer<'a, O, W> {
     context: &'a PeerContext<O>,
     sink: FramedWrite<W, LengthDelimitedCodec>,
+    heartbeats: &'a HeartbeatTimer,
     stream: Option<Stream>,
     snapshot: Option<Snapshot>,
     /// What the peer supports, once it has sent a `Hello`.
@@ -54,12 +56,17 @@ pub(super) struct Writer<'a, O, W> {
 }
 
 impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
-    pub(super) fn new(context: &'a PeerContext<O>, write: W) -> Self {
+    pub(super) fn new(
+        context: &'a PeerContext<O>,
+        write: W,
+        heartbeats: &'a HeartbeatTimer,
+    ) -> Self {
         let mut sink = FramedWrite::new(write, codec());
         sink.set_backpressure_boundary(256 << 10);
         Self {
             context,
             sink,
+            heartbeats,
             stream: None,
             snapshot: None,
             follower: None,
@@ -169,6 +176,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
     /// Sends one of the replica's messages, with its extension.
     async fn send(&mut self, message: &Message) -> Result<(), CloseReason> {
         let shared = &self.context.shared;
+        self.heartbeats.sent(message);
         let extension = match message {
             Message::Hello(_) => Some(Extension::Supports(shared.capabilities.clone())),
             Message::HeartbeatReply { .. } => Some(Extension::Applied(shared.applied())),

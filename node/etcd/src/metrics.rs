@@ -1,0 +1,70 @@
+//! Metrics of requests, client traffic and the database's size, under etcd's names.
+
+mod grpc;
+
+use std::sync::LazyLock;
+
+use prometheus::{IntCounter, PullingGauge, Registry, Result};
+use standby_interface::Replication;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::io::{InspectReader, InspectWriter};
+
+pub(crate) use self::grpc::Measured;
+use crate::services::node::Node;
+use crate::state::Outcome;
+
+/// The traffic of all client connections of this process.
+static TRAFFIC: LazyLock<Traffic> = LazyLock::new(|| {
+    let counter = |name, help| IntCounter::new(name, help).expect("the metric name is valid");
+    Traffic {
+        sent: counter(
+            "etcd_network_client_grpc_sent_bytes_total",
+            "Bytes sent to clients.",
+        ),
+        received: counter(
+            "etcd_network_client_grpc_received_bytes_total",
+            "Bytes received from clients.",
+        ),
+    }
+});
+
+struct Traffic {
+    sent: IntCounter,
+    received: IntCounter,
+}
+
+/// Counts the traffic of a client connection.
+pub(crate) fn count_traffic(
+    io: impl AsyncRead + AsyncWrite + Unpin,
+) -> impl AsyncRead + AsyncWrite + Unpin {
+    let add_to = |bytes: &'static IntCounter| move |data: &[u8]| bytes.inc_by(data.len() as u64);
+    let io = InspectReader::new(io, add_to(&TRAFFIC.received));
+    InspectWriter::new(io, add_to(&TRAFFIC.sent))
+}
+
+/// Registers the traffic counters, and the sizes that `Status` reports.
+#[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
+pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
+    registry.register(Box::new(TRAFFIC.sent.clone()))?;
+    registry.register(Box::new(TRAFFIC.received.clone()))?;
+    let gauge = |name: &str, help: &str, bytes: fn(&Node<R>) -> u64| {
+        let node = node.clone();
+        let sample = Box::new(move || bytes(&node) as f64);
+        registry.register(Box::new(PullingGauge::new(name, help, sample)?))
+    };
+    gauge(
+        "etcd_mvcc_db_total_size_in_bytes",
+        "Size of the database, as the quota counts it.",
+        |node| node.view().disk_bytes(),
+    )?;
+    gauge(
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "Equal to the total size, because no defragmentation is needed.",
+        |node| node.view().disk_bytes(),
+    )?;
+    gauge(
+        "etcd_server_quota_backend_bytes",
+        "The quota, or 0 if there is none.",
+        |node| node.quota_bytes().unwrap_or(0),
+    )
+}

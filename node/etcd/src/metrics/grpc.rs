@@ -1,0 +1,252 @@
+//! Counts and times gRPC calls, with the names and labels of etcd's gRPC interceptors.
+//!
+//! Each method keeps its own counters, so a call looks up no labels and allocates nothing.
+
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
+use hyper::body::Frame;
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
+    exponential_buckets,
+};
+use tonic::body::Body;
+use tonic::{Code, Status};
+use tower::Service;
+
+const UNARY: &str = "unary";
+const SERVER_STREAM: &str = "server_stream";
+const BIDI_STREAM: &str = "bidi_stream";
+
+/// The measured methods, the most frequent first. A fixed list keeps clients from creating series.
+const METHODS: &[(&str, &str)] = &[
+    ("/etcdserverpb.KV/Range", UNARY),
+    ("/etcdserverpb.KV/Put", UNARY),
+    ("/etcdserverpb.KV/Txn", UNARY),
+    ("/etcdserverpb.KV/DeleteRange", UNARY),
+    ("/etcdserverpb.KV/RangeStream", SERVER_STREAM),
+    ("/etcdserverpb.KV/Compact", UNARY),
+    ("/etcdserverpb.Watch/Watch", BIDI_STREAM),
+    ("/etcdserverpb.Lease/LeaseGrant", UNARY),
+    ("/etcdserverpb.Lease/LeaseRevoke", UNARY),
+    ("/etcdserverpb.Lease/LeaseKeepAlive", BIDI_STREAM),
+    ("/etcdserverpb.Lease/LeaseTimeToLive", UNARY),
+    ("/etcdserverpb.Lease/LeaseLeases", UNARY),
+    ("/etcdserverpb.Cluster/MemberAdd", UNARY),
+    ("/etcdserverpb.Cluster/MemberRemove", UNARY),
+    ("/etcdserverpb.Cluster/MemberUpdate", UNARY),
+    ("/etcdserverpb.Cluster/MemberList", UNARY),
+    ("/etcdserverpb.Cluster/MemberPromote", UNARY),
+    ("/etcdserverpb.Maintenance/Alarm", UNARY),
+    ("/etcdserverpb.Maintenance/Status", UNARY),
+    ("/etcdserverpb.Maintenance/Defragment", UNARY),
+    ("/etcdserverpb.Maintenance/Hash", UNARY),
+    ("/etcdserverpb.Maintenance/HashKV", UNARY),
+    ("/etcdserverpb.Maintenance/Snapshot", SERVER_STREAM),
+    ("/etcdserverpb.Maintenance/MoveLeader", UNARY),
+    ("/etcdserverpb.Maintenance/Downgrade", UNARY),
+];
+
+/// One method's series.
+struct Method {
+    path: &'static str,
+    /// The type, the service and the method.
+    labels: [&'static str; 3],
+    started: IntCounter,
+    succeeded: IntCounter,
+    /// Created on first use, because a histogram has many series.
+    duration: OnceLock<Histogram>,
+    all_handled: IntCounterVec,
+    all_durations: HistogramVec,
+}
+
+impl Method {
+    fn is_unary(&self) -> bool {
+        self.labels[0] == UNARY
+    }
+}
+
+/// A service whose gRPC calls are measured. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Measured<S> {
+    service: S,
+    methods: Arc<[Arc<Method>]>,
+}
+
+impl<S> Measured<S> {
+    /// Wraps `service`, and registers its metrics.
+    pub(crate) fn new(service: S, registry: &Registry) -> prometheus::Result<Self> {
+        let started = IntCounterVec::new(
+            Opts::new("grpc_server_started_total", "Calls started."),
+            &["grpc_type", "grpc_service", "grpc_method"],
+        )?;
+        let handled = IntCounterVec::new(
+            Opts::new("grpc_server_handled_total", "Calls ended, by status code."),
+            &["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
+        )?;
+        let durations = HistogramVec::new(
+            HistogramOpts::new("grpc_server_handling_seconds", "Duration of unary calls.")
+                .buckets(exponential_buckets(0.000_125, 2.0, 17)?),
+            &["grpc_type", "grpc_service", "grpc_method"],
+        )?;
+        registry.register(Box::new(started.clone()))?;
+        registry.register(Box::new(handled.clone()))?;
+        registry.register(Box::new(durations.clone()))?;
+        let methods = METHODS.iter().map(|&(path, kind)| {
+            let names = path[1..].split_once('/');
+            let (service, method) = names.expect("each path names a service and a method");
+            Arc::new(Method {
+                path,
+                labels: [kind, service, method],
+                started: started.with_label_values(&[kind, service, method]),
+                succeeded: handled.with_label_values(&[kind, service, method, "OK"]),
+                duration: OnceLock::new(),
+                all_handled: handled.clone(),
+                all_durations: durations.clone(),
+            })
+        });
+        let methods = methods.collect();
+        Ok(Self { service, methods })
+    }
+}
+
+impl<S, B> Service<Request<B>> for Measured<S>
+where
+    S: Service<Request<B>, Response = Response<Body>, Future: Unpin>,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Measuring<S::Future>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let path = request.uri().path();
+        let method = self.methods.iter().find(|method| method.path == path);
+        Measuring {
+            call: method.map(Call::start),
+            inner: self.service.call(request),
+        }
+    }
+}
+
+/// A call in progress. It is counted when dropped, so that started minus handled calls are the open
+/// ones even if clients vanish.
+struct Call {
+    method: Arc<Method>,
+    started: Instant,
+    code: Code,
+}
+
+impl Call {
+    fn start(method: &Arc<Method>) -> Self {
+        method.started.inc();
+        Self {
+            method: Arc::clone(method),
+            started: Instant::now(),
+            code: Code::Cancelled,
+        }
+    }
+
+    fn end(mut self, code: Code) {
+        self.code = code;
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        let method = &*self.method;
+        if self.code == Code::Ok {
+            method.succeeded.inc();
+        } else {
+            let [kind, service, name] = method.labels;
+            let labels = [kind, service, name, &code_label(self.code)];
+            method.all_handled.with_label_values(&labels).inc();
+        }
+        if method.is_unary() {
+            let create = || method.all_durations.with_label_values(&method.labels);
+            let seconds = self.started.elapsed().as_secs_f64();
+            method.duration.get_or_init(create).observe(seconds);
+        }
+    }
+}
+
+/// The code as Go spells it.
+fn code_label(code: Code) -> String {
+    match code {
+        Code::Cancelled => "Canceled".to_owned(),
+        other => format!("{other:?}"),
+    }
+}
+
+fn code_in(headers: &HeaderMap) -> Option<Code> {
+    let code = headers.get(Status::GRPC_STATUS)?;
+    Some(Code::from_bytes(code.as_bytes()))
+}
+
+/// A response future, or the body of a stream, that ends its call.
+pub(crate) struct Measuring<T> {
+    inner: T,
+    call: Option<Call>,
+}
+
+impl<F, E> Future for Measuring<F>
+where
+    F: Future<Output = Result<Response<Body>, E>> + Unpin,
+{
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let response = ready!(Pin::new(&mut self.inner).poll(context))?;
+        let Some(call) = self.call.take() else {
+            return Poll::Ready(Ok(response));
+        };
+        // The headers have a status only if the call failed before its first message.
+        match code_in(response.headers()) {
+            Some(code) => call.end(code),
+            None if call.method.is_unary() => call.end(Code::Ok),
+            None => {
+                let call = Some(call);
+                let response = response.map(|inner| Body::new(Measuring { inner, call }));
+                return Poll::Ready(Ok(response));
+            }
+        }
+        Poll::Ready(Ok(response))
+    }
+}
+
+impl hyper::body::Body for Measuring<Body> {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
+        let code = match &frame {
+            Some(Ok(frame)) => frame.trailers_ref().and_then(code_in),
+            Some(Err(status)) => Some(status.code()),
+            None => None,
+        };
+        if let Some(code) = code
+            && let Some(call) = self.call.take()
+        {
+            call.end(code);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+}
+
+#[cfg(test)]
+mod tests;
