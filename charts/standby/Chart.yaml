@@ -4,5 +4,5 @@ description: An operator for etcd v3 compatible storage with a primary, a synchr
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.34.0-0"
+kubeVersion: ">=1.30.0-0"
 keywords: [etcd, replication, failover, storage, operator]
