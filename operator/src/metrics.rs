@@ -1,5 +1,6 @@
 //! Prometheus metrics, in a dedicated registry.
 
+mod clusters;
 mod groups;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use prometheus::{
 };
 use standby_api::StandbyClusterStatus;
 
+use self::clusters::Clusters;
 use self::groups::GroupMetrics;
 use crate::context::Key;
 use crate::k8s::priority_limiter::Priority;
@@ -77,6 +79,8 @@ pub struct Metrics {
     pub views_recorded: IntCounter,
     /// Failed reconcile steps, by step.
     pub reconcile_errors: IntCounterVec,
+    /// The metrics of each cluster.
+    pub per_cluster: Clusters,
     /// The size and lag of replica groups.
     pub groups: GroupMetrics,
     failover_steps: HistogramVec,
@@ -135,7 +139,10 @@ impl Metrics {
         registry.register(Box::new(
             prometheus::process_collector::ProcessCollector::for_self(),
         ))?;
+        let per_cluster = Clusters::new()?;
+        registry.register(Box::new(per_cluster.clone()))?;
         Ok(Self {
+            per_cluster,
             groups: GroupMetrics::new(&registry)?,
             registry,
             is_leader,
@@ -148,8 +155,9 @@ impl Metrics {
         })
     }
 
-    /// Records a cluster's current conditions.
+    /// Records a cluster's current status.
     pub fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
+        self.per_cluster.record_status(key, status);
         let conditions = status
             .conditions
             .iter()
@@ -161,6 +169,7 @@ impl Metrics {
     /// Stops counting a cluster.
     pub fn forget(&self, key: &Key) {
         self.conditions.lock().remove(key);
+        self.per_cluster.forget(key);
         self.groups.record(key, &[]);
     }
 

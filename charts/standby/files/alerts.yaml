@@ -25,7 +25,7 @@ groups:
       - alert: StandbyClusterUnavailable
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
-            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting"})
+            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting|Replica"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -96,6 +96,33 @@ groups:
         annotations:
           summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} lags."
           description: The node is more than 10,000 log entries behind the primary, so its reads are stale.
+      - alert: StandbyGroupOutOfSync
+        expr: |
+          max by (cluster_namespace, cluster_name, group) (standby_operator_group_in_sync) == 0
+          unless on (cluster_namespace, cluster_name) standby_operator_cluster_condition{reason="Hibernated"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Group {{ $labels.group }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is out of sync.
+          description: A node of the replica group is unreachable or behind, so its reads may be stale.
+      - alert: StandbySiteLinkDown
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition=~"Replicating|SitesConnected", status="False"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} does not replicate with another site."
+          description: The remote site's copy is getting older, and a forced promotion would lose more.
+      - alert: StandbySiteCertificateExpiring
+        expr: |
+          max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{reason="CertificateExpiring"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A site certificate of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon.
+          description: The remote site stops replicating unless it gets the renewed Secret.
       - alert: StandbyCertificateExpiring
         expr: |
           max by (cluster_namespace, cluster_name, secret) (

@@ -62,9 +62,13 @@ tests:
               description: Writes wait or fail, or the operator cannot tell whether they work.
               runbook_url: docs/runbook.md#standbyclusterunavailable
 
-  - name: a failover, hibernation and creation are no outage
+  - name: a failover, hibernation, creation and a remote site are no outage
     interval: 1m
     input_series:
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="remote",
+          condition="Available", status="False", reason="Replica"}
+        values: 1x5
       - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Available", status="Unknown"}'
         values: 1x5
       - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Available", status="True"}'
@@ -202,6 +206,29 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbyReplicaLagging", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
+  - name: replica groups and sites
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_group_in_sync{cluster_name="bad", group="eu"}'
+        values: 0x20
+      - series: 'standby_operator_group_in_sync{cluster_name="good", group="eu"}'
+        values: 1x20
+      - series: 'standby_operator_group_in_sync{cluster_name="off", group="eu"}'
+        values: 0x20
+      - series: 'standby_operator_cluster_condition{cluster_name="off", condition="Ready", reason="Hibernated"}'
+        values: 1x20
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Replicating", status="False"}'
+        values: 1x20
+      - series: 'standby_operator_cluster_condition{cluster_name="good", condition="Replicating", status="True"}'
+        values: 1x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyGroupOutOfSync", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbySiteLinkDown", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
   - name: certificates that expire in 10 and in 120 days
     interval: 1m
     input_series:
@@ -212,6 +239,18 @@ tests:
     promql_expr_test:
       - eval_time: 61m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyCertificateExpiring", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: a site's copy of its certificate is old
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", reason="CertificateExpiring"}'
+        values: 1x70
+      - series: 'standby_operator_cluster_condition{cluster_name="good", reason="Streaming"}'
+        values: 1x70
+    promql_expr_test:
+      - eval_time: 61m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbySiteCertificateExpiring", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
   - name: disk space

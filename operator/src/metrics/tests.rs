@@ -1,3 +1,7 @@
+use standby_api::reasons::Fault;
+use standby_operator_core::resources::pki::Authority;
+use standby_operator_core::resources::secret;
+
 use super::*;
 
 #[test]
@@ -46,17 +50,16 @@ fn group_lag_is_exported_until_the_group_is_removed() {
     assert!(!metrics.text().expect("text").contains(labels));
 }
 
-/// The operator metric names that the manual mentions, without labels.
-fn documented() -> std::collections::BTreeSet<String> {
-    include_str!("../../../docs/monitoring.md")
-        .split(|c: char| !c.is_ascii_lowercase() && c != '_')
+/// The operator metric names in `text`, without labels.
+fn names_in(text: &str) -> std::collections::BTreeSet<String> {
+    text.split(|c: char| !c.is_ascii_lowercase() && c != '_')
         .filter(|word| word.starts_with("standby_operator_"))
-        .map(str::to_owned)
+        .map(|word| word.trim_end_matches("_bucket").to_owned())
         .collect()
 }
 
 #[test]
-fn manual_lists_exactly_the_registered_metrics() {
+fn manual_lists_exactly_the_registered_metrics_and_the_chart_uses_no_others() {
     let metrics = Metrics::new().expect("metrics register");
     // A labeled metric is exported only after its first observation.
     metrics.failovers.with_label_values(&["Handover"]).inc();
@@ -70,13 +73,23 @@ fn manual_lists_exactly_the_registered_metrics() {
         .groups
         .record(&crate::test_support::key(), &[lagging_group()]);
     metrics.groups.refresh();
+    let (key, per_cluster) = (crate::test_support::key(), &metrics.per_cluster);
+    per_cluster.track(&key);
+    metrics.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
+    let ca = Authority::new("db", "shop", jiff::Timestamp::now()).expect("a CA");
+    per_cluster.record_certificate(&secret::authority(&crate::test_support::cluster(), &ca));
     CALLS.queued(Priority::Background, Duration::ZERO);
     CALLS.duration(Priority::Background, Duration::ZERO);
     let families = metrics.registry.gather();
     let registered = families.iter().map(|family| family.name().to_owned());
     let ours = registered.filter(|name| name.starts_with("standby_"));
-    assert_eq!(
-        ours.collect::<std::collections::BTreeSet<_>>(),
-        documented()
-    );
+    let ours: std::collections::BTreeSet<_> = ours.collect();
+    assert_eq!(ours, names_in(include_str!("../../../docs/monitoring.md")));
+    for queries in [
+        include_str!("../../../charts/standby/files/alerts.yaml"),
+        include_str!("../../../charts/standby/files/dashboard.json"),
+    ] {
+        let used = names_in(queries);
+        assert!(!used.is_empty() && used.is_subset(&ours), "{used:?}");
+    }
 }

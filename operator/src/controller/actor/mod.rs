@@ -81,6 +81,7 @@ impl Actor {
 
     /// Runs until the cluster is deleted or `stop` is canceled.
     pub async fn run(mut self, stop: CancellationToken) {
+        self.context.metrics.per_cluster.track(&self.key);
         loop {
             let span = info_span!(
                 "cluster",

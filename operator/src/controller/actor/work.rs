@@ -104,9 +104,10 @@ pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
     steps(context, key, &work, &mut done).await;
     if let Some(status) = work.status {
+        // Alerts must not depend on the write, which fails while the API server is down.
+        context.metrics.record_status(key, &status);
         let written = status::write(context, key, &status).await;
         if done.check(context, "status", written).is_some() {
-            context.metrics.record_status(key, &status);
             done.status = Some(status);
         }
     }
@@ -132,6 +133,8 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         // These objects have their own backoff, so that a persistent rejection does not delay pods.
         if let Some(error) = &outcome.failed {
             done.report(context, "objects", error);
+        } else {
+            context.metrics.per_cluster.sweep_certificates(key);
         }
         done.objects = Some((work.cluster.clone(), outcome.failed.is_some()));
         done.tls = outcome.tls;

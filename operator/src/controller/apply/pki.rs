@@ -55,14 +55,12 @@ impl From<StepError> for ApplyOutcome {
     }
 }
 
+/// Reads a Secret, and records when its certificate expires.
 async fn get(context: &Context, namespace: &str, name: &str) -> Result<Option<Secret>, StepError> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    Ok(call_api(
-        BACKGROUND,
-        format!("read Secret {name}"),
-        secrets.get_opt(name),
-    )
-    .await?)
+    let what = format!("read Secret {name}");
+    let found = call_api(BACKGROUND, what, secrets.get_opt(name)).await?;
+    Ok(found.inspect(|secret| context.metrics.per_cluster.record_certificate(secret)))
 }
 
 /// Uses create instead of apply, so that only one of two racing operators succeeds. This also

@@ -1,0 +1,286 @@
+//! Metrics of each cluster. Their series are built at scrape time, so none outlives its subject.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use parking_lot::Mutex;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Result};
+use standby_api::names::LABEL_CLUSTER;
+use standby_api::reasons::Fault;
+use standby_api::{FailoverStatus, NodeRole, StandbyClusterStatus};
+use standby_operator_core::resources::secret::KEY_CERTIFICATE;
+
+use crate::context::Key;
+
+/// The latest values of all tracked clusters. Cheap to clone.
+#[derive(Clone)]
+pub struct Clusters {
+    tracked: Arc<Mutex<BTreeMap<Key, Cluster>>>,
+    /// Always empty. It only describes the metrics to the registry.
+    described: Series,
+}
+
+#[derive(Default)]
+struct Cluster {
+    /// The type, status and reason of each condition.
+    conditions: Vec<[String; 3]>,
+    nodes: Vec<Node>,
+    /// The epoch up to which changes of the primary are counted. `None` before the first status.
+    counted_epoch: Option<i64>,
+    failovers: u64,
+    switchovers: u64,
+    /// The Unix time of the last failover, and its duration in milliseconds once it is complete.
+    last_failover: Option<(i64, Option<i64>)>,
+    /// By the name of their Secret.
+    certificates: BTreeMap<String, Certificate>,
+}
+
+struct Node {
+    name: String,
+    role: NodeRole,
+    healthy: bool,
+    lag: Option<i64>,
+}
+
+struct Certificate {
+    /// In Unix time.
+    expires: i64,
+    /// It was recorded since the last sweep.
+    seen: bool,
+}
+
+impl Clusters {
+    pub(super) fn new() -> Result<Self> {
+        Ok(Self {
+            tracked: Arc::default(),
+            described: Series::new()?,
+        })
+    }
+
+    /// Starts tracking a cluster. Records for other clusters are ignored, because background work
+    /// can finish after its cluster was forgotten.
+    pub fn track(&self, key: &Key) {
+        self.tracked.lock().entry(key.clone()).or_default();
+    }
+
+    pub(super) fn forget(&self, key: &Key) {
+        self.tracked.lock().remove(key);
+    }
+
+    pub(super) fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
+        self.update(key, |cluster| cluster.record_status(status));
+    }
+
+    /// Records when the certificate in a Secret expires, for the cluster that its label names.
+    pub fn record_certificate(&self, secret: &Secret) {
+        let (Some(name), Some(expires)) = (secret.labels().get(LABEL_CLUSTER), expiry(secret))
+        else {
+            return;
+        };
+        let key = Key {
+            namespace: secret.namespace().unwrap_or_default(),
+            name: name.clone(),
+        };
+        self.update(&key, |cluster| {
+            let certificate = Certificate {
+                expires,
+                seen: true,
+            };
+            cluster.certificates.insert(secret.name_any(), certificate);
+        });
+    }
+
+    /// Forgets the certificates that were not recorded since the last call, such as a removed
+    /// node's. Call it once all of the cluster's certificates have been checked.
+    pub fn sweep_certificates(&self, key: &Key) {
+        self.update(key, |cluster| {
+            let certificates = &mut cluster.certificates;
+            certificates.retain(|_, it| std::mem::take(&mut it.seen));
+        });
+    }
+
+    fn update(&self, key: &Key, change: impl FnOnce(&mut Cluster)) {
+        if let Some(cluster) = self.tracked.lock().get_mut(key) {
+            change(cluster);
+        }
+    }
+}
+
+fn expiry(secret: &Secret) -> Option<i64> {
+    let pem = secret.data.as_ref()?.get(KEY_CERTIFICATE)?;
+    let (_, pem) = x509_parser::pem::parse_x509_pem(&pem.0).ok()?;
+    Some(pem.parse_x509().ok()?.validity().not_after.timestamp())
+}
+
+impl Cluster {
+    fn record_status(&mut self, status: &StandbyClusterStatus) {
+        let conditions = status.conditions.iter();
+        self.conditions = conditions
+            .map(|it| [it.type_.clone(), it.status.clone(), it.reason.clone()])
+            .collect();
+        let nodes = status.nodes.iter().map(|node| Node {
+            name: node.name.clone(),
+            role: node.role,
+            healthy: node.healthy,
+            lag: node.lag,
+        });
+        self.nodes = nodes.collect();
+
+        let is_failover = |change: &&FailoverStatus| change.fault != Fault::Switchover.as_str();
+        let changes = &status.failovers;
+        if let Some(last) = changes.iter().find(is_failover) {
+            self.last_failover = Some((last.time.0.as_second(), last.total_ms));
+        }
+        // The changes in the first status belong to an earlier leader's counters.
+        let newest = changes.first().map_or(0, |change| change.epoch);
+        let counted = self.counted_epoch.unwrap_or(newest);
+        for change in changes.iter().filter(|change| change.epoch > counted) {
+            if is_failover(&change) {
+                self.failovers += 1;
+            } else {
+                self.switchovers += 1;
+            }
+        }
+        self.counted_epoch = Some(counted.max(newest));
+    }
+}
+
+/// The series of one scrape. Prometheus' own target labels have the names `namespace` and `pod`,
+/// and often `cluster` and `node`.
+#[derive(Clone)]
+struct Series {
+    conditions: IntGaugeVec,
+    node_healthy: IntGaugeVec,
+    node_lag: IntGaugeVec,
+    failovers: IntCounterVec,
+    failover_time: IntGaugeVec,
+    failover_duration: GaugeVec,
+    certificate_expiry: IntGaugeVec,
+}
+
+impl Series {
+    fn new() -> Result<Self> {
+        let gauge = |name, help, labels: &[&str]| IntGaugeVec::new(Opts::new(name, help), labels);
+        Ok(Self {
+            conditions: gauge(
+                "standby_operator_cluster_condition",
+                "1 for the current status and reason of each condition",
+                &[
+                    "cluster_namespace",
+                    "cluster_name",
+                    "condition",
+                    "status",
+                    "reason",
+                ],
+            )?,
+            node_healthy: gauge(
+                "standby_operator_cluster_node_healthy",
+                "1 if the node is reachable and working",
+                &["cluster_namespace", "cluster_name", "cluster_node", "role"],
+            )?,
+            node_lag: gauge(
+                "standby_operator_cluster_node_lag_entries",
+                "Log entries by which the node is behind the primary",
+                &["cluster_namespace", "cluster_name", "cluster_node"],
+            )?,
+            failovers: IntCounterVec::new(
+                Opts::new(
+                    "standby_operator_cluster_failovers_total",
+                    "Changes of the primary under this leader",
+                ),
+                &["cluster_namespace", "cluster_name", "kind"],
+            )?,
+            failover_time: gauge(
+                "standby_operator_cluster_last_failover_timestamp_seconds",
+                "When the last failover began",
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            failover_duration: GaugeVec::new(
+                Opts::new(
+                    "standby_operator_cluster_last_failover_duration_seconds",
+                    "Time from the first sign of the last failure until writes resumed",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            certificate_expiry: gauge(
+                "standby_operator_cluster_certificate_expiry_timestamp_seconds",
+                "When the first of the cluster's certificates expires",
+                &["cluster_namespace", "cluster_name", "secret"],
+            )?,
+        })
+    }
+
+    fn add(&self, key: &Key, cluster: &Cluster) {
+        let of_cluster = [key.namespace.as_str(), key.name.as_str()];
+        let set = |gauge: &IntGaugeVec, labels: &[&str], value| {
+            let labels = [&of_cluster[..], labels].concat();
+            gauge.with_label_values(&labels).set(value);
+        };
+        for [condition, status, reason] in &cluster.conditions {
+            set(&self.conditions, &[condition, status, reason], 1);
+        }
+        for node in &cluster.nodes {
+            let labels = [node.name.as_str(), node.role.as_str()];
+            set(&self.node_healthy, &labels, node.healthy.into());
+            if let Some(lag) = node.lag {
+                set(&self.node_lag, &[&node.name], lag);
+            }
+        }
+        for (kind, count) in [
+            ("failover", cluster.failovers),
+            ("switchover", cluster.switchovers),
+        ] {
+            let labels = [of_cluster[0], of_cluster[1], kind];
+            self.failovers.with_label_values(&labels).inc_by(count);
+        }
+        if let Some((began, total_ms)) = cluster.last_failover {
+            set(&self.failover_time, &[], began);
+            if let Some(ms) = total_ms.and_then(|ms| i32::try_from(ms).ok()) {
+                let duration = self.failover_duration.with_label_values(&of_cluster);
+                duration.set(f64::from(ms) / 1_000.0);
+            }
+        }
+        let certificates = cluster.certificates.iter();
+        if let Some((secret, first)) = certificates.min_by_key(|(_, it)| it.expires) {
+            set(&self.certificate_expiry, &[secret], first.expires);
+        }
+    }
+
+    fn all(&self) -> [&dyn Collector; 7] {
+        [
+            &self.conditions,
+            &self.node_healthy,
+            &self.node_lag,
+            &self.failovers,
+            &self.failover_time,
+            &self.failover_duration,
+            &self.certificate_expiry,
+        ]
+    }
+}
+
+impl Collector for Clusters {
+    fn desc(&self) -> Vec<&Desc> {
+        let all = self.described.all().into_iter();
+        all.flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let series = Series::new().expect("the same definitions were valid at startup");
+        for (key, cluster) in self.tracked.lock().iter() {
+            series.add(key, cluster);
+        }
+        series
+            .all()
+            .into_iter()
+            .flat_map(Collector::collect)
+            .collect()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;
