@@ -2,7 +2,7 @@
 //! archive.
 
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -67,8 +67,14 @@ pub async fn build(profile: Profile, progress: &Progress) -> Result<Vec<PathBuf>
 
 /// Packs one of the project's binaries as the image `NAME:TAG`.
 pub(crate) fn pack(binary: &Path, name: &str, tag: &str, archive: &Path) -> Result<()> {
+    let reference = format!("docker.io/library/{name}:{tag}");
+    pack_as(binary, name, &reference, archive)
+}
+
+/// Like [`pack`], with a full `reference` that includes the registry and the tag.
+pub(crate) fn pack_as(binary: &Path, name: &str, reference: &str, archive: &Path) -> Result<()> {
     let image = Image {
-        name: &format!("docker.io/library/{name}:{tag}"),
+        name: reference,
         binary,
         path: name,
         user: NON_ROOT,
@@ -115,7 +121,7 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let layer = layer(image)?;
     let layer_digest = hex(&Sha256::digest(&layer));
     let config = json!({
-        "architecture": "amd64",
+        "architecture": architecture(image.binary)?,
         "os": "linux",
         "config": {
             "User": image.user,
@@ -161,6 +167,23 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     std::fs::rename(&unfinished, archive).map_err(Error::file("rename", archive))
 }
 
+/// The architecture of an ELF binary, as OCI spells it.
+pub(crate) fn architecture(binary: &Path) -> Result<&'static str> {
+    let mut header = Vec::new();
+    File::open(binary)
+        .and_then(|file| file.take(20).read_to_end(&mut header))
+        .map_err(Error::file("read", binary))?;
+    // `e_machine` is at offset 18.
+    match header.get(18..).filter(|_| header.starts_with(b"\x7fELF")) {
+        Some([62, 0]) => Ok("amd64"),
+        Some([183, 0]) => Ok("arm64"),
+        _ => Err(Error::Unexpected(format!(
+            "{} is not an x86_64 or aarch64 ELF binary",
+            binary.display()
+        ))),
+    }
+}
+
 /// The image's only layer, which holds just the binary.
 fn layer(image: &Image<'_>) -> Result<Vec<u8>> {
     let binary = std::fs::read(image.binary).map_err(Error::file("read", image.binary))?;
@@ -170,7 +193,8 @@ fn layer(image: &Image<'_>) -> Result<Vec<u8>> {
         .map_err(Error::file("pack", image.binary))
 }
 
-fn append<W: Write>(
+/// Adds a file to a tar archive.
+pub(crate) fn append<W: Write>(
     files: &mut tar::Builder<W>,
     name: &str,
     bytes: &[u8],

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod command;
 pub mod database;
 pub mod demo;
+pub mod dist;
 pub mod error;
 pub mod etcd;
 pub mod failover;

@@ -48,6 +48,8 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
     },
+    /// Write the files of a release: the chart, install.yaml, the images and the plugin.
+    Dist(Forwarded),
     /// Model-check the view protocol, with every message loss and restart.
     Model(Forwarded),
     /// Simulate the whole system: --hours N [--seed S] [--json FILE].
@@ -78,12 +80,13 @@ fn main() -> ExitCode {
 }
 
 fn run(task: Task) -> Result<()> {
-    use machine::Needs::{Build, Cluster};
+    use machine::Needs::{Build, Cluster, Go};
     match task {
         Task::Up(rest) => harness("up", &rest.arguments, Cluster),
         Task::Down(rest) => harness("down", &rest.arguments, Cluster),
         Task::Demo(rest) => harness("demo", &rest.arguments, Cluster),
         Task::Images(rest) => harness("images", &rest.arguments, Build),
+        Task::Dist(rest) => harness("dist", &rest.arguments, Go),
         Task::Bench(rest) => harness("bench", &rest.arguments, Cluster),
         Task::Soak(rest) => harness("soak", &rest.arguments, Cluster),
         Task::Crds(rest) => harness("crds", &rest.arguments, Build),

@@ -10,7 +10,7 @@ use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::interface::Interface;
 use standby_e2e::progress::Progress;
-use standby_e2e::{bench, demo, go_binaries, images, paths, soak};
+use standby_e2e::{bench, demo, dist, go_binaries, images, paths, soak};
 
 /// A local Kubernetes for trying, testing and measuring Standby.
 #[derive(Parser)]
@@ -31,6 +31,8 @@ enum Task {
     Down,
     /// Build the images, and load them if the local Kubernetes is running.
     Images,
+    /// Write the files of a release: the chart, install.yaml, the images and the plugin.
+    Dist(dist::Options),
     /// Install Standby, write to it, kill the primary and then its host, and verify that no write
     /// was lost.
     Demo {
@@ -192,6 +194,11 @@ async fn run(arguments: Arguments) -> Result<()> {
         }
         Task::Crds { check } => crds(check)?,
         Task::HelmPath => print_helm_path(&progress)?,
+        Task::Dist(options) => {
+            for file in dist::run(&options, &progress).await? {
+                progress.println(&file.display().to_string());
+            }
+        }
         Task::Images => {
             let archives = images::build(Profile::Release, &progress).await?;
             if let Ok(cluster) = Cluster::attach(number).await {
