@@ -25,6 +25,7 @@ pub mod operator;
 pub mod paths;
 pub mod plugin;
 pub mod progress;
+pub mod prometheus;
 pub mod released;
 pub mod soak;
 pub mod workload;

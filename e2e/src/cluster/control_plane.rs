@@ -194,7 +194,7 @@ fn api_server(layout: Layout) -> Vec<String> {
             pki(layout, "front-client.key")
         ),
         "--authorization-mode=Node,RBAC".into(),
-        "--enable-admission-plugins=NodeRestriction".into(),
+        "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".into(),
         format!("--cert-dir={}", layout.control().join("certs").display()),
     ]
 }

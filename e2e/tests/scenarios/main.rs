@@ -101,6 +101,8 @@ scenarios! {
     pod_ip_reuse: AllFailures,
     switchover_without_api: AllFailures,
     plugin: AllFailures,
+    monitoring: AllFailures.etcd_only(),
+    owner_permissions: AllFailures.etcd_only(),
     scale: AllFailures,
     rolling_restart: AllFailures,
     drain: AllFailures,
@@ -120,6 +122,8 @@ scenarios! {
     promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     api_store_restored: AllFailures.after_previous_cleanup(),
+    // Deletes the CRDs, which needs the previous test's clusters to be gone.
+    dist: AllFailures.etcd_only().after_previous_cleanup().timeout(dist::TIMEOUT),
 
     upgrade_from_release: Full.etcd_only().timeout(upgrade_from_release::TIMEOUT),
 }
