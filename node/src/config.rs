@@ -1,6 +1,7 @@
 //! Node configuration from flags, environment variables and a file, in that order of precedence.
 //! All three use the same names, and an error names the flag.
 
+mod environment;
 mod file;
 
 use std::ffi::{OsStr, OsString};
@@ -12,13 +13,15 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use standby_control::{FEED_PORT, PROBE_PORT};
-use standby_interface::{InterfaceOptions, ListenAddress};
+use standby_interface::limits::MEMORY_MIN_BYTES;
+use standby_interface::units::parse_size;
+use standby_interface::{InterfaceOptions, ListenAddress, cgroup_memory_limit};
 use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::interfaces::{EtcdOptions, ZeoOptions};
-use crate::limits::SEGMENT_MIN_BYTES;
+use crate::limits::{LOG_RETAIN_MIN_BYTES, SEGMENT_MIN_BYTES};
 use crate::tls::ClientTls;
 
 use file::{command_line, config_file, file_arguments};
@@ -125,13 +128,20 @@ pub struct Config {
     /// that is further behind resyncs from a snapshot. At least 1 MiB; the log is released in whole
     /// segments. Default: 256 MiB, or a quarter of the disk if that is less.
     #[arg(long, env = "STANDBY_LOG_RETAIN_BYTES", value_name = "BYTES",
-          value_parser = clap::value_parser!(u64).range(1 << 20..))]
+          value_parser = |text: &str| size_from(text, LOG_RETAIN_MIN_BYTES))]
     pub log_retain_bytes: Option<u64>,
 
     /// Size of a commit log segment in bytes: a multiple of 4096 from 4 MiB to 1 GiB. May change
     /// between restarts. Default: 64 MiB.
     #[arg(long, env = "STANDBY_LOG_SEGMENT_BYTES", value_name = "BYTES", value_parser = segment_bytes)]
     pub log_segment_bytes: Option<u64>,
+
+    /// The memory that the node must stay within, such as 2Gi; at least 128Mi. Caches and queues are
+    /// sized for it, and etcd refuses writes before its key index outgrows it. Default: the cgroup's
+    /// limit. Without one, etcd is unlimited and ZEO assumes 2Gi.
+    #[arg(long, env = "STANDBY_MEMORY_LIMIT", value_name = "SIZE",
+          value_parser = |text: &str| size_from(text, MEMORY_MIN_BYTES))]
+    pub memory_limit: Option<u64>,
 
     /// Log output format.
     #[arg(long, env = "STANDBY_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
@@ -221,13 +231,18 @@ pub enum LogFormat {
     Text,
 }
 
+fn size_from(text: &str, min_bytes: u64) -> Result<u64, String> {
+    let given = Some(parse_size(text)?).filter(|bytes| *bytes >= min_bytes);
+    given.ok_or_else(|| format!("must be at least {}Mi", min_bytes >> 20))
+}
+
 fn segment_bytes(text: &str) -> Result<u64, String> {
-    let given = text.parse::<u64>().ok();
+    let given = Some(parse_size(text)?);
     let fits = |bytes: &u64| {
         (SEGMENT_MIN_BYTES..=SEGMENT_MAX_BYTES).contains(bytes) && bytes.is_multiple_of(4096)
     };
     given.filter(fits).ok_or_else(|| {
-        format!("must be a multiple of 4096 from {SEGMENT_MIN_BYTES} to {SEGMENT_MAX_BYTES}")
+        format!("must be a multiple of 4096 from {SEGMENT_MIN_BYTES} to {SEGMENT_MAX_BYTES}, such as 64Mi")
     })
 }
 
@@ -269,7 +284,7 @@ impl Config {
 
     /// Like [`Config::from_process`], with explicit arguments.
     pub fn from_args(mut args: Vec<OsString>) -> Result<Self, clap::Error> {
-        let mut command = Self::command();
+        let mut command = environment::ignore_empty(Self::command());
         let Some(file) = config_file(&args) else {
             return Self::from_all(&mut command, args, None);
         };
@@ -298,7 +313,7 @@ impl Config {
         let parsed = parsed.and_then(|matches| Ok((Self::from_arg_matches(&matches)?, matches)));
         match parsed {
             Ok((config, matches)) => match config.check(&matches) {
-                Ok(()) => Ok(config),
+                Ok(()) => Ok(config.with_memory_limit()),
                 Err(what) => {
                     let text = [what].into_iter().chain(from_file);
                     let text = text.collect::<Vec<_>>().join("\n\n  ");
@@ -311,6 +326,27 @@ impl Config {
                     error.insert(ContextKind::Suggested, text);
                 }
                 Err(error)
+            }
+        }
+    }
+
+    /// Determines the memory limit and passes it to the interfaces.
+    fn with_memory_limit(mut self) -> Self {
+        let limit = self.memory_limit.or_else(cgroup_memory_limit);
+        (
+            self.memory_limit,
+            self.etcd.memory_limit,
+            self.zeo.memory_limit,
+        ) = (limit, limit, limit);
+        self
+    }
+
+    /// Logs a warning for each environment variable that looks like a setting but has no effect.
+    pub fn warn_of_ignored_variables() {
+        let command = Self::command();
+        for (name, _) in std::env::vars_os() {
+            if let Some(warning) = environment::warning(&command, &name.to_string_lossy()) {
+                tracing::warn!("{warning}");
             }
         }
     }
@@ -375,6 +411,7 @@ impl Config {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
         self.interface.refuse_other_flags(matches)?;
         self.interface_options().check(self.standalone)?;
+        self.check_segment_size()?;
         let addresses = [
             ("--client-listen", Some(self.client_address())),
             ("--read-only-listen", self.read_only_address()),
@@ -396,6 +433,17 @@ impl Config {
             }
         }
         Ok(())
+    }
+
+    /// An entry that does not fit in a log segment would be fatal.
+    fn check_segment_size(&self) -> Result<(), String> {
+        match (self.etcd.max_request_bytes, self.log_segment_bytes) {
+            (Some(request), Some(segment)) if 2 * request as u64 > segment => Err(format!(
+                "--max-request-bytes is {request}, but must be at most half of \
+                 --log-segment-bytes, which is {segment}"
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn check_address(&self, address: &ListenAddress) -> Result<(), String> {

@@ -65,6 +65,8 @@ pub const CHECKPOINT_EVERY_MS: u64 = 30_000;
 pub const CHECKPOINT_POLL_MS: u64 = 500;
 /// Amount of log retained for returning nodes, if the disk is large enough.
 pub const LOG_RETAIN_BYTES: u64 = 256 << 20;
+/// Minimum configurable amount of retained log.
+pub const LOG_RETAIN_MIN_BYTES: u64 = 1 << 20;
 /// The retained log is limited to the disk size divided by this.
 pub const LOG_RETAIN_DISK_DIVISOR: u64 = 4;
 /// On a large disk, the log is kept for a lagging follower while more than this is free.
@@ -172,6 +174,8 @@ pub const DRAIN_MS: u64 = 2_000;
 pub const STATUS_TIMEOUT_MS: u64 = 2_000;
 /// Amount of the log's tail kept in memory for followers.
 pub const TAIL_BYTES: u64 = 16 << 20;
+/// That tail, the log's cache and each backlog get at most the memory limit divided by this.
+pub const MEMORY_BUFFER_DIVISOR: u64 = 32;
 
 /// A subscriber that is caught up is sent entries at most this often. Larger batches spare the
 /// source wakeups and the subscriber syncs.

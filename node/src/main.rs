@@ -1,11 +1,10 @@
 //! The storage node's process.
 
+mod allocator;
+
 use std::process::ExitCode;
 
 use standby_node::{config::Config, logging, run, transfer};
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     if let Some(command) = transfer::Command::from_process() {
@@ -25,8 +24,10 @@ fn main() -> ExitCode {
 
 fn start(config: &Config) -> anyhow::Result<()> {
     logging::start(config)?;
+    Config::warn_of_ignored_variables();
     abort_on_panic();
     raise_file_limit();
+    config.memory_limit.map_or(Ok(()), allocator::purge_near)?;
     rustls::crypto::ring::default_provider()
         .install_default()
         .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;

@@ -105,7 +105,11 @@ impl NodeMetrics {
             .set(to_i64(shared.waiting.load(Ordering::Relaxed) as u64));
         self.disk_free
             .set(to_i64(shared.disk_free.load(Ordering::Relaxed)));
-        let full = [&shared.disk_full, &shared.quota_reached];
+        let full = [
+            &shared.disk_full,
+            &shared.quota_reached,
+            &shared.memory.full,
+        ];
         let full = full.iter().any(|flag| flag.load(Ordering::Relaxed));
         self.disk_full.set(i64::from(full));
     }

@@ -63,6 +63,14 @@ pub enum EtcdError {
     /// Specific to Standby; etcd allows deeper nesting.
     #[error("standby: transactions are nested more than {MAX_TXN_LEVELS} levels deep")]
     TxnTooDeep,
+    #[error("etcdserver: authentication is not enabled")]
+    AuthNotEnabled,
+    /// Specific to Standby; etcd would run out of memory.
+    #[error(
+        "standby: the response does not fit in the node's free memory; read fewer keys at a time \
+         with a limit, or raise the memory limit"
+    )]
+    ResponseTooLarge,
     /// Specific to Standby: the engine failed. This fails a read, and is fatal to the process while
     /// applying.
     #[error("standby: storage failed: {0}")]
@@ -84,9 +92,12 @@ impl EtcdError {
             | Self::RequestTooLarge
             | Self::TxnTooDeep => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
-            Self::NoSpace | Self::TooManyRequests => Code::ResourceExhausted,
+            Self::NoSpace | Self::TooManyRequests | Self::ResponseTooLarge => {
+                Code::ResourceExhausted
+            }
             Self::LeaseNotFound => Code::NotFound,
             Self::LeaseExists
+            | Self::AuthNotEnabled
             | Self::NotSupportedForLearner
             | Self::NotLeader
             | Self::BadLeaderTransferee => Code::FailedPrecondition,

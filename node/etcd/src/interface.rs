@@ -15,6 +15,7 @@ use standby_interface::{
 use standby_store::engine::FjallOptions;
 
 use crate::limits::FORWARD_BEFORE_EXIT_MS;
+use crate::memory::Memory;
 use crate::server::{ALPN_PROTOCOLS, EtcdServer, Forwarder, ServerOptions};
 use crate::services::node::{MonotonicClock, Node, NodeParts};
 use crate::state::{EtcdState, HOT_KEYS_FROM, Outcome, ReadView};
@@ -46,10 +47,13 @@ impl Interface for Etcd {
     type Machine = EtcdState;
 
     fn open(options: &EtcdOptions, dir: &dyn StateDir) -> Result<(Self, EtcdState), MachineError> {
-        let engine_options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
-        let mut state = EtcdState::open(dir.open_engine(dir.path(), &engine_options)?)?;
+        let memory = Memory::new(options.memory_limit);
+        let engine_options = memory.size_engine(&FjallOptions::with_hot_keys_from(HOT_KEYS_FROM));
+        let engine = dir.open_engine(dir.path(), &engine_options)?;
+        let mut state = EtcdState::open_within(engine, memory)?;
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
+        hub.limit_watchers(view.memory().watchers_max());
         state.set_event_sink(Arc::new(hub.clone()));
         let etcd = Self {
             options: options.clone(),
@@ -73,12 +77,13 @@ impl Interface for Etcd {
         let (replication, host): (Log, _) = (parts.replication, parts.host);
         let role = replication.role();
         let quota = self.options.quota_backend_bytes;
-        let node = Node::new(NodeParts {
+        let node_parts = NodeParts {
             replication,
             view: self.view.clone(),
             quota_backend_bytes: quota.map(|quota| quota.bytes(host.disk_bytes())),
             clock: Arc::new(MonotonicClock::start()),
-        });
+        };
+        let node = Node::with_limits(node_parts, self.options.request_limits());
         let follows_disk = quota == Some(Quota::HalfDisk);
         tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
         let retention = self.options.retention(parts.standalone);

@@ -12,6 +12,7 @@ pub mod http;
 pub mod interface;
 pub mod lessor;
 pub mod limits;
+pub mod memory;
 mod metrics;
 pub mod pb;
 pub mod server;

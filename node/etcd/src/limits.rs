@@ -1,16 +1,23 @@
 //! Size limits, timeouts and configuration defaults of this crate.
 
-/// Largest request written to the log. This is etcd's default, which clients may rely on.
+use std::ops::RangeInclusive;
+
+/// Default of the largest request written to the log. This is etcd's, which clients may rely on.
 pub const MAX_REQUEST_BYTES: usize = 3 * 512 * 1024;
+/// The values of `--max-request-bytes`. An entry of the largest size fits in a log frame, and in
+/// the free space that the node checks for before applying.
+pub const MAX_REQUEST_BYTES_RANGE: RangeInclusive<usize> = 1024..=16 * 1024 * 1024;
 /// Extra message size that gRPC accepts, so that an oversized request gets etcd's error rather than
 /// gRPC's.
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
-/// Maximum number of operations in a transaction.
+/// Default of the maximum number of operations in a transaction.
 pub const MAX_TXN_OPS: usize = 128;
-/// Maximum number of key ranges that a transaction may compare, read or delete; the same as is
-/// possible without nesting. Nesting would allow tens of thousands, and one entry could occupy
-/// every node for hours, again after each restart.
-pub const MAX_TXN_SCANS: usize = 2 * MAX_TXN_OPS;
+/// The values of `--max-txn-ops`.
+pub const MAX_TXN_OPS_RANGE: RangeInclusive<usize> = 1..=1_000_000;
+/// A transaction may compare, read or delete this many key ranges for each operation that it may
+/// have; the same as is possible without nesting. Nesting would allow tens of thousands, and one
+/// entry could occupy every node for hours, again after each restart.
+pub const TXN_SCANS_PER_OP: usize = 2;
 /// Maximum nesting depth of transactions, counting the outermost. The log decoder allows 100 nested
 /// messages, and each level takes two.
 pub const MAX_TXN_LEVELS: usize = 32;
@@ -49,6 +56,8 @@ pub const LEASE_REVOKE_WAIT_MS: u64 = 5_000;
 pub const ROLE_UPDATE_WAIT_MS: u64 = 5_000;
 /// Responses buffered per keep-alive stream.
 pub const KEEP_ALIVE_QUEUE: usize = 16;
+/// Maximum number of queued keep-alives that are renewed under one proof of primacy.
+pub const KEEP_ALIVE_BATCH: usize = 1_024;
 
 /// Capacity of the cache of recently written records, used for reads, previous values and unsynced
 /// watchers.
@@ -63,7 +72,10 @@ pub const RECORDS_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
 /// range.
 pub const RESPONSES_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
 /// An apply group ends once it has this many engine changes. A tiny entry can delete a whole range.
-pub const CHANGES_PER_APPLY: usize = 50_000;
+pub const CHANGES_PER_APPLY: usize = 16_384;
+/// One entry's records are written to the engine in parts of this many, so that deleting a large
+/// range needs little memory.
+pub const RECORDS_PER_PART: u32 = 16_384;
 /// Keys that a compaction's sweep visits per apply group.
 pub const SWEEP_KEYS_PER_APPLY: usize = 2_048;
 /// Versions that a compaction's sweep deletes per apply group.
@@ -153,8 +165,9 @@ pub const CLOSE_GRACE_MS: u64 = 1_000;
 pub const ACCEPT_RETRY_MS: u64 = 50;
 /// HTTP/2 stream window, large enough that a large value does not wait for flow control.
 pub const H2_STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// HTTP/2 connection window.
-pub const H2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+/// HTTP/2 connection window. h2 closes a connection whose unread small frames, at up to 256 bytes
+/// each, exceed half of it. This allows a whole stream window of the smallest gRPC messages.
+pub const H2_CONNECTION_WINDOW_BYTES: u32 = 128 * H2_STREAM_WINDOW_BYTES;
 /// Minimum delay before a ping ACK is sent with a response. It is much longer than a request takes,
 /// so that clients send few pings.
 pub const PING_ACK_MIN_DELAY_MS: u64 = 100;
@@ -235,3 +248,37 @@ pub const QUOTA_CHECK_MS: u64 = 1_000;
 pub const MERGE_RETRY_MIN_MS: u64 = 30_000;
 /// Maximum delay between such merges.
 pub const MERGE_RETRY_MAX_MS: u64 = 3_600_000;
+
+// Memory, if the process has a limit.
+
+/// Each cache gets at most the limit divided by this.
+pub const MEMORY_CACHE_DIVISOR: u64 = 32;
+/// A memtable gets at most the limit divided by this. Several exist during a flush.
+pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
+/// Requests in flight get the limit divided by this.
+pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;
+/// The index may take what is left after the limit divided by this, and [`MEMORY_RESERVE_BYTES`].
+pub const MEMORY_RESERVE_DIVISOR: u64 = 4;
+/// See [`MEMORY_RESERVE_DIVISOR`].
+pub const MEMORY_RESERVE_BYTES: u64 = 64 << 20;
+/// Responses may take what the index leaves after this share of the reserve.
+pub const MEMORY_RESPONSES_RESERVE_DIVISOR: u64 = 2;
+/// While a compaction is about to free memory, the index may exceed its share by the limit divided
+/// by this.
+pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
+/// One watcher is allowed for each this much of the limit.
+pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
+/// A message up to this size is received or sent without a reservation.
+pub const MEMORY_UNRESERVED_BYTES: u64 = 64 << 10;
+/// Memory charged for a key in the index, in addition to its bytes and its versions.
+pub const MEMORY_KEY_BYTES: u64 = 176;
+/// Memory charged for a generation of a key, from its creation to its deletion.
+pub const MEMORY_GENERATION_BYTES: u64 = 64;
+/// Memory charged for a version of a key.
+pub const MEMORY_VERSION_BYTES: u64 = 32;
+/// Memory charged for a lease, including its deadline and the smallest set of keys.
+pub const MEMORY_LEASE_BYTES: u64 = 640;
+/// Memory charged for attaching a key to a lease, in addition to the key's bytes.
+pub const MEMORY_LEASED_KEY_BYTES: u64 = 192;
+/// Memory charged for a key in a response, in addition to two copies of key and value.
+pub const MEMORY_RESPONSE_KEY_BYTES: u64 = 256;

@@ -3,6 +3,7 @@
 //! Accepts connections, routes requests to services, and closes connections at shutdown or when the
 //! node loses its role.
 
+mod authority;
 mod connections;
 mod dispatch;
 mod etcd;
@@ -12,10 +13,12 @@ mod listen;
 mod not_primary;
 mod ping_acks;
 mod preface;
+mod request_size;
 
 pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};
 pub use forward::Forwarder;
 pub use listen::{ALPN_PROTOCOLS, ClientServer};
+pub use request_size::MessageLimits;
 pub use standby_interface::TlsSource;

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
+#[path = "client_port/real_clients.rs"]
+mod real_clients;
 mod support;
 
 use std::net::Ipv4Addr;
@@ -179,8 +181,10 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = listener.local_addr().unwrap().to_string();
     let shutdown = CancellationToken::new();
-    let port =
-        standby_etcd::server::ClientServer::new(standby_etcd::server::CloseSignals::default());
+    let port = standby_etcd::server::ClientServer::new(
+        standby_etcd::server::CloseSignals::default(),
+        None,
+    );
     let service = tower::service_fn(async |_| {
         Ok(http::Response::new(tonic::body::Body::new(
             "hello".to_owned(),

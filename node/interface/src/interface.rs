@@ -142,6 +142,10 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes whether writes are refused because of a quota, and returns the previous value.
     fn set_quota_reached(&self, reached: bool) -> bool;
 
+    /// Publishes the memory that the state takes, and whether writes are refused because of it.
+    /// Returns the previous value of `full`.
+    fn set_memory(&self, state_bytes: u64, full: bool) -> bool;
+
     /// Connects to another node's client port, with TLS if that node uses it.
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a>;
 }

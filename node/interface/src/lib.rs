@@ -1,17 +1,23 @@
 //! The traits between replication and a client protocol (etcd, ZEO). Replication handles entries
 //! and opaque bytes; the protocol handles their outcomes.
 
+mod connections;
 mod interface;
+pub mod limits;
 mod machine;
+mod memory;
 mod port;
 mod replication;
+pub mod units;
 mod writer;
 
+pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use interface::{
     Connecting, DamageHandler, Host, Interface, InterfaceOptions, OutcomeOf, ServeError,
     ServeParts, StateDir, TlsSource, warn_if_exposed,
 };
 pub use machine::{MachineError, SnapshotChunk, SnapshotSource, StateMachine};
+pub use memory::cgroup_memory_limit;
 pub use port::{ListenAddress, Listener, Port, Stream};
 pub use replication::{
     MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,

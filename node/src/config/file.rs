@@ -15,7 +15,8 @@ pub(super) fn config_file(args: &[OsString]) -> Option<PathBuf> {
             return Some(PathBuf::from(file));
         }
     }
-    std::env::var_os("STANDBY_CONFIG").map(PathBuf::from)
+    let file = std::env::var_os("STANDBY_CONFIG").filter(|file| !file.is_empty());
+    file.map(PathBuf::from)
 }
 
 /// Converts the file's values to arguments, so that all of clap's rules apply to them. Skips values
@@ -27,17 +28,24 @@ pub(super) fn file_arguments(
     in_environment: impl Fn(&OsStr) -> bool,
 ) -> Result<Vec<OsString>, String> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let values: serde_yaml::Mapping =
-        serde_yaml::from_str(&text).map_err(|error| error.to_string())?;
+    // Some editors write a byte order mark.
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let values: Option<serde_yaml::Mapping> =
+        serde_yaml::from_str(text).map_err(|error| error.to_string())?;
     let mut arguments = Vec::new();
-    for (name, value) in values {
+    for (name, value) in values.unwrap_or_default() {
         let name = name.as_str().unwrap_or_default();
         let flag = command.get_arguments().find(|arg| {
             arg.get_long() == Some(name) && !matches!(name, "config" | "help" | "version")
         });
         let text = match value {
             serde_yaml::Value::String(text) => Some(text),
+            // Helm writes large integers as floats, such as 1e+08.
+            serde_yaml::Value::Number(number) if number.is_f64() => {
+                number.as_f64().map(|number| number.to_string())
+            }
             serde_yaml::Value::Number(number) => Some(number.to_string()),
+            serde_yaml::Value::Null if flag.is_some() => continue,
             serde_yaml::Value::Bool(flag) => Some(flag.to_string()),
             _ => None,
         };

@@ -70,7 +70,7 @@ fn log_segment_and_retention_sizes_are_validated() {
     let with = |flag: &str, value: &str| parse(&["--standalone", "--data-dir", "d", flag, value]);
     let config = with("--log-segment-bytes", "4194304").expect("the minimum is valid");
     assert_eq!(config.log_segment_bytes, Some(4 << 20));
-    for invalid in ["4190208", "4194305", "2147483648", "64M"] {
+    for invalid in ["4190208", "4194305", "2147483648", "65M"] {
         let error = with("--log-segment-bytes", invalid).expect_err("invalid segment size");
         assert!(error.contains("multiple of 4096"), "{error}");
     }
@@ -132,11 +132,7 @@ fn flag_of_the_other_interface_is_refused() {
         "{error}"
     );
     // Even its default value, since the user evidently meant the other interface.
-    for flag in [
-        "--zeo-storage=1",
-        "--memory-limit=1Gi",
-        "--read-only-listen=[::1]:1",
-    ] {
+    for flag in ["--zeo-storage=1", "--read-only-listen=[::1]:1"] {
         let error = parse(&["--standalone", "--data-dir=d", flag]).expect_err("a flag of ZEO");
         assert!(error.contains("only to --interface zeo"), "{error}");
     }
@@ -281,4 +277,76 @@ fn unknown_key_in_the_file_is_rejected() {
     let (_dir, name) = file("data-directory: x\n");
     let error = parse(&["--standalone", "--config", &name]);
     assert!(error.expect_err("unknown flag").contains("data-directory"));
+}
+
+#[test]
+fn sizes_and_durations_take_units() {
+    let config = parse(&[
+        "--standalone",
+        "--data-dir=d",
+        "--quota-backend-bytes=8Gi",
+        "--auto-compaction-retention-ms=1h",
+        "--watch-progress-interval-ms=30s",
+        "--max-request-bytes=10Mi",
+        "--max-txn-ops=10_000",
+        "--log-segment-bytes=32Mi",
+        "--log-retain-bytes=1G",
+        "--memory-limit=256Mi",
+    ]);
+    let config = config.expect("valid arguments");
+    let etcd = &config.etcd;
+    assert_eq!(etcd.quota_backend_bytes, Some(Quota::Bytes(8 << 30)));
+    assert_eq!(etcd.auto_compaction_retention_ms, Some(3_600_000));
+    assert_eq!(etcd.watch_progress_interval_ms, Some(30_000));
+    let limits = etcd.request_limits();
+    assert_eq!((limits.bytes, limits.txn_ops), (10 << 20, 10_000));
+    assert_eq!(config.log_segment_bytes, Some(32 << 20));
+    assert_eq!(config.log_retain_bytes, Some(1_000_000_000));
+    assert_eq!(
+        [etcd.memory_limit, config.zeo.memory_limit],
+        [Some(256 << 20); 2]
+    );
+}
+
+#[test]
+fn values_out_of_range_name_the_flag_and_what_is_valid() {
+    for (flag, value, valid) in [
+        ("--quota-backend-bytes", "-1", "such as"),
+        ("--auto-compaction-retention-ms", "5s", "at least 60000 ms"),
+        ("--watch-progress-interval-ms", "1", "at least 100 ms"),
+        ("--max-request-bytes", "1Gi", "from 1024 to 16777216"),
+        ("--max-request-bytes", "3Mi", "half of --log-segment-bytes"),
+        ("--max-txn-ops", "0", "from 1 to"),
+        ("--memory-limit", "512", "at least 128Mi"),
+    ] {
+        let error = parse(&[
+            "--standalone",
+            "--data-dir=d",
+            "--log-segment-bytes=4Mi",
+            flag,
+            value,
+        ]);
+        let error = error.expect_err(value);
+        assert!(error.contains(flag) && error.contains(valid), "{error}");
+    }
+}
+
+#[test]
+fn files_from_editors_and_templates_are_read() {
+    let quota = |text: &str| {
+        let (_dir, name) = file(text);
+        let config = parse(&["--standalone", "--data-dir=d", "--config", &name]);
+        config.expect(text).etcd.quota_backend_bytes
+    };
+    for text in [
+        "\u{feff}quota-backend-bytes: 5000000\nname: a\n",
+        "\u{feff}# comment\r\nquota-backend-bytes: 5M\r\nname: a\r\n",
+        "---\nquota-backend-bytes: 5e+06\n",
+        "quota-backend-bytes: 5_000_000\nlog-level:\n",
+    ] {
+        assert_eq!(quota(text), Some(Quota::Bytes(5_000_000)), "{text:?}");
+    }
+    for text in ["", "# comment\n", "---\n", "quota-backend-bytes:\n"] {
+        assert_eq!(quota(text), None, "{text:?}");
+    }
 }

@@ -34,6 +34,8 @@ impl Session {
         };
         let number = |value: &std::sync::atomic::AtomicU64| value.load(Ordering::Relaxed);
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
+        let memory = &self.shared.memory;
+        let memory_full = memory.full.load(Ordering::Relaxed);
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -77,7 +79,10 @@ impl Session {
                 .as_ref()
                 .is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),
-            quota_reached: self.shared.quota_reached.load(Ordering::Relaxed),
+            quota_reached: memory_full || self.shared.quota_reached.load(Ordering::Relaxed),
+            memory_full,
+            memory_limit_bytes: memory.limit.unwrap_or(0),
+            memory_state_bytes: number(&memory.state_bytes),
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.applying.running_ms()),
             syncing_ms: if_long(self.shared.syncing.running_ms()),

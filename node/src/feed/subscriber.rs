@@ -18,7 +18,7 @@ use tokio_util::io::InspectReader;
 use super::dial::classify;
 use super::wire::{self, Packet};
 use super::{FeedContext, codec};
-use crate::limits::{FEED_ALIVE_EVERY_MS, LOG_BACKLOG_BYTES, PEER_MESSAGE_BYTES};
+use crate::limits::{FEED_ALIVE_EVERY_MS, PEER_MESSAGE_BYTES};
 use crate::peers::connection::Reader;
 use crate::peers::wire::{self as peer, WireError};
 use crate::replication::{ApplyJob, Command, PeerLink};
@@ -146,7 +146,8 @@ impl<O: Send + 'static> Connection<O> {
                     self.input(feed::Input::Reply(self.session, reply));
                     if appends {
                         let backlog = &node.shared.backlog;
-                        self.pause_for(backlog.below(LOG_BACKLOG_BYTES)).await;
+                        let max_bytes = node.shared.memory.log_backlog_bytes();
+                        self.pause_for(backlog.below(max_bytes)).await;
                     }
                     Ok(())
                 }

@@ -32,8 +32,8 @@ use super::{
     ApplyJob, Clock, Command, LogJob, PeerLink, Proposals, Shared, Tail, log_thread_bytes,
 };
 use crate::limits::{
-    DRIVER_BATCH_MAX, LOG_BACKLOG_BYTES, SPIN_BATCH_ENTRIES_MAX, SPIN_FOR_COMMAND_US,
-    SPIN_FOR_RESPONSE_US, SPIN_IN_FLIGHT_MAX,
+    DRIVER_BATCH_MAX, SPIN_BATCH_ENTRIES_MAX, SPIN_FOR_COMMAND_US, SPIN_FOR_RESPONSE_US,
+    SPIN_IN_FLIGHT_MAX,
 };
 
 /// The driver's dependencies.
@@ -175,7 +175,7 @@ impl<O: Send + 'static> Driver<O> {
                 }
             };
             let backlog = &self.parts.shared.backlog;
-            let reading_paused = backlog.exceeds(LOG_BACKLOG_BYTES);
+            let reading_paused = backlog.exceeds(self.parts.shared.memory.log_backlog_bytes());
             self.parts.replica.set_reading_paused(reading_paused);
             self.record_partial_messages();
             match next {

@@ -11,6 +11,7 @@ mod feed_shared;
 mod handle;
 mod jobs;
 mod log_thread;
+pub mod memory;
 mod messages;
 mod ordered;
 mod pending;

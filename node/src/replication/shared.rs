@@ -109,6 +109,8 @@ pub struct Shared {
     pub rebuildable: Arc<Rebuildable>,
     /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
     pub quota_reached: AtomicBool,
+    /// The memory limit and its use.
+    pub memory: super::memory::Memory,
     /// A path on the disk that holds the log and the state.
     pub disk: Option<PathBuf>,
     /// Free bytes on the disk at the last poll.
@@ -170,6 +172,7 @@ impl Shared {
             log_space: Arc::default(),
             rebuildable: Arc::default(),
             quota_reached: AtomicBool::new(false),
+            memory: super::memory::Memory::default(),
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),

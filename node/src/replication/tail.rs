@@ -15,6 +15,7 @@ use crate::limits::TAIL_BYTES;
 #[derive(Debug)]
 pub struct Tail {
     log: LogReader,
+    max_bytes: u64,
     entries: RwLock<(VecDeque<Entry>, u64)>,
 }
 
@@ -33,8 +34,16 @@ impl Tail {
     pub fn new(log: LogReader) -> Self {
         Self {
             log,
+            max_bytes: TAIL_BYTES,
             entries: RwLock::default(),
         }
+    }
+
+    /// Shrinks the tail to its share of the memory `limit`.
+    #[must_use]
+    pub fn within(mut self, limit: Option<u64>) -> Self {
+        self.max_bytes = super::memory::buffer_bytes(limit, TAIL_BYTES);
+        self
     }
 
     /// Adds entries that are being appended to the log. Evicts old entries, but only once the log
@@ -45,7 +54,7 @@ impl Tail {
         let (entries, bytes) = &mut *held;
         *bytes += log_thread_bytes(new);
         entries.extend(new.iter().cloned());
-        while *bytes > TAIL_BYTES
+        while *bytes > self.max_bytes
             && let Some(oldest) = entries.pop_front_if(|entry| entry.position.index <= in_log)
         {
             *bytes -= log_thread_bytes(std::slice::from_ref(&oldest));

@@ -21,6 +21,7 @@ use crate::limits::{
 };
 use crate::peers::dialer;
 use crate::recovery::{self, Reconciled};
+use crate::replication::memory::buffer_bytes;
 use crate::replication::{
     ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, LogJob, LogThread,
     Proposals, Shared, Tail, jobs,
@@ -88,7 +89,9 @@ pub(super) fn start<I: Interface>(
     // Set only now: damage found during startup is returned as an error, while later damage is
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
-    let shared = Arc::new(shared(&replica, &state, &volume, flags)?);
+    let mut shared = shared(&replica, &state, &volume, flags)?;
+    shared.memory.limit = config.memory_limit;
+    let shared = Arc::new(shared);
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
@@ -185,8 +188,10 @@ fn timing(config: &Config) -> Timing {
 fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogReader, Recovered)> {
     let dir = volume.log_dir();
     let default = LogOptions::default();
+    let cache_bytes = buffer_bytes(config.memory_limit, default.cache_bytes as u64);
     let options = LogOptions {
         segment_bytes: config.log_segment_bytes.unwrap_or(default.segment_bytes),
+        cache_bytes: usize::try_from(cache_bytes)?,
         ..default
     };
     let opened = retry_while_disk_full("opening the log", || Log::open(&dir, options))?;
@@ -266,7 +271,7 @@ fn start_threads<I: Interface>(
     let (driver, inbox) = mpsc::unbounded_channel();
     let (log_jobs, log_inbox) = jobs()?;
     let (apply_jobs, apply_inbox) = jobs()?;
-    let tail = Arc::new(Tail::new(parts.reader.clone()));
+    let tail = Arc::new(Tail::new(parts.reader.clone()).within(shared.memory.limit));
     let proposals = Arc::new(Proposals::default());
     let known = parts.stored.as_ref();
     let known = known.map(|stored| (stored.peers.clone(), stored.client_url.clone()));

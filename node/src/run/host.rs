@@ -30,6 +30,12 @@ impl Host for NodeHost {
         self.shared.quota_reached.swap(reached, Ordering::Relaxed)
     }
 
+    fn set_memory(&self, state_bytes: u64, full: bool) -> bool {
+        let memory = &self.shared.memory;
+        memory.state_bytes.store(state_bytes, Ordering::Relaxed);
+        memory.full.swap(full, Ordering::Relaxed)
+    }
+
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a> {
         Box::pin(self.connect_to(node))
     }

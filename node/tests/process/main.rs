@@ -26,6 +26,7 @@ mod feed;
 mod kill_loop;
 mod lifecycle;
 mod metrics;
+mod resources;
 mod snapshot;
 mod support;
 mod switchover;

@@ -13,7 +13,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use standby_interface::{
-    Interface, MachineError, ServeError, ServeParts, StateDir, TlsSource, warn_if_exposed,
+    ConnectionLimits, ConnectionSlots, Interface, MachineError, ServeError, ServeParts, StateDir,
+    TlsSource, warn_if_exposed,
 };
 use standby_store::disk::disk_space;
 use standby_store::engine::FjallOptions;
@@ -21,7 +22,7 @@ use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState
 
 use crate::{Access, Invalidations, Server, ServerParts};
 
-use limits::REDIRECT_BEFORE_EXIT_MS;
+use limits::{FILES_PER_CONNECTION, REDIRECT_BEFORE_EXIT_MS};
 use memory::Budget;
 pub use options::{Recovery, ZeoOptions};
 use ports::Acceptor;
@@ -95,8 +96,14 @@ impl Interface for Zeo {
             registry: parts.registry,
         })?;
         let server = self.server.get_or_init(|| server).clone();
-        let writers = Acceptor::new(server.clone(), Access::ReadWrite, tls.clone());
-        let readers = Acceptor::new(server.clone(), Access::ReadOnly, tls);
+        let slots = ConnectionSlots::new(ConnectionLimits {
+            // The server refuses connections beyond its own maximum.
+            max: usize::MAX,
+            files_each: FILES_PER_CONNECTION,
+            memory_limit: self.options.memory_limit,
+        });
+        let acceptor = |access| Acceptor::new(server.clone(), access, tls.clone(), slots.clone());
+        let (writers, readers) = (acceptor(Access::ReadWrite), acceptor(Access::ReadOnly));
         // A standalone node is always primary, so its port is open once the start is logged.
         let always_open = parts.standalone.then(|| port.listen()).transpose()?;
         let read_only = read_only_port.map(|port| port.listen()).transpose()?;

@@ -1,11 +1,16 @@
 //! The node's flags that apply only to etcd.
 
+use std::ops::RangeInclusive;
+
 use standby_interface::InterfaceOptions;
+use standby_interface::units::{parse_count, parse_milliseconds, parse_size};
 
 use crate::limits::{
     COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, DEFAULT_QUOTA_BYTES,
-    QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
+    MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
+    WATCH_PROGRESS_INTERVAL_MIN_MS,
 };
+use crate::services::node::RequestLimits;
 
 /// etcd's registered client port.
 const CLIENT_PORT: u16 = 2379;
@@ -14,25 +19,51 @@ const CLIENT_PORT: u16 = 2379;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Options for --interface etcd")]
 pub struct EtcdOptions {
-    /// State size in bytes above which writes are refused. 0 means 2 GiB, as in etcd. half-disk
+    /// State size above which writes are refused, such as 8Gi. 0 means 2 GiB, as in etcd. half-disk
     /// means half of the disk space left after the log and journals, up to 2 GiB. Default: limited
     /// only by the disk.
-    #[arg(long, env = "STANDBY_QUOTA_BACKEND_BYTES", value_name = "BYTES|half-disk", value_parser = quota)]
+    #[arg(long, env = "STANDBY_QUOTA_BACKEND_BYTES", value_name = "BYTES|half-disk", value_parser = quota,
+          allow_negative_numbers = true)]
     pub quota_backend_bytes: Option<Quota>,
 
-    /// Compact history older than this many milliseconds (at least 60000). 0 leaves compaction to
-    /// clients. Default: compact only when the quota is nearly reached, or 0 with --standalone.
+    /// Compact history older than this: milliseconds or a duration such as 1h, at least 1m. 0 leaves
+    /// compaction to clients. Default: compact only when the quota is nearly reached, or 0 with
+    /// --standalone.
     #[arg(long, env = "STANDBY_AUTO_COMPACTION_RETENTION_MS", value_name = "MS", value_parser = retention_ms)]
     pub auto_compaction_retention_ms: Option<u64>,
 
-    /// Interval in milliseconds between progress notifications, for watchers that request them.
-    /// Default: 5 seconds.
+    /// Interval between progress notifications, for watchers that request them: milliseconds or a
+    /// duration such as 30s. Default: 5s.
     #[arg(long, env = "STANDBY_WATCH_PROGRESS_INTERVAL_MS", value_name = "MS",
-          value_parser = clap::value_parser!(u64).range(100..))]
+          value_parser = progress_interval_ms)]
     pub watch_progress_interval_ms: Option<u64>,
+
+    /// Size of the largest write request, from 1Ki to 16Mi. Default: 1.5Mi, as in etcd.
+    #[arg(long, env = "STANDBY_MAX_REQUEST_BYTES", value_name = "SIZE",
+          value_parser = |text: &str| within(parse_size(text)?, MAX_REQUEST_BYTES_RANGE))]
+    pub max_request_bytes: Option<usize>,
+
+    /// Maximum number of operations in a transaction. Default: 128, as in etcd.
+    #[arg(long, env = "STANDBY_MAX_TXN_OPS", value_name = "COUNT",
+          value_parser = |text: &str| within(parse_count(text)?, MAX_TXN_OPS_RANGE))]
+    pub max_txn_ops: Option<usize>,
+
+    /// The node's memory limit in bytes, from `--memory-limit` or its cgroup.
+    #[arg(skip)]
+    pub memory_limit: Option<u64>,
 }
 
 impl EtcdOptions {
+    /// The limits of a request.
+    #[must_use]
+    pub fn request_limits(&self) -> RequestLimits {
+        let default = RequestLimits::default();
+        RequestLimits {
+            bytes: self.max_request_bytes.unwrap_or(default.bytes),
+            txn_ops: self.max_txn_ops.unwrap_or(default.txn_ops),
+        }
+    }
+
     /// How much history to keep.
     pub(super) fn retention(&self, standalone: bool) -> Retention {
         match self.auto_compaction_retention_ms {
@@ -76,8 +107,18 @@ fn quota(text: &str) -> Result<Quota, String> {
     if text == "half-disk" {
         return Ok(Quota::HalfDisk);
     }
-    let bytes = text.parse().map(Quota::Bytes);
-    bytes.map_err(|_| "must be a number of bytes or half-disk".to_owned())
+    let bytes = parse_size(text).map(Quota::Bytes);
+    bytes.map_err(|expected| format!("{expected}, or half-disk"))
+}
+
+fn within(given: u64, range: RangeInclusive<usize>) -> Result<usize, String> {
+    let given = usize::try_from(given).ok().filter(|it| range.contains(it));
+    given.ok_or_else(|| format!("must be from {} to {}", range.start(), range.end()))
+}
+
+fn progress_interval_ms(text: &str) -> Result<u64, String> {
+    let given = Some(parse_milliseconds(text)?).filter(|ms| *ms >= WATCH_PROGRESS_INTERVAL_MIN_MS);
+    given.ok_or_else(|| format!("must be at least {WATCH_PROGRESS_INTERVAL_MIN_MS} ms"))
 }
 
 /// How much history to keep.
@@ -93,9 +134,9 @@ pub(super) enum Retention {
 }
 
 fn retention_ms(text: &str) -> Result<u64, String> {
-    let given = text.parse::<u64>().ok();
+    let given = Some(parse_milliseconds(text)?);
     let fits = |ms: &u64| *ms == 0 || *ms >= COMPACTION_RETENTION_MIN_MS;
     given
         .filter(fits)
-        .ok_or_else(|| format!("must be 0, or at least {COMPACTION_RETENTION_MIN_MS}"))
+        .ok_or_else(|| format!("must be 0, or at least {COMPACTION_RETENTION_MIN_MS} ms"))
 }

@@ -1,5 +1,5 @@
-//! Monitors the state's quota, and repeats merges while the state is near it. The request handlers
-//! enforce the quota.
+//! Monitors the state's quota and memory, and repeats merges while the state is near the quota. The
+//! request handlers enforce both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use standby_interface::Host;
 
 use super::{Log, Quota};
 use crate::limits::{MERGE_RETRY_MAX_MS, MERGE_RETRY_MIN_MS, QUOTA_CHECK_MS};
+use crate::memory::Memory;
 use crate::services::node::Node;
 
 /// Backoff for repeated merges while large requests do not fit under the quota. The last merge may
@@ -60,7 +61,8 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
         if follows_disk {
             node.set_quota(Quota::HalfDisk.bytes(host.disk_bytes()));
         }
-        let reached = node.check_quota(1).is_err();
+        publish_memory(node.view().memory(), &*host);
+        let reached = node.exceeds_quota(1);
         if merges.is_due(node.is_near_quota(), node.view().compacted_revision()) {
             node.view().reclaim_if_due();
         }
@@ -80,6 +82,24 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
                 );
             }
         }
+    }
+}
+
+fn publish_memory(memory: &Memory, host: &dyn Host) {
+    let (state_bytes, limit_bytes, full) = (memory.state_bytes(), memory.limit(), memory.is_full());
+    match (host.set_memory(state_bytes, full), full) {
+        (false, true) => tracing::warn!(
+            state_bytes,
+            limit_bytes,
+            "the key index fills its share of the memory limit; refusing writes until keys are \
+             deleted and compacted, or the limit is raised"
+        ),
+        (true, false) => tracing::info!(
+            state_bytes,
+            limit_bytes,
+            "the key index fits in memory again"
+        ),
+        _ => {}
     }
 }
 

@@ -14,16 +14,17 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
 use super::forward::Forwarder;
+use super::request_size::MessageLimits;
 use crate::http::HttpApi;
-use crate::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 use crate::pb::etcdserverpb::watch_server::{Watch, WatchServer};
+use crate::services::auth::AuthService;
 
 /// The services of the client port.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct GrpcServices<K, W, L, M, C> {
     /// etcdserverpb.KV
     pub kv: K,
@@ -35,6 +36,10 @@ pub struct GrpcServices<K, W, L, M, C> {
     pub maintenance: M,
     /// etcdserverpb.Cluster
     pub cluster: C,
+    /// etcdserverpb.Auth
+    pub auth: AuthService,
+    /// The limits on the messages of the KV service.
+    pub limits: MessageLimits,
 }
 
 /// Routes each request to its service. Cheap to clone.
@@ -48,13 +53,12 @@ struct Servers<K, W, L, M, C, H> {
     lease: LeaseServer<L>,
     maintenance: MaintenanceServer<M>,
     cluster: ClusterServer<C>,
+    auth: AuthService,
+    limits: MessageLimits,
     health: HealthServer<H>,
     http: Arc<HttpApi>,
     forwarder: Forwarder,
 }
-
-/// gRPC rejects larger requests before they reach a service.
-const MESSAGE_BYTES: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, W, L, M, C, H> {
     /// Creates a dispatcher for the given services.
@@ -71,15 +75,19 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             lease,
             maintenance,
             cluster,
+            auth,
+            limits,
         } = services;
         let servers = Servers {
             kv: KvServer::new(kv)
-                .max_decoding_message_size(MESSAGE_BYTES)
+                .max_decoding_message_size(limits.message_bytes())
                 .max_encoding_message_size(usize::MAX),
             watch: WatchServer::new(watch).max_encoding_message_size(usize::MAX),
             lease: LeaseServer::new(lease).max_encoding_message_size(usize::MAX),
             maintenance: MaintenanceServer::new(maintenance).max_encoding_message_size(usize::MAX),
             cluster: ClusterServer::new(cluster),
+            auth,
+            limits,
             health,
             http: Arc::new(http),
             forwarder,
@@ -136,12 +144,18 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             .and_then(|path| path.split_once('/'))
             .map(|(name, _)| name);
         match service {
-            Some("etcdserverpb.KV") => servers.kv.clone().call(request),
+            Some("etcdserverpb.KV") => servers
+                .kv
+                .clone()
+                .call(request.map(|body| servers.limits.apply(body))),
             Some("etcdserverpb.Watch") => servers.watch.clone().call(request),
             Some("etcdserverpb.Lease") => servers.lease.clone().call(request),
             Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(request),
             Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
+            Some("etcdserverpb.Auth") if AuthService::serves(path) => {
+                Box::pin(servers.auth.clone().call(request))
+            }
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })

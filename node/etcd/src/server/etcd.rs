@@ -18,9 +18,11 @@ use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
 use super::forward::Forwarder;
 use super::listen::ClientServer;
+use super::request_size::MessageLimits;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
+use crate::services::auth::AuthService;
 use crate::services::cluster::ClusterService;
 use crate::services::kv::KvService;
 use crate::services::lease::LeaseService;
@@ -56,7 +58,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
     #[must_use]
     pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
         let close_signals = CloseSignals::default();
-        let connections = ClientServer::new(close_signals.clone());
+        let connections = ClientServer::new(close_signals.clone(), node.view().memory().limit());
         Self {
             node,
             hub,
@@ -141,6 +143,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             maintenance: MaintenanceService::new(node.clone()),
             cluster: ClusterService::new(node.clone()),
             kv: kv.clone(),
+            auth: AuthService::new(node.clone()),
+            limits: MessageLimits::new(node.limits(), node.view().memory().clone()),
         };
         crate::watch::register_metrics(&self.hub, &self.options.registry)?;
         let checks = Arc::new(HealthChecks::new(kv, role, alarms));

@@ -13,15 +13,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use rustls::CertificateError;
 use socket2::{SockRef, TcpKeepalive};
-use standby_interface::TlsSource;
+use standby_interface::{ConnectionLimits, ConnectionSlots, TlsSource};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
+use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
 use super::not_primary;
 use super::ping_acks::DelayedPingAcks;
@@ -40,14 +41,19 @@ pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 #[derive(Clone, Debug)]
 pub struct ClientServer {
     close_signals: CloseSignals,
-    slots: Arc<Semaphore>,
+    slots: ConnectionSlots,
 }
 
 impl ClientServer {
-    /// Creates a server whose connections and streams close on `close_signals`.
+    /// Creates a server whose connections and streams close on `close_signals`. `memory_limit` is
+    /// the process's, in bytes.
     #[must_use]
-    pub fn new(close_signals: CloseSignals) -> Self {
-        let slots = Arc::new(Semaphore::new(CLIENT_CONNECTIONS_MAX));
+    pub fn new(close_signals: CloseSignals, memory_limit: Option<u64>) -> Self {
+        let slots = ConnectionSlots::new(ConnectionLimits {
+            max: CLIENT_CONNECTIONS_MAX,
+            files_each: 1,
+            memory_limit,
+        });
         Self {
             close_signals,
             slots,
@@ -91,8 +97,7 @@ impl ClientServer {
     }
 
     async fn accept(&self, listener: &TcpListener) -> Option<(TcpStream, OwnedSemaphorePermit)> {
-        // Connections over the limit wait in the kernel's accept queue.
-        let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
+        let slot = self.slots.acquire().await?;
         match listener.accept().await {
             Ok((stream, _)) => {
                 set_socket_options(&stream);
@@ -177,7 +182,9 @@ where
         let io = crate::metrics::count_traffic(io);
         let builder = http_settings();
         let connection = builder.serve_connection(
-            TokioIo::new(DelayedPingAcks::new(PrefaceTimeout::new(io))),
+            TokioIo::new(DelayedPingAcks::new(LenientAuthority::new(
+                PrefaceTimeout::new(io),
+            ))),
             handler,
         );
         tokio::pin!(connection);
@@ -233,6 +240,8 @@ fn http_settings() -> Builder<TokioExecutor> {
         .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(None)
         .max_pending_accept_reset_streams(Some(H2_RESETS_PENDING_MAX))
+        // h2 counts these over a connection's whole life, which may be months.
+        .max_local_error_reset_streams(None)
         .keep_alive_interval(Some(Duration::from_millis(H2_KEEPALIVE_INTERVAL_MS)))
         .keep_alive_timeout(Duration::from_millis(H2_KEEPALIVE_TIMEOUT_MS));
     builder.http1().timer(TokioTimer::new());

@@ -12,7 +12,7 @@ use tokio::time::Sleep;
 use crate::limits::CLIENT_FIRST_BYTES_MS;
 
 /// The HTTP/2 connection preface (RFC 9113 §3.4). Anything else is treated as HTTP/1.1.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// A connection that fails unless its protocol can be detected in time.
 pub(super) struct PrefaceTimeout<IO> {

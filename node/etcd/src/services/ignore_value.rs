@@ -5,7 +5,6 @@
 //! applying uses the key's value at that time, and fails if that has outgrown the padding.
 
 use crate::error::EtcdError;
-use crate::limits::MAX_REQUEST_BYTES;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
 use crate::state::ReadView;
@@ -28,15 +27,19 @@ pub(super) fn pad_put(view: &ReadView, put: &mut PutRequest) -> Result<usize, Et
 }
 
 /// Pads every put of a validated transaction. Returns the bytes added.
-pub(super) fn pad_txn(view: &ReadView, txn: &mut TxnRequest) -> Result<usize, EtcdError> {
+pub(super) fn pad_txn(
+    view: &ReadView,
+    txn: &mut TxnRequest,
+    max_bytes: usize,
+) -> Result<usize, EtcdError> {
     let mut added_bytes = 0;
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         added_bytes += match &mut op.request {
             Some(Request::RequestPut(put)) => pad_put(view, put)?,
-            Some(Request::RequestTxn(nested)) => pad_txn(view, nested)?,
+            Some(Request::RequestTxn(nested)) => pad_txn(view, nested, max_bytes)?,
             _ => 0,
         };
-        if added_bytes > MAX_REQUEST_BYTES {
+        if added_bytes > max_bytes {
             return Err(EtcdError::RequestTooLarge);
         }
     }

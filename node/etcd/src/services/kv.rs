@@ -133,7 +133,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let mut request = request.into_inner();
         validate::put(&request)?;
         ignore_value::pad_put(self.node.view(), &mut request)?;
-        self.node.check_quota(validate::put_cost(&request))?;
+        let _memory = self.node.admit(validate::put_cost(&request))?;
         match self.node.write(request.into()).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
@@ -166,9 +166,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let mut request = request.into_inner();
-        validate::txn(&request)?;
-        ignore_value::pad_txn(self.node.view(), &mut request)?;
-        self.node.check_quota(validate::txn_cost(&request))?;
+        let limits = self.node.limits();
+        validate::txn(&request, limits.txn_ops)?;
+        ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes)?;
+        let _memory = self.node.admit(validate::txn_cost(&request))?;
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;
             let mut response = run_blocking(|| self.node.view().txn(&request))?;

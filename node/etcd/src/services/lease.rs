@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use standby_interface::{Replication, Role};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,9 +14,9 @@ use crate::command;
 use crate::error::EtcdError;
 use crate::lessor::{Expired, Renewal};
 use crate::limits::{
-    KEEP_ALIVE_QUEUE, LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S, LEASE_REVOKE_WAIT_MS,
-    LEASE_TICK_MS, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, QUOTA_LEASE_OVERHEAD_BYTES,
-    ROLE_UPDATE_WAIT_MS, SWEEPS_PER_TICK,
+    KEEP_ALIVE_BATCH, KEEP_ALIVE_QUEUE, LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S,
+    LEASE_REVOKE_WAIT_MS, LEASE_TICK_MS, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S,
+    QUOTA_LEASE_OVERHEAD_BYTES, ROLE_UPDATE_WAIT_MS, SWEEPS_PER_TICK,
 };
 use crate::pb::etcdserverpb::lease_server::Lease;
 use crate::pb::etcdserverpb::{
@@ -122,6 +122,19 @@ impl<R: Replication<Outcome>> Node<R> {
                 node.lessor().revoked.notify_waiters();
             })
             .await;
+        self.continue_compaction().await;
+    }
+
+    async fn continue_compaction(&self) {
+        let view = self.view();
+        // A compaction keeps the deletions of its own revision, and with them their keys.
+        if self.role().role == Role::Primary
+            && view.memory().needs_tombstones_freed()
+            && !view.is_sweeping()
+            && let Err(error) = self.compact(view.compacted_revision() + 1).await
+        {
+            tracing::debug!(%error, "cannot compact to free deleted keys; will retry");
+        }
         for _ in 0..SWEEPS_PER_TICK {
             if self.role().role != Role::Primary || !self.view().is_sweeping() {
                 break;
@@ -201,6 +214,29 @@ impl<R: Replication<Outcome>> Node<R> {
             id: request.id,
             ttl,
         })
+    }
+
+    /// Renews several leases under one proof of primacy. Returns the responses for as many of the
+    /// first `ids` as need no wait for a revocation or a role change, and for at least one.
+    pub(super) async fn keep_alive_batch(
+        &self,
+        ids: &[i64],
+    ) -> Result<Vec<LeaseKeepAliveResponse>, EtcdError> {
+        let Some((&id, rest)) = ids.split_first() else {
+            return Ok(Vec::new());
+        };
+        // Its proof is newer than every request of the batch.
+        let first = self.keep_alive(&LeaseKeepAliveRequest { id }).await?;
+        let header = first.header;
+        let rest = rest.iter().map_while(|&id| {
+            let ttl = match self.lessor().renew(id, self.view(), self.now()) {
+                Renewal::Renewed(ttl_s) => ttl_s,
+                Renewal::Unknown => 0,
+                Renewal::Expired | Renewal::NotPrimary => return None,
+            };
+            Some(LeaseKeepAliveResponse { header, id, ttl })
+        });
+        Ok(std::iter::once(first).chain(rest).collect())
     }
 
     /// Maps errors to "leader changed" when another node is or is becoming primary, because clients
@@ -284,7 +320,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.await_lessor().await?;
         let LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let view = self.node.view();
-        let Some(lease) = view.lease(id) else {
+        let Some(grant) = view.grant(id) else {
             let header = Some(self.node.current_header());
             let response = LeaseTimeToLiveResponse {
                 header,
@@ -297,17 +333,14 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         let remaining = self.node.lessor().remaining(id, view, self.node.now());
         let remaining = remaining.ok_or(EtcdError::LeaderChanged)?;
         let ttl = i64::try_from(remaining.as_millis() / 1_000).unwrap_or(i64::MAX);
-        let keys = if keys {
-            lease.keys.into_iter().collect()
-        } else {
-            Vec::new()
-        };
+        let lease = keys.then(|| view.lease(id)).flatten();
+        let keys = lease.into_iter().flat_map(|lease| lease.keys).collect();
         let header = Some(self.node.current_header());
         let response = LeaseTimeToLiveResponse {
             header,
             id,
             ttl,
-            granted_ttl: lease.ttl_s,
+            granted_ttl: grant.ttl_s,
             keys,
         };
         Ok(Response::new(response))
@@ -337,17 +370,39 @@ async fn keep_alives<R: Replication<Outcome>>(
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) {
+    // A stream error means that the client has disconnected.
+    let id_of = |request: Option<Result<LeaseKeepAliveRequest, Status>>| Some(request?.ok()?.id);
+    let (mut ids, mut is_open) = (Vec::new(), true);
     loop {
-        let request = tokio::select! {
-            request = requests.next() => request,
-            () = responses.closed() => return,
+        if ids.is_empty() {
+            let request = tokio::select! {
+                request = requests.next(), if is_open => request,
+                () = responses.closed(), if is_open => None,
+                else => None,
+            };
+            let Some(id) = id_of(request) else { return };
+            ids.push(id);
+        }
+        while is_open && ids.len() < KEEP_ALIVE_BATCH {
+            match requests.next().now_or_never().map(id_of) {
+                Some(Some(id)) => ids.push(id),
+                Some(None) => is_open = false,
+                None => break,
+            }
+        }
+        let batch = match node.keep_alive_batch(&ids).await {
+            Ok(batch) => batch,
+            Err(error) => {
+                // The client may have disconnected.
+                let _ = responses.send(Err(error.into())).await;
+                return;
+            }
         };
-        // A stream error means that the client has disconnected.
-        let Some(Ok(request)) = request else { return };
-        let response = node.keep_alive(&request).await.map_err(Status::from);
-        let failed = response.is_err();
-        if responses.send(response).await.is_err() || failed {
-            return;
+        ids.drain(..batch.len());
+        for response in batch {
+            if responses.send(Ok(response)).await.is_err() {
+                return;
+            }
         }
     }
 }

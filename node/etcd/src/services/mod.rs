@@ -1,6 +1,7 @@
 //! The gRPC services that clients call. They validate requests and hand them to the log, the state
 //! or the watch hub.
 
+pub mod auth;
 mod blocking;
 pub mod cluster;
 mod ignore_value;

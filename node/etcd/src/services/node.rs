@@ -14,7 +14,10 @@ use super::validate;
 use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
-use crate::limits::{DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, QUOTA_KEY_OVERHEAD_BYTES};
+use crate::limits::{
+    DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_KEY_OVERHEAD_BYTES,
+};
+use crate::memory::Reservation;
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::state::{Outcome, ReadView};
 
@@ -59,6 +62,24 @@ pub struct NodeParts<R> {
     pub clock: Arc<dyn Clock>,
 }
 
+/// The configurable limits of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestLimits {
+    /// The largest request written to the log.
+    pub bytes: usize,
+    /// The maximum number of operations in a transaction.
+    pub txn_ops: usize,
+}
+
+impl Default for RequestLimits {
+    fn default() -> Self {
+        Self {
+            bytes: MAX_REQUEST_BYTES,
+            txn_ops: MAX_TXN_OPS,
+        }
+    }
+}
+
 /// The context shared by the services. Cheap to clone.
 pub struct Node<R> {
     shared: Arc<Shared<R>>,
@@ -70,6 +91,7 @@ struct Shared<R> {
     view: ReadView,
     lessor: Lessor,
     clock: Arc<dyn Clock>,
+    limits: RequestLimits,
     /// `u64::MAX` means no quota.
     quota_bytes: AtomicU64,
     cluster_id: u64,
@@ -120,8 +142,13 @@ pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Creates the shared context.
+    /// Creates the shared context, with etcd's default limits.
     pub fn new(parts: NodeParts<R>) -> Self {
+        Self::with_limits(parts, RequestLimits::default())
+    }
+
+    /// Creates the shared context.
+    pub fn with_limits(parts: NodeParts<R>, limits: RequestLimits) -> Self {
         let status = parts.replication.status();
         let quota_bytes = match parts.quota_backend_bytes {
             Some(0) => Some(DEFAULT_QUOTA_BYTES),
@@ -137,6 +164,7 @@ impl<R: Replication<Outcome>> Node<R> {
             view: parts.view,
             lessor: Lessor::default(),
             clock: parts.clock,
+            limits,
             quota_bytes: AtomicU64::new(quota_bytes),
         };
         Self {
@@ -152,6 +180,11 @@ impl<R: Replication<Outcome>> Node<R> {
     /// The read handle to the state.
     pub fn view(&self) -> &ReadView {
         &self.shared.view
+    }
+
+    /// The limits of a request.
+    pub fn limits(&self) -> RequestLimits {
+        self.shared.limits
     }
 
     /// The tracker of lease deadlines.
@@ -245,19 +278,33 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Rejects a write if `cost_bytes` more would exceed the quota.
+    /// Rejects a write if `cost_bytes` more would exceed the quota, or the state fills its memory.
     pub fn check_quota(&self, cost_bytes: u64) -> Result<(), EtcdError> {
-        match self.quota_bytes() {
-            Some(quota) if cost_bytes > 0 && self.view().disk_bytes() + cost_bytes >= quota => {
-                Err(EtcdError::NoSpace)
-            }
-            _ => Ok(()),
+        if cost_bytes > 0 && (self.exceeds_quota(cost_bytes) || self.view().memory().is_full()) {
+            return Err(EtcdError::NoSpace);
         }
+        Ok(())
+    }
+
+    /// Whether `cost_bytes` more would exceed the quota on disk.
+    pub fn exceeds_quota(&self, cost_bytes: u64) -> bool {
+        let quota = self.quota_bytes();
+        quota.is_some_and(|quota| self.view().disk_bytes() + cost_bytes >= quota)
+    }
+
+    /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.
+    pub(super) fn admit(&self, cost_bytes: u64) -> Result<Option<Reservation>, EtcdError> {
+        self.check_quota(cost_bytes)?;
+        let mut memory = self.view().memory().request();
+        if memory.as_mut().is_some_and(|it| !it.grow(cost_bytes)) {
+            return Err(EtcdError::TooManyRequests);
+        }
+        Ok(memory)
     }
 
     /// Whether a request of the maximum size would exceed the quota. Smaller ones may still fit.
     pub fn is_near_quota(&self) -> bool {
-        self.check_quota(QUOTA_KEY_OVERHEAD_BYTES + MAX_REQUEST_BYTES as u64)
+        self.check_quota(QUOTA_KEY_OVERHEAD_BYTES + self.limits().bytes as u64)
             .is_err()
     }
 
@@ -266,7 +313,7 @@ impl<R: Replication<Outcome>> Node<R> {
         let frees_space = command::frees_space(&command);
         let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
         let payload = command::encode(command);
-        if payload.len() > MAX_REQUEST_BYTES {
+        if payload.len() > self.limits().bytes {
             return Err(EtcdError::RequestTooLarge);
         }
         // An undecodable entry would crash every node that applies it, on every start.

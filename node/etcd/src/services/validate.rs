@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use bytes::Bytes;
 
 use crate::error::EtcdError;
-use crate::limits::{MAX_TXN_LEVELS, MAX_TXN_OPS, MAX_TXN_SCANS, QUOTA_KEY_OVERHEAD_BYTES};
+use crate::limits::{MAX_TXN_LEVELS, QUOTA_KEY_OVERHEAD_BYTES, TXN_SCANS_PER_OP};
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{
@@ -46,9 +46,9 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), EtcdError
     }
 }
 
-pub(super) fn txn(request: &TxnRequest) -> Result<(), EtcdError> {
-    check_structure(request, MAX_TXN_OPS, MAX_TXN_LEVELS)?;
-    if scans(request) > MAX_TXN_SCANS {
+pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), EtcdError> {
+    check_structure(request, max_ops, MAX_TXN_LEVELS)?;
+    if scans(request) > TXN_SCANS_PER_OP * max_ops {
         return Err(EtcdError::TooManyOps);
     }
     changes(&request.success)?;

@@ -40,6 +40,7 @@ impl EtcdState {
                 .as_ref()
                 .filter(|sink| sink.has_synced_watchers())
                 .map(|_| Vec::with_capacity(entries.len())),
+            sink: self.sink.clone(),
             base_revision: before.revision,
             ..Group::default()
         };
@@ -53,7 +54,13 @@ impl EtcdState {
             let changes = group.batch.changes.len();
             if responses_bytes >= RESPONSES_PER_APPLY_BYTES
                 || changes >= CHANGES_PER_APPLY
-                || group.records_bytes >= RECORDS_PER_APPLY_BYTES
+                || group.is_partly_written
+                || group.records_bytes
+                    >= self
+                        .shared
+                        .memory
+                        .record_cache_bytes()
+                        .min(RECORDS_PER_APPLY_BYTES)
             {
                 break;
             }
@@ -70,6 +77,9 @@ impl EtcdState {
                 records::META_COMPACTED,
                 records::encode_number(self.head.compacted),
             );
+        }
+        if group.is_partly_written {
+            batch.remove(records::META_PARTIAL);
         }
         batch.put(
             records::META_APPLIED,
@@ -239,6 +249,11 @@ impl Head {
         revision: super::core::FIRST_REVISION,
         compacted: super::core::NOT_COMPACTED,
     };
+
+    /// Whether only a write can make another compaction possible.
+    pub(super) const fn is_fully_compacted(self) -> bool {
+        self.compacted == self.revision
+    }
 }
 
 /// Separates storage failures (the outer error) from rejected requests (the inner one).

@@ -15,7 +15,7 @@ use super::record_cache::RecordCache;
 use super::records;
 use super::space::Space;
 use crate::error::EtcdError;
-use crate::limits::RECORD_CACHE_BYTES;
+use crate::memory::{Footprint, Memory};
 use crate::pb::mvccpb::KeyValue;
 
 /// The revision of an empty store.
@@ -56,7 +56,7 @@ impl Core {
         Self {
             index: KeyIndex::default(),
             leases: Leases::default(),
-            cache: RecordCache::new(RECORD_CACHE_BYTES),
+            cache: RecordCache::default(),
             readable: FIRST_REVISION,
             applied: Position::START,
             compacted: NOT_COMPACTED,
@@ -65,6 +65,10 @@ impl Core {
             restores: 0,
         }
     }
+
+    pub fn footprint(&self) -> Footprint {
+        self.index.footprint() + Footprint::live(self.leases.memory_bytes())
+    }
 }
 
 /// Shared by the apply thread and all readers.
@@ -72,6 +76,7 @@ pub(crate) struct Shared {
     pub core: RwLock<Core>,
     pub engine: Arc<dyn Engine>,
     pub space: Space,
+    pub memory: Memory,
     /// The epoch that identifies the current history; 0 if no data was ever lost.
     pub history: AtomicU64,
 }

@@ -1,14 +1,21 @@
 //! The interface through which the state reports applied changes to watchers.
 
-use crate::watch::{RevisionEvents, WatchHub};
+use bytes::Bytes;
+
+use crate::watch::{Interest, RevisionEvents, WatchHub};
 
 /// Notified of each revision after it becomes readable and before the client gets its response. It
 /// is called on the apply thread, so it must not block or call back into the state machine. Reading
 /// through a [`super::ReadView`] is allowed.
 pub trait EventSink: Send + Sync + 'static {
-    /// These consecutive revisions became readable. Events carry `prev_kv`, the key's version
-    /// before their *revision*, if there was one.
+    /// These consecutive revisions became readable. They have the events that `interest` asked
+    /// for. `prev_kv` is the key's version before the event's *revision*, if there was one.
     fn applied(&self, revisions: &[RevisionEvents]);
+
+    /// What to collect of a change to `key`. The state is locked, so this must not read it.
+    fn interest(&self, _key: &Bytes) -> Interest {
+        Interest::WithPrevious
+    }
 
     /// Acknowledged writes were discarded. The store jumped to `revision`, and everything below it
     /// is compacted.
@@ -30,6 +37,10 @@ pub trait EventSink: Send + Sync + 'static {
 impl EventSink for WatchHub {
     fn applied(&self, revisions: &[RevisionEvents]) {
         Self::applied(self, revisions);
+    }
+
+    fn interest(&self, key: &Bytes) -> Interest {
+        Self::interest(self, key)
     }
 
     fn jumped(&self, revision: i64) {

@@ -15,6 +15,7 @@ use indexmap::IndexMap;
 
 use self::generations::Generations;
 use crate::limits::{INDEX_SHARD_KEYS_MIN, INDEX_SHARDS};
+use crate::memory::Footprint;
 
 /// A revision and the number of a change within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,6 +54,7 @@ pub(crate) struct KeyIndex {
     ordered: BTreeMap<Key, Slot>,
     /// Selects the shard. Randomly keyed, like the shards, because clients choose the keys.
     hasher: RandomState,
+    footprint: Footprint,
 }
 
 type Shard = IndexMap<Key, Generations>;
@@ -103,7 +105,12 @@ impl KeyIndex {
             shards: (0..count).map(|_| Shard::default()).collect(),
             ordered: BTreeMap::new(),
             hasher: RandomState::new(),
+            footprint: Footprint::default(),
         }
+    }
+
+    pub const fn footprint(&self) -> Footprint {
+        self.footprint
     }
 
     #[cfg(test)]
@@ -177,21 +184,43 @@ impl KeyIndex {
         found
     }
 
+    /// Returns the range's keys that exist at `revision`, in order. The keys of a span are shared
+    /// rather than copied.
+    pub fn keys(&self, range: KeyRange<'_>, revision: i64) -> Vec<Key> {
+        if let End::Point = range.end {
+            return Vec::from_iter(self.get(range.key, revision).map(|_| range.key.into()));
+        }
+        let exists = |slot: &Slot| self.shards[slot.shard()][slot.at()].at(revision).is_some();
+        let found = self.in_order(range).filter(|(_, slot)| exists(slot));
+        found.map(|(key, _)| Arc::clone(key)).collect()
+    }
+
     /// Records a put at `rev`. Returns the version before that revision and the new version.
     pub fn put(&mut self, key: &[u8], rev: Rev) -> (Option<Located>, Located) {
-        let generations = self.find_or_insert(key);
-        let before = generations.at(rev.main - 1);
-        (before, generations.put(rev))
+        self.add_version(key, |generations| {
+            (generations.at(rev.main - 1), generations.put(rev))
+        })
     }
 
     /// Records the deletion of an existing key at `rev`.
     pub fn delete(&mut self, key: &[u8], rev: Rev) {
-        self.find_or_insert(key).end(rev);
+        self.add_version(key, |generations| generations.end(rev));
     }
 
     /// Adds a stored record while rebuilding the index. Records must arrive in revision order.
     pub fn restore(&mut self, key: &[u8], rev: Rev, created: i64, version: i64) {
-        self.find_or_insert(key).restore(rev, created, version);
+        self.add_version(key, |generations| {
+            generations.restore(rev, created, version);
+        });
+    }
+
+    fn add_version<T>(&mut self, key: &[u8], add: impl FnOnce(&mut Generations) -> T) -> T {
+        let generations = self.find_or_insert(key);
+        let before = generations.footprint(key);
+        let added = add(generations);
+        let after = generations.footprint(key);
+        self.footprint = self.footprint + after + Footprint::versions(1) - before;
+        added
     }
 
     /// Compacts up to `max_keys` keys after `cursor`, stopping once `dropped` holds `max_revs`
@@ -213,7 +242,11 @@ impl KeyIndex {
         let keys = self.ordered.range::<[u8], _>((from, Bound::Unbounded));
         for (visited, (key, slot)) in keys.enumerate() {
             let generations = &mut self.shards[slot.shard()][slot.at()];
-            if visited == max_keys || !generations.compact(revision, max_revs, dropped) {
+            let (before, dropped_before) = (generations.footprint(key), dropped.len());
+            let done = visited < max_keys && generations.compact(revision, max_revs, dropped);
+            let freed = before + Footprint::versions(dropped.len() - dropped_before);
+            self.footprint = self.footprint + generations.footprint(key) - freed;
+            if !done {
                 all = false;
                 break;
             }

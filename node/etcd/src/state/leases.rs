@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::limits::LEASE_CHANGES_KEPT;
+use crate::limits::{LEASE_CHANGES_KEPT, MEMORY_LEASE_BYTES, MEMORY_LEASED_KEY_BYTES};
 
 /// A lease in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +59,8 @@ pub(crate) enum Changed {
 pub(crate) struct Leases {
     by_id: HashMap<i64, LeaseInfo>,
     of_key: HashMap<Bytes, i64>,
+    /// Total length of the attached keys.
+    key_bytes: u64,
     /// Total number of grants and revocations, so that the lessor can detect new ones.
     changes: u64,
     /// Lease IDs of the most recent changes, oldest first.
@@ -76,6 +78,13 @@ impl Leases {
 
     pub fn iter(&self) -> impl Iterator<Item = (i64, &LeaseInfo)> {
         self.by_id.iter().map(|(id, lease)| (*id, lease))
+    }
+
+    /// Estimated memory of the leases and their attached keys.
+    pub fn memory_bytes(&self) -> u64 {
+        self.by_id.len() as u64 * MEMORY_LEASE_BYTES
+            + self.of_key.len() as u64 * MEMORY_LEASED_KEY_BYTES
+            + self.key_bytes
     }
 
     fn record_change(&mut self, id: i64) {
@@ -124,6 +133,10 @@ impl Leases {
             lease.is_none_or(|lease| lease.keys.is_empty()),
             "lease {id} was revoked with keys still attached"
         );
+        // Memory that is no longer counted must be freed.
+        if self.by_id.capacity() > 4 * self.by_id.len() {
+            self.by_id.shrink_to(2 * self.by_id.len());
+        }
     }
 
     /// Attaches `key` to the lease `id`, or detaches it if `id` is 0.
@@ -136,15 +149,21 @@ impl Leases {
             let key = Bytes::copy_from_slice(key);
             if let Some(lease) = self.by_id.get_mut(&id) {
                 lease.keys.insert(key.clone());
+                self.key_bytes += key.len() as u64;
                 self.of_key.insert(key, id);
             }
         }
     }
 
     pub fn detach(&mut self, key: &[u8]) {
-        if let Some(id) = self.of_key.remove(key)
-            && let Some(lease) = self.by_id.get_mut(&id)
-        {
+        let Some(id) = self.of_key.remove(key) else {
+            return;
+        };
+        self.key_bytes -= key.len() as u64;
+        if self.of_key.capacity() > 4 * self.of_key.len() {
+            self.of_key.shrink_to(2 * self.of_key.len());
+        }
+        if let Some(lease) = self.by_id.get_mut(&id) {
             lease.keys.remove(key);
         }
     }

@@ -40,6 +40,7 @@ use self::responses::Responses;
 use self::space::Space;
 use self::write::{Group, Head};
 use crate::error::EtcdError;
+use crate::memory::Memory;
 use crate::pb::etcdserverpb::{
     CompactionResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseRevokeResponse, PutResponse,
     TxnResponse,
@@ -93,7 +94,16 @@ impl EtcdState {
     /// # Errors
     /// If the engine fails or a record cannot be decoded.
     pub fn open(engine: Arc<dyn Engine>) -> Result<Self, MachineError> {
+        Self::open_within(engine, Memory::new(None))
+    }
+
+    /// Like [`EtcdState::open`], for a process whose memory is divided by `memory`.
+    ///
+    /// # Errors
+    /// If the engine fails or a record cannot be decoded.
+    pub fn open_within(engine: Arc<dyn Engine>, memory: Memory) -> Result<Self, MachineError> {
         let (core, head) = open::load(&*engine)?;
+        memory.set_state(core.footprint(), head.is_fully_compacted());
         let applied = core.applied;
         let space = Space::new(engine.disk_bytes());
         let history = AtomicU64::new(open::history(&*engine)?);
@@ -102,6 +112,7 @@ impl EtcdState {
             core: RwLock::new(core),
             engine,
             space,
+            memory,
             history,
         });
         Ok(Self {
@@ -133,7 +144,9 @@ impl EtcdState {
             core.readable = self.head.revision;
             core.compacted = self.head.compacted;
             core.applied = self.applied;
-            core.cache.trim();
+            let memory = &self.shared.memory;
+            core.cache.trim(memory.record_cache_bytes());
+            memory.set_state(core.footprint(), self.head.is_fully_compacted());
         }
         if let Some(history) = group.history {
             self.shared.history.store(history, Ordering::Relaxed);
@@ -289,6 +302,8 @@ impl StateMachine for EtcdState {
         let (core, head) = open::load(&*self.shared.engine)?;
         self.applied = core.applied;
         self.head = head;
+        let memory = &self.shared.memory;
+        memory.set_state(core.footprint(), head.is_fully_compacted());
         {
             let mut shared = self.shared.core.write();
             let restores = shared.restores;

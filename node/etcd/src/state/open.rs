@@ -7,18 +7,20 @@ use bytes::Bytes;
 use prost::Message;
 use standby_core::Position;
 use standby_interface::MachineError;
-use standby_store::engine::Engine;
+use standby_store::engine::{Batch, Engine};
 
 use super::core::{Core, NOT_COMPACTED, Sweep};
+use super::index::Rev;
 use super::write::Head;
 use super::{records, storage, undecodable};
+use crate::limits::RECORDS_PER_PART;
 use crate::pb::statepb;
 
 /// Loads the state from `engine`, initializing it if it has no format record.
 pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     let mut core = Core::empty();
     let Some(format) = number(engine, records::META_FORMAT)? else {
-        let mut batch = standby_store::engine::Batch::default();
+        let mut batch = Batch::default();
         batch.put(
             records::META_FORMAT,
             records::encode_number(records::FORMAT),
@@ -51,12 +53,44 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
             after: None,
         });
     }
+    remove_partial_entry(engine, head.revision)?;
     let leased = load_index(engine, &mut core)?;
     load_leases(engine, &mut core)?;
     for (key, lease) in leased {
         core.leases.bind(&key, lease);
     }
     Ok((core, head))
+}
+
+/// Removes the records of a group that a crash left partly written. The log has its entries.
+fn remove_partial_entry(engine: &dyn Engine, revision: i64) -> Result<(), MachineError> {
+    if engine
+        .get(records::META_PARTIAL)
+        .map_err(storage)?
+        .is_none()
+    {
+        return Ok(());
+    }
+    let mut after = records::record_key(Rev {
+        main: revision,
+        sub: u32::MAX,
+    });
+    loop {
+        let mut batch = Batch::default();
+        let rest = engine.range(
+            Bound::Excluded(&after),
+            Bound::Excluded(&[records::RECORD + 1]),
+        );
+        for pair in rest.take(RECORDS_PER_PART as usize) {
+            after = pair.map_err(storage)?.0;
+            batch.remove(after.clone());
+        }
+        if batch.changes.is_empty() {
+            batch.remove(records::META_PARTIAL);
+            return engine.write(batch).map_err(storage);
+        }
+        engine.write(batch).map_err(storage)?;
+    }
 }
 
 /// Reads the epoch that identifies the stored history.

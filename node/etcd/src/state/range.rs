@@ -1,12 +1,16 @@
 //! Range reads in two steps: [`plan`] searches the index under the lock, and [`Plan::finish`]
-//! fetches, filters, sorts and limits without it. Used both for client reads and for ranges inside
+//! sorts, limits and fetches without it. Used both for client reads and for ranges inside
 //! a write.
+
+use std::cmp::Ordering;
 
 use bytes::Bytes;
 
 use super::core::{Core, decode, missing};
 use super::index::{KeyRange, Located, Rev};
 use crate::error::EtcdError;
+use crate::limits::MEMORY_RESPONSE_KEY_BYTES;
+use crate::memory::Reservation;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::pb::mvccpb::KeyValue;
@@ -98,7 +102,8 @@ pub(crate) fn plan(
         revision,
         |key, located| {
             plan.count += 1;
-            if !request.count_only && plan.found.len() < wanted {
+            if !request.count_only && plan.found.len() < wanted && passes_filters(request, located)
+            {
                 let cached = if index_only {
                     Cached::Key(Bytes::copy_from_slice(key))
                 } else {
@@ -118,18 +123,32 @@ impl Plan {
         self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
+        memory: Option<Reservation>,
     ) -> Result<RangeResponse, EtcdError> {
         let fetched = |rev| fetch(rev)?.ok_or_else(|| missing(rev)).map(Some);
-        let response = self.finish(request, &fetched)?;
+        let response = self.finish(request, &fetched, memory)?;
         Ok(response.expect("a missing record was turned into an error"))
     }
 
     /// Builds the response. Returns `None` if a compaction deleted a record after planning.
+    /// Fails if it outgrows `memory`, which a range inside a write must not.
     pub fn finish(
-        self,
+        mut self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
+        mut memory: Option<Reservation>,
     ) -> Result<Option<RangeResponse>, EtcdError> {
+        let limit = usize::try_from(request.limit)
+            .ok()
+            .filter(|limit| *limit > 0);
+        let limit = limit.unwrap_or(usize::MAX);
+        let more = self.found.len() > limit;
+        let by_value = request.sort_target() == SortTarget::Value;
+        if !by_value {
+            // The index has the sort key, so only the records in the response are fetched.
+            sort_by_index(request, &mut self.found);
+            self.found.truncate(limit);
+        }
         let mut kvs = Vec::with_capacity(self.found.len());
         for found in self.found {
             let rev = found.located.modified;
@@ -141,13 +160,15 @@ impl Plan {
                     None => return Ok(None),
                 },
             };
+            // The response is encoded into a second copy.
+            let bytes = MEMORY_RESPONSE_KEY_BYTES + 2 * (kv.key.len() + kv.value.len()) as u64;
+            if memory.as_mut().is_some_and(|memory| !memory.grow(bytes)) {
+                return Err(EtcdError::ResponseTooLarge);
+            }
             kvs.push(kv);
         }
-        kvs.retain(|kv| passes_filters(request, kv));
-        sort(request, &mut kvs);
-        let limit = usize::try_from(request.limit).unwrap_or(0);
-        let more = limit > 0 && kvs.len() > limit;
-        if more {
+        if by_value {
+            kvs.sort_by(|a, b| directed(request, a.value.cmp(&b.value)));
             kvs.truncate(limit);
         }
         if request.keys_only {
@@ -178,40 +199,37 @@ fn key_only(key: Bytes, located: Located) -> KeyValue {
     }
 }
 
-fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
+fn passes_filters(request: &RangeRequest, located: Located) -> bool {
     let within = |number: i64, min: i64, max: i64| {
         (max == 0 || number <= max) && (min == 0 || number >= min)
     };
     within(
-        kv.mod_revision,
+        located.modified.main,
         request.min_mod_revision,
         request.max_mod_revision,
     ) && within(
-        kv.create_revision,
+        located.created,
         request.min_create_revision,
         request.max_create_revision,
     )
 }
 
-/// Sorts as requested. The input is in ascending key order.
-fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
-    let target = request.sort_target();
-    let order = match request.sort_order() {
-        SortOrder::None if target != SortTarget::Key => SortOrder::Ascend,
-        order => order,
-    };
-    if order == SortOrder::None || (target == SortTarget::Key && order == SortOrder::Ascend) {
-        return;
+/// Applies the request's sort order to an ascending comparison.
+fn directed(request: &RangeRequest, ascending: Ordering) -> Ordering {
+    match request.sort_order() {
+        SortOrder::Descend => ascending.reverse(),
+        SortOrder::None | SortOrder::Ascend => ascending,
     }
-    let compare = |a: &KeyValue, b: &KeyValue| match target {
-        SortTarget::Key => a.key.cmp(&b.key),
-        SortTarget::Version => a.version.cmp(&b.version),
-        SortTarget::Create => a.create_revision.cmp(&b.create_revision),
-        SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
-        SortTarget::Value => a.value.cmp(&b.value),
+}
+
+/// Sorts by any target but the value. The input is in ascending key order.
+fn sort_by_index(request: &RangeRequest, found: &mut [Found]) {
+    let number: fn(Located) -> i64 = match request.sort_target() {
+        SortTarget::Version => |located| located.version,
+        SortTarget::Create => |located| located.created,
+        SortTarget::Mod => |located| located.modified.main,
+        SortTarget::Key if request.sort_order() == SortOrder::Descend => return found.reverse(),
+        SortTarget::Key | SortTarget::Value => return,
     };
-    match order {
-        SortOrder::Descend => kvs.sort_by(|a, b| compare(b, a)),
-        _ => kvs.sort_by(compare),
-    }
+    found.sort_by(|a, b| directed(request, number(a.located).cmp(&number(b.located))));
 }

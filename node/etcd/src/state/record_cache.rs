@@ -11,23 +11,14 @@ use super::index::Rev;
 /// Memory charged for a record in addition to its bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RecordCache {
     /// In ascending revision order.
     records: VecDeque<(Rev, Bytes)>,
     bytes: usize,
-    limit_bytes: usize,
 }
 
 impl RecordCache {
-    pub fn new(limit_bytes: usize) -> Self {
-        Self {
-            records: VecDeque::new(),
-            bytes: 0,
-            limit_bytes,
-        }
-    }
-
     pub fn push(&mut self, rev: Rev, record: Bytes) {
         self.bytes += record.len() + RECORD_OVERHEAD_BYTES;
         self.records.push_back((rev, record));
@@ -42,8 +33,8 @@ impl RecordCache {
     }
 
     /// Evicts the oldest records over the limit. Call it only when the engine has all of them.
-    pub fn trim(&mut self) {
-        while self.bytes > self.limit_bytes {
+    pub fn trim(&mut self, limit_bytes: usize) {
+        while self.bytes > limit_bytes {
             let Some((_, record)) = self.records.pop_front() else {
                 break;
             };

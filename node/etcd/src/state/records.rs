@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
-//! | `m` + name | format, applied position, revision, compacted and swept revision, history |
+//! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial |
 //!
 //! Numbers are big-endian so that records sort by revision.
 
@@ -25,6 +25,8 @@ pub(crate) const META_COMPACTED: &[u8] = b"mcompacted";
 pub(crate) const META_SWEPT: &[u8] = b"mswept";
 /// The epoch that identifies the current history; absent if no data was ever lost.
 pub(crate) const META_HISTORY: &[u8] = b"mhistory";
+/// Exists while records above the current revision do: the first parts of a large entry.
+pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
 
 /// Keys from here on are rewritten often. The records below are written once, in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = b"l";

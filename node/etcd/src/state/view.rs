@@ -21,10 +21,13 @@ use crate::error::EtcdError;
 use crate::limits::{
     READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
 };
+use crate::memory::Memory;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
-use crate::watch::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
+use crate::watch::{
+    History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
+};
 
 /// A read handle to the state. Cheap to clone.
 #[derive(Clone)]
@@ -74,6 +77,12 @@ impl ReadView {
         self.shared.space.used()
     }
 
+    /// How the process's memory is divided and used.
+    #[must_use]
+    pub fn memory(&self) -> &Memory {
+        &self.shared.memory
+    }
+
     /// Sets the maximum size of the state on disk.
     pub(crate) fn set_quota(&self, quota_bytes: u64) {
         self.shared.set_quota(quota_bytes);
@@ -102,6 +111,12 @@ impl ReadView {
         self.shared.core.read().leases.get(id).cloned()
     }
 
+    /// Returns the lease `id` without its keys.
+    #[must_use]
+    pub fn grant(&self, id: i64) -> Option<Grant> {
+        self.shared.core.read().leases.get(id).map(LeaseInfo::grant)
+    }
+
     /// Returns all leases without their keys, in no particular order.
     #[must_use]
     pub fn leases(&self) -> Vec<(i64, Grant)> {
@@ -127,7 +142,8 @@ impl ReadView {
                 let core = self.readable()?;
                 range::plan(&core, core.readable, core.compacted, request)?
             };
-            if let Some(response) = plan.finish(request, &|rev| self.shared.stored(rev))? {
+            let fetch = |rev| self.shared.stored(rev);
+            if let Some(response) = plan.finish(request, &fetch, self.memory().response())? {
                 return Ok(response);
             }
         }
@@ -138,7 +154,8 @@ impl ReadView {
             let plan = range::plan(&core, core.readable, core.compacted, request)?;
             (plan, self.shared.engine.snapshot())
         };
-        plan.finish_pinned(request, &|rev| fetch_from(&*image, rev))
+        let fetch = |rev| fetch_from(&*image, rev);
+        plan.finish_pinned(request, &fetch, self.memory().response())
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {
@@ -150,10 +167,10 @@ impl ReadView {
         }
     }
 
-    /// Whether the state is near its quota and a compaction is likely to free space.
+    /// Whether the state is near its quota or its share of memory, and a compaction is likely to free space.
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
-        self.shared.needs_compaction()
+        self.shared.needs_compaction() || self.memory().needs_compaction()
     }
 
     /// Whether a compaction happened or a restore started since these values were read.
@@ -221,11 +238,13 @@ impl ReadView {
             } else {
                 None
             };
-            bytes += kv.key.len() + kv.value.len();
-            bytes += prev_kv
-                .as_ref()
-                .map_or(0, |kv| kv.key.len() + kv.value.len());
-            push_event(&mut chunk.revisions, rev, kv, prev_kv);
+            bytes += push_event(&mut chunk.revisions, rev, kv, prev_kv);
+            // A chunk becomes one response, so a large revision must not join earlier ones.
+            if bytes > limit_bytes.saturating_add(limit_bytes) && chunk.revisions.len() > 1 {
+                chunk.revisions.pop();
+                chunk.covered = rev.main - 1;
+                break;
+            }
         }
         Ok(chunk)
     }
@@ -249,12 +268,13 @@ fn first_change(core: &Core, (from, to): (i64, i64), filter: &dyn KeyFilter) -> 
     first.unwrap_or(from)
 }
 
+/// Returns the size of the event, which is at least its size on the wire.
 fn push_event(
     revisions: &mut Vec<RevisionEvents>,
     rev: Rev,
     kv: KeyValue,
     prev_kv: Option<KeyValue>,
-) {
+) -> usize {
     let kind = if records::is_tombstone(&kv) {
         EventType::Delete
     } else {
@@ -265,6 +285,7 @@ fn push_event(
         kv: Some(kv),
         prev_kv,
     };
+    let bytes = size_of_event(&event);
     match revisions.last_mut() {
         Some(last) if last.revision == rev.main => last.events.push(event),
         _ => revisions.push(RevisionEvents {
@@ -272,6 +293,7 @@ fn push_event(
             events: vec![event],
         }),
     }
+    bytes
 }
 
 impl History for ReadView {

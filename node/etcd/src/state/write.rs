@@ -1,16 +1,19 @@
 //! A write transaction: one revision's changes, applied to memory and to the engine batch.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use standby_store::engine::{Batch, Engine};
 
 use super::core::{Core, decode, fetch, missing};
 use super::index::{KeyRange, Located, Rev};
-use super::{range, records};
+use super::{EventSink, range, records};
 use crate::error::EtcdError;
+use crate::limits::RECORDS_PER_PART;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
-use crate::watch::RevisionEvents;
+use crate::watch::{Interest, RevisionEvents};
 
 /// The current and compacted revisions after all applied entries, including unpublished ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,10 @@ pub(crate) struct Group {
     pub records_bytes: usize,
     /// The events to publish; `None` if there are no watchers.
     pub events: Option<Vec<RevisionEvents>>,
+    /// Decides which events are collected.
+    pub sink: Option<Arc<dyn EventSink>>,
+    /// Whether some of the group's records are in the engine before its batch.
+    pub is_partly_written: bool,
     /// The epoch of a new history, if the group started one.
     pub history: Option<u64>,
     /// The revision before the group.
@@ -118,12 +125,21 @@ impl<'a> WriteTxn<'a> {
         located.map(|located| self.record(located)).transpose()
     }
 
+    /// What the watchers need of a change to `key`.
+    fn interest(&self, key: &Bytes) -> Interest {
+        match (&self.group.events, &self.group.sink) {
+            (Some(_), Some(sink)) => sink.interest(key),
+            _ => Interest::Skip,
+        }
+    }
+
     /// Puts `key`. The caller has checked that the lease exists.
     pub fn put(&mut self, key: &Bytes, value: Bytes, lease: i64) -> Result<(), EtcdError> {
         let rev = self.next_rev();
         let (previous, located) = self.core.index.put(key, rev);
-        let prev_kv = match (&self.group.events, previous) {
-            (Some(_), Some(previous)) => Some(self.record(previous)?),
+        let interest = self.interest(key);
+        let prev_kv = match (interest, previous) {
+            (Interest::WithPrevious, Some(previous)) => Some(self.record(previous)?),
             _ => None,
         };
         let kv = KeyValue {
@@ -134,30 +150,26 @@ impl<'a> WriteTxn<'a> {
             value,
             lease,
         };
-        self.store(rev, &kv, EventType::Put, prev_kv)?;
+        self.store(rev, &kv, interest, prev_kv)?;
         self.core.leases.bind(key, lease);
         Ok(())
     }
 
     /// Deletes the range's existing keys, and returns how many there were.
     pub fn delete_range(&mut self, key: &[u8], range_end: &[u8]) -> Result<i64, EtcdError> {
-        let mut keys = Vec::new();
-        let newest = self.newest();
-        self.core
-            .index
-            .visit(KeyRange::new(key, range_end), newest, |key, _| {
-                keys.push(Bytes::copy_from_slice(key));
-            });
+        let range = KeyRange::new(key, range_end);
+        let keys = self.core.index.keys(range, self.newest());
         for key in &keys {
-            self.delete(key)?;
+            self.delete(&Bytes::copy_from_slice(key))?;
         }
         Ok(i64::try_from(keys.len()).expect("the key count fits in i64"))
     }
 
     fn delete(&mut self, key: &Bytes) -> Result<(), EtcdError> {
-        let prev_kv = match self.group.events {
-            Some(_) => self.previous(key)?,
-            None => None,
+        let interest = self.interest(key);
+        let prev_kv = match interest {
+            Interest::WithPrevious => self.previous(key)?,
+            Interest::Events | Interest::Skip => None,
         };
         let rev = self.next_rev();
         self.core.index.delete(key, rev);
@@ -165,7 +177,7 @@ impl<'a> WriteTxn<'a> {
             key: key.clone(),
             ..KeyValue::default()
         };
-        self.store(rev, &kv, EventType::Delete, prev_kv)?;
+        self.store(rev, &kv, interest, prev_kv)?;
         self.core.leases.detach(key);
         Ok(())
     }
@@ -174,7 +186,7 @@ impl<'a> WriteTxn<'a> {
         &mut self,
         rev: Rev,
         kv: &KeyValue,
-        kind: EventType,
+        interest: Interest,
         prev_kv: Option<KeyValue>,
     ) -> Result<(), EtcdError> {
         let record = records::encode_record(kv);
@@ -182,7 +194,12 @@ impl<'a> WriteTxn<'a> {
         self.group
             .batch
             .put(records::record_key(rev), record.clone());
-        if self.group.events.is_some() {
+        if interest != Interest::Skip {
+            let kind = if records::is_tombstone(kv) {
+                EventType::Delete
+            } else {
+                EventType::Put
+            };
             // Decode again, so that the event references the record and not the request buffer.
             let kv = decode(rev, record.clone())?;
             self.events.push(Event {
@@ -192,6 +209,26 @@ impl<'a> WriteTxn<'a> {
             });
         }
         self.core.cache.push(rev, record);
+        if self.changes.is_multiple_of(RECORDS_PER_PART) {
+            self.write_part()?;
+        }
+        Ok(())
+    }
+
+    /// Moves the group's records so far to the engine. They are above the readable revision, and a
+    /// restart before the group's batch removes them.
+    fn write_part(&mut self) -> Result<(), EtcdError> {
+        let changes = &mut self.group.batch.changes;
+        let new_records = changes.extract_if(.., |(key, value)| {
+            value.is_some() && records::record_rev(key).is_some()
+        });
+        let mut part = Batch {
+            changes: new_records.collect(),
+        };
+        part.put(records::META_PARTIAL, Bytes::new());
+        self.engine.write(part)?;
+        self.group.is_partly_written = true;
+        self.core.cache.trim(0);
         Ok(())
     }
 
@@ -204,13 +241,13 @@ impl<'a> WriteTxn<'a> {
     /// Reads a range, including this write's own changes.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         let plan = range::plan(self.core, self.newest(), self.compacted, request)?;
-        plan.finish_pinned(request, &|rev| fetch(self.engine, rev))
+        plan.finish_pinned(request, &|rev| fetch(self.engine, rev), None)
     }
 
     /// Finishes the write and returns the newest revision.
     pub fn finish(self) -> i64 {
         let newest = self.newest();
-        if let (Some(events), false) = (&mut self.group.events, self.events.is_empty()) {
+        if let (Some(events), true) = (&mut self.group.events, self.changes > 0) {
             events.push(RevisionEvents {
                 revision: newest,
                 events: self.events,

@@ -11,7 +11,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::history::{HistoryChunk, HistoryError, RevisionEvents};
+use bytes::Bytes;
+
+use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
+use super::interests::Interests;
 use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, size_of_events};
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{
@@ -38,11 +41,14 @@ pub struct WatchCounts {
 pub struct WatchCore {
     revision: i64,
     index: RangeIndex<(StreamId, i64)>,
+    interests: Interests,
     streams: HashMap<StreamId, Stream>,
     next_stream: u64,
     next_serial: Serial,
     /// Number of watchers that have not ended.
     watchers: usize,
+    /// A limit below [`WATCHERS_MAX`].
+    watchers_max: Option<usize>,
     /// Number of times the state was replaced.
     restores: u64,
 }
@@ -55,6 +61,16 @@ impl WatchCore {
             revision,
             ..Self::default()
         }
+    }
+
+    /// Lowers the maximum number of watchers.
+    pub fn limit_watchers(&mut self, max: usize) {
+        self.watchers_max = Some(max.min(WATCHERS_MAX));
+    }
+
+    /// Returns what to collect of a change to `key` for the next call of [`WatchCore::applied`].
+    pub fn interest(&mut self, key: &Bytes) -> Interest {
+        self.interests.of(key)
     }
 
     /// The last applied revision.
@@ -92,6 +108,7 @@ impl WatchCore {
         };
         self.watchers -= stream.live().count();
         for (watch_id, watcher) in &stream.watchers {
+            self.interests.remove(watcher);
             if watcher.state == WatcherState::Synced {
                 self.index.remove(&watcher.range, (id, *watch_id));
             }
@@ -105,7 +122,9 @@ impl WatchCore {
         };
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
-        } else if self.watchers.max(stream.watchers.len()) >= WATCHERS_MAX {
+        } else if self.watchers.max(stream.watchers.len())
+            >= self.watchers_max.unwrap_or(WATCHERS_MAX)
+        {
             // Compacted watchers still count against their own stream until they are canceled.
             Err(reason::TOO_MANY)
         } else {
@@ -151,6 +170,7 @@ impl WatchCore {
             state,
             progress: request.progress_notify.then_some(true),
         };
+        self.interests.insert((id, watch_id), &watcher);
         stream.watchers.insert(watch_id, watcher);
         self.watchers += 1;
     }
@@ -163,6 +183,7 @@ impl WatchCore {
         let Some(watcher) = stream.watchers.remove(&watch_id) else {
             return;
         };
+        self.interests.remove(&watcher);
         match watcher.state {
             WatcherState::Synced => self.index.remove(&watcher.range, (id, watch_id)),
             WatcherState::Unsynced(_) => drop(stream.unsynced.remove(&watcher.serial)),
@@ -221,6 +242,7 @@ impl WatchCore {
             applied.revision,
             self.revision
         );
+        self.unsync_late_watchers(woken);
         let revision = applied.revision;
         self.revision = revision;
         if self.index.is_empty() {
@@ -265,6 +287,22 @@ impl WatchCore {
             }
             if woken.last() != Some(&stream_id) {
                 woken.push(stream_id);
+            }
+        }
+    }
+
+    /// Makes the watchers whose events may not have been collected read them from history.
+    fn unsync_late_watchers(&mut self, woken: &mut Vec<StreamId>) {
+        for (id, watch_id) in self.interests.take_late() {
+            let Some(stream) = self.streams.get_mut(&id) else {
+                continue;
+            };
+            let watcher = stream.watchers.get_mut(&watch_id);
+            if let Some(watcher) = watcher.filter(|it| it.state == WatcherState::Synced) {
+                self.index.remove(&watcher.range, (id, watch_id));
+                watcher.state = WatcherState::Unsynced(watcher.start.max(self.revision + 1));
+                stream.unsynced.insert(watcher.serial, watch_id);
+                woken.push(id);
             }
         }
     }

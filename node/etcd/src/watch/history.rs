@@ -12,11 +12,11 @@ use crate::pb::mvccpb::Event;
 pub struct RevisionEvents {
     /// The revision.
     pub revision: i64,
-    /// At least one event, each with `prev_kv` if the key existed before.
+    /// The events that watchers asked for.
     pub events: Vec<Event>,
 }
 
-/// What a history read needs for one key.
+/// What watchers need of the changes to one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Interest {
     /// No events.

@@ -7,11 +7,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::core::{WatchCore, WatchCounts};
-use super::history::{HistoryChunk, HistoryError, RevisionEvents};
+use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
 use super::queue::Item;
 use super::stream::{ReadPlan, StreamId};
 use crate::pb::etcdserverpb::WatchCreateRequest;
@@ -39,6 +40,17 @@ impl WatchHub {
         Self {
             shared: Arc::new(Mutex::new(shared)),
         }
+    }
+
+    /// Lowers the maximum number of watchers.
+    pub fn limit_watchers(&self, max: usize) {
+        self.shared.lock().core.limit_watchers(max);
+    }
+
+    /// Returns what to collect of a change to `key`; see [`WatchCore::interest`].
+    #[must_use]
+    pub fn interest(&self, key: &Bytes) -> Interest {
+        self.shared.lock().core.interest(key)
     }
 
     /// Delivers applied revisions, which must already be readable from history.

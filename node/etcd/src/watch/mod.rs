@@ -4,6 +4,7 @@
 mod core;
 mod history;
 mod hub;
+mod interests;
 mod metrics;
 mod queue;
 mod range;
@@ -16,6 +17,6 @@ pub use self::core::{WatchCore, WatchCounts};
 pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
-pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, fragments, responses};
+pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, fragments, responses, size_of_event};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::{ReadPlan, StreamId};

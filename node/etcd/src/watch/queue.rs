@@ -57,7 +57,8 @@ pub struct Item {
 
 /// Memory charged for an item in addition to its events.
 const ITEM_BYTES: usize = 128;
-/// Memory charged for an event in addition to its keys and values.
+/// Charged for an event in addition to its keys and values. It also covers the encoding of the
+/// other fields, so that limits hold on the wire.
 const EVENT_BYTES: usize = 128;
 
 /// Approximate size of the events in memory.

@@ -142,6 +142,12 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
             .copied()
     }
 
+    /// Whether `key` has a watcher.
+    #[must_use]
+    pub fn is_watched(&self, key: &Bytes) -> bool {
+        !self.is_empty() && self.matching(key).next().is_some()
+    }
+
     /// Whether the index has no watchers.
     #[must_use]
     pub fn is_empty(&self) -> bool {

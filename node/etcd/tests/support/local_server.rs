@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use standby_etcd::server::{EtcdServer, ServerOptions};
-use standby_etcd::services::node::{MonotonicClock, Node, NodeParts};
+use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
 use standby_etcd::watch::WatchHub;
 use standby_store::engine::MemoryEngine;
@@ -32,18 +32,24 @@ impl LocalServer {
 
     /// Starts a server with an empty store and the given options.
     pub async fn start_with(options: ServerOptions) -> Self {
+        Self::start_limited(options, RequestLimits::default()).await
+    }
+
+    /// Starts a server with an empty store and the given options and limits.
+    pub async fn start_limited(options: ServerOptions, limits: RequestLimits) -> Self {
         let mut state =
             EtcdState::open(Arc::new(MemoryEngine::default())).expect("open an empty state");
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
         state.set_event_sink(Arc::new(hub.clone()));
         let replication = Arc::new(LocalReplication::start(state));
-        let node = Node::new(NodeParts {
+        let parts = NodeParts {
             replication: Arc::clone(&replication),
             view,
             quota_backend_bytes: None,
             clock: Arc::new(MonotonicClock::start()),
-        });
+        };
+        let node = Node::with_limits(parts, limits);
         let server = EtcdServer::new(node, hub, options);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await

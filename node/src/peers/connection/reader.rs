@@ -14,7 +14,6 @@ use tokio_util::codec::FramedRead;
 use tokio_util::io::InspectReader;
 
 use super::{CloseReason, NotifyOnDrop, SHUTTING_DOWN, codec, warn};
-use crate::limits::{LOG_BACKLOG_BYTES, RESTORE_BACKLOG_BYTES};
 use crate::metrics::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension, Packet, WireError};
@@ -153,7 +152,8 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         let appends = matches!(message, Message::Append { .. });
         self.command(Command::Input(Input::Message(self.session, message)))?;
         if appends {
-            self.context.backlog().below(LOG_BACKLOG_BYTES).await;
+            let max_bytes = self.context.shared.memory.log_backlog_bytes();
+            self.context.backlog().below(max_bytes).await;
         }
         Ok(())
     }
@@ -170,7 +170,8 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         let backlog = &self.context.shared.restore_backlog;
         backlog.grow(chunk.len() as u64);
         self.apply_job(ApplyJob::Restore { first, chunk })?;
-        backlog.below(RESTORE_BACKLOG_BYTES).await;
+        let max_bytes = self.context.shared.memory.restore_backlog_bytes();
+        backlog.below(max_bytes).await;
         Ok(())
     }
 

@@ -2,8 +2,6 @@
 
 /// The memory limit that is assumed if neither a flag nor a cgroup sets one.
 pub(super) const MEMORY_DEFAULT_BYTES: u64 = 2 << 30;
-/// The lowest memory limit by which caches are sized.
-pub(super) const MEMORY_MIN_BYTES: u64 = 128 << 20;
 /// The store's caches get the memory limit divided by this.
 pub(super) const STORE_CACHE_DIVISOR: u64 = 5;
 /// The index's block cache gets the memory limit divided by this.
@@ -16,6 +14,8 @@ pub(super) const BUFFERS_DIVISOR: u64 = 8;
 /// Maximum number of connections per port that are accepted but not yet served. Others wait in the
 /// kernel's accept queue.
 pub(super) const HANDSHAKES_MAX: usize = 4_096;
+/// The file descriptors that a connection may hold: its socket, and a blob in transfer.
+pub(super) const FILES_PER_CONNECTION: u64 = 2;
 /// Delay after `accept` fails, for example for lack of file descriptors.
 pub(super) const ACCEPT_RETRY_MS: u64 = 50;
 /// Timeout of a TLS handshake.

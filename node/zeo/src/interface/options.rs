@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use standby_interface::{InterfaceOptions, ListenAddress};
 
-use super::memory::parse_limit;
 use crate::ServerOptions;
 
 /// The default read-write port, which is the one that ZEO's documentation uses.
@@ -21,9 +20,8 @@ pub struct ZeoOptions {
     #[arg(long, env = "STANDBY_READ_ONLY_LISTEN", value_name = "ADDRESS:PORT")]
     pub read_only_listen: Option<ListenAddress>,
 
-    /// The memory that caches and buffers are sized for, such as 2Gi; at least 128Mi. Default: the
-    /// cgroup's limit, or 2Gi if it has none.
-    #[arg(long, env = "STANDBY_MEMORY_LIMIT", value_name = "SIZE", value_parser = parse_limit)]
+    /// The node's memory limit in bytes, from `--memory-limit` or its cgroup.
+    #[arg(skip)]
     pub memory_limit: Option<u64>,
 
     /// What this node receives when it is too far behind to catch up from the log.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use standby_interface::{Listener, Port, Role, RoleInfo, Stream, TlsSource};
+use standby_interface::{ConnectionSlots, Listener, Port, Role, RoleInfo, Stream, TlsSource};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -28,6 +28,8 @@ pub(super) struct Acceptor {
     access: Access,
     tls: Option<TlsSource>,
     handshakes: Arc<Semaphore>,
+    /// Shared by both ports.
+    connections: ConnectionSlots,
 }
 
 /// A connection that the server does not count yet.
@@ -39,20 +41,27 @@ struct Accepted {
 }
 
 impl Acceptor {
-    pub(super) fn new(server: Server, access: Access, tls: Option<TlsSource>) -> Self {
+    pub(super) fn new(
+        server: Server,
+        access: Access,
+        tls: Option<TlsSource>,
+        connections: ConnectionSlots,
+    ) -> Self {
         Self {
             server,
             access,
             tls,
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            connections,
         }
     }
 
     /// Serves connections until the future is dropped.
     pub(super) async fn serve(&self, listener: &Listener) {
-        while let Some(accepted) = self.accept(listener).await {
+        while let Some((accepted, connection)) = self.accept(listener).await {
             let (server, access) = (self.server.clone(), self.access);
             tokio::spawn(async move {
+                let _held = connection;
                 let peer = accepted.peer.clone();
                 if let Some(stream) = accepted.handshake().await {
                     server.serve_connection(stream, access, peer).await;
@@ -101,8 +110,9 @@ impl Acceptor {
     /// client with one address then dials again at once, whereas a refusal or a failed TLS handshake
     /// makes it wait for more than a second.
     async fn redirect(&self, listener: &Listener) {
-        while let Some(accepted) = self.accept(listener).await {
+        while let Some((accepted, connection)) = self.accept(listener).await {
             tokio::spawn(async move {
+                let _held = connection;
                 sleep(Duration::from_millis(REDIRECT_DELAY_MS)).await;
                 if let Some(mut stream) = accepted.handshake().await {
                     // The connection closes either way.
@@ -113,19 +123,22 @@ impl Acceptor {
         }
     }
 
-    async fn accept(&self, listener: &Listener) -> Option<Accepted> {
-        // Connections over the limit wait in the kernel's accept queue.
+    /// Also returns the slot to hold until the connection closes.
+    async fn accept(&self, listener: &Listener) -> Option<(Accepted, OwnedSemaphorePermit)> {
+        // Connections over a limit wait in the kernel's accept queue.
+        let connection = self.connections.acquire().await?;
         let slot = Arc::clone(&self.handshakes).acquire_owned().await.ok()?;
         loop {
             match accept_stream(listener).await {
                 Ok((stream, peer)) => {
                     let tls = self.tls.clone();
-                    return Some(Accepted {
+                    let accepted = Accepted {
                         stream,
                         peer,
                         tls,
                         _slot: slot,
-                    });
+                    };
+                    return Some((accepted, connection));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a client connection");

@@ -215,3 +215,23 @@ async fn leases_do_not_expire_while_the_primary_is_paused() {
     fixture.node.tick_leases().await;
     assert_eq!(fixture.keep_alive(7).await, 10);
 }
+
+#[tokio::test]
+async fn queued_keep_alives_share_one_proof_of_primacy_up_to_an_expired_lease() {
+    let fixture = Fixture::new();
+    for (id, ttl) in [(1, 60), (2, 60), (3, 2)] {
+        fixture.grant(id, ttl).await.unwrap();
+    }
+    fixture.node.tick_leases().await;
+    fixture.advance(10);
+    let barriers = || fixture.replication.barriers.load(Ordering::Relaxed);
+    let before = barriers();
+    let batch = fixture
+        .node
+        .keep_alive_batch(&[1, 9, 2, 3, 1])
+        .await
+        .unwrap();
+    let answers: Vec<_> = batch.iter().map(|it| (it.id, it.ttl)).collect();
+    assert_eq!(answers, [(1, 60), (9, 0), (2, 60)]);
+    assert_eq!(barriers(), before + 1);
+}

@@ -2,6 +2,7 @@
 
 mod kv;
 mod lease;
+mod memory;
 mod nesting;
 mod node;
 mod space;

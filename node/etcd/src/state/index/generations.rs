@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{Located, Rev};
+use crate::memory::Footprint;
 
 /// One generation of a key, from the put that created it to the deletion that ended it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +152,8 @@ impl Generations {
     pub(super) fn end(&mut self, rev: Rev) {
         let generation = self.current().expect("only an existing key is deleted");
         generation.version += 1;
+        // Nothing follows a deletion, and deleting must work when memory is short.
+        generation.revs.reserve_exact(1);
         generation.revs.push(rev);
         generation.deleted = true;
     }
@@ -162,6 +165,7 @@ impl Generations {
         match self.current() {
             Some(generation) => {
                 generation.version += 1;
+                generation.revs.reserve_exact(usize::from(deletion));
                 generation.revs.push(rev);
                 generation.deleted = deletion;
             }
@@ -171,6 +175,15 @@ impl Generations {
                 revs: vec![rev],
                 deleted: deletion,
             }),
+        }
+    }
+
+    /// The memory of the index entry of `key`, without that of its versions.
+    pub(super) fn footprint(&self, key: &[u8]) -> Footprint {
+        match &self.0[..] {
+            [] => Footprint::default(),
+            [only] if only.deleted && only.revs.len() == 1 => Footprint::tombstone(key),
+            all => Footprint::key(key, all.len()),
         }
     }
 

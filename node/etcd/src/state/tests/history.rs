@@ -180,3 +180,34 @@ fn history_read_starts_at_the_first_matching_change() {
         Err(HistoryError::Compacted { compacted: 10 })
     ));
 }
+
+#[test]
+fn history_read_counts_what_its_events_take_on_the_wire() {
+    use prost::Message as _;
+    let mut m = Machine::new();
+    m.grant(i64::MAX).unwrap();
+    for _ in 0..500 {
+        let lease = i64::MAX;
+        m.put(PutRequest {
+            lease,
+            ..put("a", "")
+        })
+        .unwrap();
+    }
+    let revisions = history(&m, 2, 1_000).unwrap();
+    let events = revisions.iter().flat_map(|it| &it.events);
+    let wire_bytes: usize = events.map(|event| event.encoded_len() + 2).sum();
+    assert!((1..=1_000).contains(&wire_bytes), "{wire_bytes}");
+}
+
+#[test]
+fn large_revision_is_read_apart_from_earlier_ones() {
+    let mut m = Machine::new();
+    m.put(put("a", "1")).unwrap();
+    m.put(put("b", &"x".repeat(3_000))).unwrap();
+    let all = |_: &Bytes| Interest::Events;
+    for from in [2, 3] {
+        let chunk = m.state.view().read(from, 3, &all, 1_000).unwrap();
+        assert_eq!((chunk.revisions.len(), chunk.covered), (1, from));
+    }
+}

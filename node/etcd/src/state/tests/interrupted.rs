@@ -9,12 +9,18 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use standby_store::engine::{Batch, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
+use standby_store::engine::{
+    Batch, Content, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed,
+};
 
 use super::*;
-use crate::limits::{READ_ATTEMPTS, RECORD_CACHE_BYTES};
+use crate::limits::{READ_ATTEMPTS, RECORD_CACHE_BYTES, RECORDS_PER_PART};
+use crate::pb::etcdserverpb::WatchCreateRequest;
+use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::response_op::Response;
-use crate::watch::{History, HistoryChunk, HistoryError, Interest};
+use crate::watch::{
+    History, HistoryChunk, HistoryError, Interest, ItemKind, WatchHub, WatchStream,
+};
 
 type Hook = Box<dyn FnOnce() + Send>;
 
@@ -27,6 +33,8 @@ struct HookedEngine {
     before_range: Mutex<Option<Hook>>,
     after_resync: Mutex<Option<Hook>>,
     disk_full: AtomicBool,
+    /// The contents after each write.
+    versions: Mutex<Vec<Arc<Content>>>,
 }
 
 fn run_hook(hook: &Mutex<Option<Hook>>) {
@@ -55,7 +63,9 @@ impl Engine for HookedEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        self.engine.write(batch)
+        self.engine.write(batch)?;
+        self.versions.lock().push(self.engine.content());
+        Ok(())
     }
 
     fn persist(&self) -> Result<(), EngineError> {
@@ -264,4 +274,97 @@ fn reads_terminate_under_repeated_compactions() {
     assert_eq!(view.txn(&read_txn()), Err(EtcdError::Timeout));
     let response = view.range(&range("a", "")).unwrap();
     assert_eq!(response.kvs.len(), 1);
+}
+
+#[test]
+fn crash_between_the_parts_of_a_large_entry_leaves_none_of_it() {
+    let (mut m, engine) = written();
+    let puts = (0..=RECORDS_PER_PART).map(|n| op(Request::RequestPut(put(&n.to_string(), ""))));
+    let large = TxnRequest {
+        success: puts.collect(),
+        ..TxnRequest::default()
+    };
+    m.txn(large).unwrap();
+    let [.., before, partial, after] = &engine.versions.lock()[..] else {
+        panic!("the entry was written in two parts");
+    };
+    assert!(partial.len() > RECORDS_PER_PART as usize && partial.len() < after.len() + 1);
+    for (content, expected, revision) in [(partial, before, 3), (after, after, 4)] {
+        let restarted = Arc::new(MemoryEngine::with_content(Arc::clone(content)));
+        let m = Machine::on(Arc::<MemoryEngine>::clone(&restarted));
+        assert_eq!(m.revision(), revision);
+        assert!(restarted.content() == *expected);
+    }
+}
+
+/// Returns the number of records that `action` fetches from the engine, up to 10.
+fn fetches(engine: &HookedEngine, action: impl FnOnce()) -> usize {
+    *engine.before_gets.lock() = (0..10).map(|_| Box::new(|| ()) as Hook).collect();
+    action();
+    10 - std::mem::take(&mut *engine.before_gets.lock()).len()
+}
+
+fn watch(stream: &WatchStream, key: &str, prev_kv: bool) {
+    stream.create(&WatchCreateRequest {
+        key: bytes(key),
+        prev_kv,
+        ..WatchCreateRequest::default()
+    });
+    assert_eq!(stream.take().unwrap().kind, ItemKind::Created);
+}
+
+/// The state of [`written`] with an empty record cache and a watch hub.
+fn watched() -> (Machine, Arc<HookedEngine>, WatchHub) {
+    let (mut m, engine) = written();
+    m.reopen();
+    let hub = WatchHub::new(m.revision());
+    m.state.set_event_sink(Arc::new(hub.clone()));
+    (m, engine, hub)
+}
+
+#[test]
+fn old_values_are_fetched_only_for_watchers_that_asked_for_them() {
+    for (key, prev_kv, expected) in [("other", true, 0), ("a", false, 0), ("a", true, 1)] {
+        let (mut m, engine, hub) = watched();
+        let stream = hub.open();
+        watch(&stream, key, prev_kv);
+        assert_eq!(
+            fetches(&engine, || drop(m.delete(delete("a", "z")))),
+            expected
+        );
+        assert_eq!(stream.take().is_some(), key == "a");
+        assert_eq!(hub.revision(), 4);
+    }
+}
+
+#[test]
+fn watcher_created_while_a_revision_is_applied_gets_its_events() {
+    let (mut m, engine, hub) = watched();
+    let (first, late) = (hub.open(), Arc::new(hub.open()));
+    watch(&first, "b", true);
+    // The deletion of `a` has been skipped when the old value of `b` is fetched.
+    let stream = Arc::clone(&late);
+    let create = move || watch(&stream, "a", true);
+    engine.before_gets.lock().push_back(Box::new(create));
+    m.delete(delete("a", "z"));
+    let plan = late.plan().expect("the watcher reads history");
+    late.complete_read(&plan, m.state.view().read(plan.from, plan.to, &plan, 1));
+    let ItemKind::Events(_, events) = late.take().unwrap().kind else {
+        panic!("no events");
+    };
+    assert_eq!(events[0].prev_kv.as_ref().unwrap().value, bytes("1"));
+    assert_eq!(hub.counts().unsynced, 0);
+}
+
+#[test]
+fn sorted_range_fetches_only_the_records_that_it_returns() {
+    let (m, engine, _) = watched();
+    let newest = RangeRequest {
+        limit: 1,
+        sort_order: SortOrder::Descend.into(),
+        sort_target: SortTarget::Create.into(),
+        ..range("a", "z")
+    };
+    let read = || assert_eq!(m.range(&newest).unwrap().kvs[0].key, bytes("b"));
+    assert_eq!(fetches(&engine, read), 1);
 }

@@ -22,6 +22,7 @@ use standby_store::engine::{Engine, MemoryEngine};
 use super::{EtcdState, Outcome};
 use crate::command::{self, Command};
 use crate::error::EtcdError;
+use crate::memory::Memory;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{
@@ -95,6 +96,14 @@ impl Machine {
             state: EtcdState::open(Arc::clone(&engine)).unwrap(),
             engine,
         }
+    }
+
+    /// A state in a process that may use `bytes` of memory.
+    pub fn within(bytes: u64) -> Self {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+        let memory = Memory::new(Some(bytes));
+        let state = EtcdState::open_within(Arc::clone(&engine), memory).unwrap();
+        Self { state, engine }
     }
 
     pub fn reopen(&mut self) {

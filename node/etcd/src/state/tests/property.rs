@@ -229,7 +229,11 @@ proptest! {
                         prop_assert_eq!(&outcome, &model.run(command), "{:?}", command);
                     }
                 }
-                Step::Restart => m.reopen(),
+                Step::Restart => {
+                    let memory_bytes = m.state.view().memory().state_bytes();
+                    m.reopen();
+                    prop_assert_eq!(m.state.view().memory().state_bytes(), memory_bytes);
+                }
                 Step::Move => m = restore_from_snapshot(&m),
             }
             prop_assert_eq!(m.revision(), model.revision());

@@ -1,51 +1,6 @@
 use super::*;
 
 #[test]
-fn sizes_parse_as_users_type_them() {
-    for (text, bytes) in [
-        ("2Gi", 2 << 30),
-        ("2 GiB", 2 << 30),
-        ("1.5gi", 3 << 29),
-        ("512M", 512_000_000),
-        ("1.5GB", 1_500_000_000),
-        ("1073741824", 1 << 30),
-    ] {
-        assert_eq!(parse_limit(text), Ok(bytes), "{text}");
-    }
-    for invalid in ["", "Gi", "-1Gi", "2 gigs", "1.2.3G", "99999999999Ti"] {
-        let error = parse_limit(invalid).expect_err(invalid);
-        assert!(error.contains("such as"), "{invalid}: {error}");
-    }
-    assert_eq!(parse_limit("512"), Err("must be at least 128Mi".into()));
-}
-
-fn limit_of(membership: &str, files: &[(&str, &str)]) -> Option<u64> {
-    let root = tempfile::tempdir().expect("a temporary directory");
-    for (path, text) in files {
-        let path = root.path().join(path);
-        std::fs::create_dir_all(path.parent().expect("a parent")).expect("create the cgroup");
-        std::fs::write(path, format!("{text}\n")).expect("write the limit");
-    }
-    cgroup_limit(root.path(), membership)
-}
-
-#[test]
-fn cgroup_v2_limit_is_the_lowest_of_all_ancestors() {
-    assert_eq!(limit_of("0::/\n", &[("memory.max", "500")]), Some(500));
-    assert_eq!(limit_of("0::/\n", &[("memory.max", "max")]), None);
-    let nested = [("a/memory.max", "300"), ("a/b/memory.max", "max")];
-    assert_eq!(limit_of("0::/a/b\n", &nested), Some(300));
-}
-
-#[test]
-fn cgroup_v1_limit_is_found_where_a_container_mounts_it() {
-    let membership = "5:cpu,cpuacct:/pod\n4:memory:/pod/container\n0::/\n";
-    let at_root = |text| limit_of(membership, &[("memory/memory.limit_in_bytes", text)]);
-    assert_eq!(at_root("700"), Some(700));
-    assert_eq!(at_root("9223372036854771712"), None);
-}
-
-#[test]
 fn caches_and_buffers_leave_half_of_the_limit() {
     for limit in [MEMORY_MIN_BYTES, 1 << 30, 64 << 30] {
         let budget = Budget::new(Some(limit));

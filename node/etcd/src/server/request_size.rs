@@ -1,0 +1,100 @@
+//! Limits a request while it arrives: its declared size, with etcd's error, and the memory of all
+//! requests in flight.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming};
+use tonic::Status;
+
+use crate::error::EtcdError;
+use crate::limits::GRPC_OVERHEAD_BYTES;
+use crate::memory::{Memory, Reservation};
+use crate::services::node::RequestLimits;
+
+/// A gRPC message starts with a compression flag and its length.
+const PREFIX_BYTES: usize = 5;
+
+/// The limits on the one message of a request.
+#[derive(Clone, Debug)]
+pub struct MessageLimits {
+    message_bytes: usize,
+    memory: Memory,
+}
+
+impl MessageLimits {
+    /// The limits for requests of up to `limits.bytes`.
+    #[must_use]
+    pub fn new(limits: RequestLimits, memory: Memory) -> Self {
+        Self {
+            message_bytes: limits.bytes + GRPC_OVERHEAD_BYTES,
+            memory,
+        }
+    }
+
+    /// A larger message is rejected before it reaches a service.
+    pub(super) const fn message_bytes(&self) -> usize {
+        self.message_bytes
+    }
+
+    pub(super) fn apply(&self, body: Incoming) -> Limited {
+        Limited {
+            body,
+            max_bytes: self.message_bytes,
+            prefix: [0; PREFIX_BYTES],
+            prefix_seen: 0,
+            memory: self.memory.request(),
+        }
+    }
+}
+
+/// A request body that fails when it exceeds a limit.
+pub(super) struct Limited {
+    body: Incoming,
+    max_bytes: usize,
+    prefix: [u8; PREFIX_BYTES],
+    prefix_seen: usize,
+    /// Covers the bytes received, because a client may declare a size and then stall.
+    memory: Option<Reservation>,
+}
+
+impl Limited {
+    fn check(&mut self, data: &[u8]) -> Result<(), Status> {
+        let taken = (PREFIX_BYTES - self.prefix_seen).min(data.len());
+        self.prefix[self.prefix_seen..][..taken].copy_from_slice(&data[..taken]);
+        self.prefix_seen += taken;
+        let [_, length @ ..] = self.prefix;
+        let (given, max) = (u32::from_be_bytes(length) as usize, self.max_bytes);
+        if self.prefix_seen == PREFIX_BYTES && given > max {
+            let text = format!("grpc: received message larger than max ({given} vs. {max})");
+            return Err(Status::resource_exhausted(text));
+        }
+        let memory = self.memory.as_mut();
+        if memory.is_some_and(|memory| !memory.grow(data.len() as u64)) {
+            return Err(EtcdError::TooManyRequests.into());
+        }
+        Ok(())
+    }
+}
+
+impl Body for Limited {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        Poll::Ready(frame.map(|frame| {
+            let frame = frame.map_err(|error| Status::from_error(error.into()))?;
+            frame.data_ref().map_or(Ok(()), |data| self.check(data))?;
+            Ok(frame)
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}

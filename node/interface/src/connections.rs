@@ -1,0 +1,87 @@
+//! Limits client connections, so that they cannot take the files and memory that the store needs.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::{CONNECTIONS_WARNING_EVERY_MS, FILES_RESERVED, MEMORY_PER_CONNECTION_BYTES};
+
+/// What an interface's connections need.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionLimits {
+    /// The interface's own maximum.
+    pub max: usize,
+    /// The file descriptors that one connection may hold.
+    pub files_each: u64,
+    /// The process's memory limit in bytes, if it has one.
+    pub memory_limit: Option<u64>,
+}
+
+impl ConnectionLimits {
+    /// The number of connections to allow, and what limits it.
+    fn allowed(self, open_files: Option<u64>) -> (usize, &'static str) {
+        let for_clients = |files: u64| files - FILES_RESERVED.min(files / 2);
+        let by_files = open_files.map(|files| for_clients(files) / self.files_each);
+        let by_memory = (self.memory_limit).map(|bytes| bytes / MEMORY_PER_CONNECTION_BYTES);
+        let mut lowest = (self.max, "the built-in maximum");
+        for (count, cause) in [
+            (by_files, "the open file limit (ulimit -n)"),
+            (by_memory, "the memory limit"),
+        ] {
+            if let Some(count) = count.and_then(|count| usize::try_from(count).ok()) {
+                lowest = lowest.min((count, cause));
+            }
+        }
+        lowest
+    }
+}
+
+/// The slots of a node's client connections. Clones share them.
+#[derive(Clone, Debug)]
+pub struct ConnectionSlots {
+    slots: Arc<Semaphore>,
+    allowed: (usize, &'static str),
+    warned: Arc<Mutex<Option<Instant>>>,
+}
+
+impl ConnectionSlots {
+    /// Creates as many slots as `limits` and the process's open file limit allow.
+    #[must_use]
+    pub fn new(limits: ConnectionLimits) -> Self {
+        let allowed = limits.allowed(getrlimit(Resource::Nofile).current);
+        Self {
+            slots: Arc::new(Semaphore::new(allowed.0.min(Semaphore::MAX_PERMITS))),
+            allowed,
+            warned: Arc::default(),
+        }
+    }
+
+    /// Waits for a slot, which must be held until the connection closes. Call it before `accept`,
+    /// so that connections over the limit wait in the kernel's accept queue.
+    pub async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
+        if self.slots.available_permits() == 0 {
+            self.warn();
+        }
+        Arc::clone(&self.slots).acquire_owned().await.ok()
+    }
+
+    fn warn(&self) {
+        let mut warned = self.warned.lock();
+        let interval = Duration::from_millis(CONNECTIONS_WARNING_EVERY_MS);
+        if warned.is_none_or(|at| at.elapsed() >= interval) {
+            *warned = Some(Instant::now());
+            let (connections, limited_by) = self.allowed;
+            tracing::warn!(
+                connections,
+                limited_by,
+                "too many client connections; new ones wait until others close"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

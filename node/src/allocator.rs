@@ -1,0 +1,48 @@
+//! The binary's allocator, and returning its free pages to the system near the memory limit.
+//!
+//! jemalloc keeps freed pages in the arena of the thread that allocated them, for ten seconds or
+//! for as long as that thread is idle. A key index that is freed and grows again would count twice.
+
+use std::ptr::null_mut;
+use std::time::Duration;
+
+/// Interval between checks of the resident memory.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Free pages are returned while more than this share of the limit is resident.
+const PURGE_ABOVE_PERCENT: u64 = 65;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Starts a thread that returns free pages whenever the process nears `limit_bytes`.
+pub fn purge_near(limit_bytes: u64) -> std::io::Result<()> {
+    let threshold_bytes = limit_bytes / 100 * PURGE_ABOVE_PERCENT;
+    let watch = move || {
+        loop {
+            std::thread::sleep(CHECK_EVERY);
+            if resident_bytes().is_some_and(|bytes| bytes > threshold_bytes) && !purge() {
+                return tracing::warn!("cannot return free memory to the system");
+            }
+        }
+    };
+    let thread = std::thread::Builder::new().name("purge".into());
+    thread.spawn(watch).map(drop)
+}
+
+/// The resident memory that the kernel cannot reclaim.
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let field = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))?;
+    let kib: u64 = field.split_whitespace().next()?.parse().ok()?;
+    Some(kib << 10)
+}
+
+/// Purges all arenas, and returns whether that worked.
+fn purge() -> bool {
+    // 4096 is `MALLCTL_ARENAS_ALL`.
+    let name = c"arena.4096.purge".as_ptr();
+    // SAFETY: the name is a C string, and this command reads and writes no value.
+    unsafe { tikv_jemalloc_sys::mallctl(name, null_mut(), null_mut(), null_mut(), 0) == 0 }
+}
