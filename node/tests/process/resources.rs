@@ -13,7 +13,7 @@ use crate::support::{SMALL_SEGMENTS, binary, client, create_all, start_with};
 use crate::workload::Workload;
 
 /// Timeout for a line to appear in a node's log.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// A standalone node, which is killed on drop.
 struct Standalone {
@@ -53,7 +53,7 @@ impl Standalone {
             }
             let exit = self.process.try_wait().expect("poll the process");
             assert!(
-                exit.is_none() && start.elapsed() < PATIENCE,
+                exit.is_none() && start.elapsed() < TIMEOUT,
                 "{text}: {log}"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -213,7 +213,7 @@ async fn small_puts_stay_within_the_memory_limit_also_after_a_restart() {
         if count(&mut kv).await > stored * 9 / 10 {
             break;
         }
-        assert!(begin.elapsed() < PATIENCE, "the memory was not freed");
+        assert!(begin.elapsed() < TIMEOUT, "the memory was not freed");
         fill(&mut kv, prefix).await;
     }
     assert_within(&node, "filled again");

@@ -47,7 +47,7 @@ pub enum Request {
 pub struct SourceState {
     /// The source's commit index.
     pub commit: Index,
-    /// The source has everything that the primary had committed this long ago; `None` if unknown.
+    /// The source holds all entries that the primary had committed this long ago; `None` if unknown.
     pub age: Option<Micros>,
     /// Time since a serving primary was last reachable from the source; `None` if it never was.
     pub silent: Option<Micros>,

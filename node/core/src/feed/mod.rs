@@ -94,7 +94,7 @@ pub struct Subscription {
     pub state: State,
     /// The source that feeds it.
     pub source: Option<Source>,
-    /// It has everything that the primary had committed this long ago.
+    /// It holds all entries that the primary had committed this long ago.
     pub lag: Micros,
     /// It has not been current since it started, and `lag` is the time since then.
     pub lag_unknown: bool,

@@ -160,7 +160,7 @@ impl Replica {
             return;
         };
         if damaged && state.commit >= self.commit.max(self.log.last().index).max(Index(1)) {
-            // The source has everything that this volume still holds.
+            // The source's log covers all that this volume still holds.
             self.outputs.push(Output::Discard);
         }
         let fits = |start: Position| {
