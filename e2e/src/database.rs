@@ -11,6 +11,7 @@ use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 
 use standby_api::reasons::ConditionReason;
+use standby_api::site::SiteRole;
 use standby_api::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::Cluster;
@@ -45,6 +46,13 @@ impl<'a> Database<'a> {
 
     /// Applies a `StandbyCluster` manifest and waits until it is Ready.
     pub async fn apply(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
+        let db = Self::submit(cluster, namespace, text).await?;
+        db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+        Ok(db)
+    }
+
+    /// Applies a `StandbyCluster` manifest without waiting.
+    pub async fn submit(cluster: &'a Cluster, namespace: &str, text: &str) -> Result<Self> {
         let object: serde_yaml::Value = serde_yaml::from_str(text)?;
         let name = object["metadata"]["name"].as_str();
         let name = name.ok_or_else(|| Error::Unexpected("metadata.name is missing".to_owned()))?;
@@ -62,7 +70,6 @@ impl<'a> Database<'a> {
             1,
         );
         cluster.api.apply_text(&namespaced).await?;
-        db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
         Ok(db)
     }
 
@@ -113,11 +120,12 @@ impl<'a> Database<'a> {
                 return Err("the operator has not observed this generation yet".to_owned());
             }
             condition(&status, "Ready")?;
-            match object.spec.instances {
-                // A single node is never Safe.
-                1 => Ok(()),
-                _ => condition(&status, "Safe"),
+            // A single node is never Safe, and neither is a replica of another site.
+            let is_home = status.site.iter().all(|site| site.role == SiteRole::Home);
+            if object.spec.instances == 1 || !is_home {
+                return Ok(());
             }
+            condition(&status, "Safe")
         })
         .await
     }
@@ -128,7 +136,11 @@ impl<'a> Database<'a> {
         kind: &str,
         reason: impl Into<ConditionReason>,
     ) -> Result<()> {
-        let reason = reason.into().as_str();
+        self.wait_for_reason(kind, reason.into().as_str()).await
+    }
+
+    /// Like [`Database::wait_for_condition`], for the reasons of any condition.
+    pub async fn wait_for_reason(&self, kind: &str, reason: &str) -> Result<()> {
         self.wait_for_status(
             &format!("{kind}: {reason}"),
             FAILOVER_TIMEOUT,
@@ -319,7 +331,7 @@ impl<'a> Database<'a> {
         self.target_of("rw").await
     }
 
-    /// One of the cluster's Services: `rw`, `ro` or `r`.
+    /// One of the cluster's Services: `rw`, `ro`, `r` or `GROUP-ro`.
     pub async fn target_of(&self, kind: &str) -> Result<Target> {
         let name = format!("{}-{kind}", self.name);
         let service: Service = self.cluster.api.objects(&self.namespace).get(&name).await?;

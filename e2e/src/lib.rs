@@ -26,6 +26,7 @@ pub mod paths;
 pub mod plugin;
 pub mod progress;
 pub mod prometheus;
+pub mod records;
 pub mod released;
 pub mod soak;
 pub mod workload;

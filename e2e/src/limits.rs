@@ -80,6 +80,11 @@ pub const CHECKER_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one run of the history checker.
 pub const CHECKER_TIMEOUT: Duration = Duration::from_mins(4);
 
+/// The one-way delay to a remote zone or site.
+pub const WAN_DELAY: Duration = Duration::from_millis(100);
+/// Timeout of one call of a record client. Machine load does not explain a longer one.
+pub const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Timeout for the caches of ZEO clients to show the last commit. A client that a lagging replica
 /// has turned away waits 10 s before it reconnects.
 pub const CACHE_SETTLE: Duration = Duration::from_secs(30);

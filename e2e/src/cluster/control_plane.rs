@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::cgroup;
-use super::layout::Layout;
+use super::layout::{API_PORT, Layout};
 use super::pid_file::PidFile;
 use super::process::Daemon;
 use crate::command::poll_until;
@@ -152,7 +152,7 @@ fn api_server(layout: Layout) -> Vec<String> {
     vec![
         format!("--advertise-address={address}"),
         format!("--bind-address={address}"),
-        "--secure-port=6443".into(),
+        format!("--secure-port={API_PORT}"),
         format!("--etcd-servers={}", layout.etcd_url()),
         format!("--etcd-cafile={}", pki(layout, "ca-etcd.crt")),
         format!("--etcd-certfile={}", pki(layout, "etcd-client.crt")),

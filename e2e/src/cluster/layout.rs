@@ -9,6 +9,9 @@ pub const HOSTS: [HostName; 3] = [HostName('a'), HostName('b'), HostName('c')];
 /// The highest cluster number. Cluster C uses the addresses `10.(100+C).0.0/16`.
 pub const HIGHEST_NUMBER: u8 = 99;
 
+/// The port of the API server.
+pub const API_PORT: u16 = 6443;
+
 /// The number of addresses in a /20.
 const SIMULATED_PODS_MAX: u16 = 4_096;
 
@@ -105,6 +108,11 @@ impl Layout {
         format!("k{}-clients", self.number)
     }
 
+    /// The network namespace of the router that connects this cluster to another.
+    pub fn router(self) -> String {
+        format!("k{}-router", self.number)
+    }
+
     /// The switch's end of a host's veth pair.
     pub fn port(self, host: HostName) -> String {
         format!("port-{host}")
@@ -137,6 +145,11 @@ impl Layout {
     /// The address of [`Layout::clients`].
     pub fn clients_address(self) -> String {
         format!("{}.0.20", self.base())
+    }
+
+    /// The address of a router to another cluster, on this cluster's switch.
+    pub fn router_address(self) -> String {
+        format!("{}.0.30", self.base())
     }
 
     /// The address of a host.
@@ -191,7 +204,7 @@ impl Layout {
 
     /// The API server's URL.
     pub fn api_url(self) -> String {
-        format!("https://{}:6443", self.control_address())
+        format!("https://{}:{API_PORT}", self.control_address())
     }
 
     /// The URL of the control plane's etcd.

@@ -78,18 +78,49 @@ pub async fn create_standalone(layout: Layout) -> Result<()> {
         .map(drop)
 }
 
+/// Connects the hosts and pods of two clusters through a router, which is removed with `remote`.
+/// Its `eth0` faces `home`. A host loses its route when its link goes down.
+pub async fn connect(home: Layout, remote: Layout) -> Result<()> {
+    let router = remote.router();
+    line(&format!("ip netns add {router}")).await?;
+    sysctl(&router, &["net.ipv4.ip_forward=1"]).await?;
+    for (device, near, far) in [("eth0", home, remote), ("eth1", remote, home)] {
+        let gateway = near.router_address();
+        plug_in(near, (&router, device), "router", &gateway).await?;
+        for host in HOSTS {
+            let (pods, via) = (near.pod_subnet(host), near.host_address(host));
+            line(&format!("ip -n {router} route add {pods} via {via}")).await?;
+            let (name, far) = (near.node_name(host), far.whole_subnet());
+            line(&format!("ip -n {name} route replace {far} via {gateway}")).await?;
+            // An earlier router had another MAC address.
+            line(&format!("ip -n {name} neigh flush to {gateway}")).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Creates the namespace `name` and connects it to a port of the switch.
 async fn attach(layout: Layout, name: &str, port: &str, address: &str) -> Result<()> {
-    let switch = layout.switch();
     line(&format!("ip netns add {name}")).await?;
     line(&format!("ip -n {name} link set lo up")).await?;
+    plug_in(layout, (name, "eth0"), port, address).await
+}
+
+/// Adds a device to a namespace and connects it to a port of the switch.
+async fn plug_in(
+    layout: Layout,
+    (name, device): (&str, &str),
+    port: &str,
+    address: &str,
+) -> Result<()> {
+    let switch = layout.switch();
     line(&format!(
-        "ip -n {name} link add eth0 type veth peer name {port} netns {switch}"
+        "ip -n {name} link add {device} type veth peer name {port} netns {switch}"
     ))
     .await?;
     line(&format!("ip -n {switch} link set {port} master br0 up")).await?;
-    line(&format!("ip -n {name} addr add {address}/24 dev eth0")).await?;
-    line(&format!("ip -n {name} link set eth0 up")).await?;
+    line(&format!("ip -n {name} addr add {address}/24 dev {device}")).await?;
+    line(&format!("ip -n {name} link set {device} up")).await?;
     Ok(())
 }
 
@@ -159,7 +190,8 @@ pub async fn clear_kernel_state(layout: Layout, host: HostName) -> Result<()> {
 pub async fn remove(layout: Layout) -> Result<()> {
     let present = line("ip netns list").await?;
     let names = HOSTS.map(|host| layout.node_name(host));
-    for name in names.into_iter().chain([layout.clients(), layout.switch()]) {
+    let others = [layout.clients(), layout.router(), layout.switch()];
+    for name in names.into_iter().chain(others) {
         if present
             .lines()
             .any(|line| line.split(' ').next() == Some(&name))

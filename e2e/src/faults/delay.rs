@@ -15,7 +15,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use super::guard::FaultGuard;
 use crate::cluster::Cluster;
 use crate::cluster::layout::HostName;
-use crate::command::run;
+use crate::command::line;
 use crate::error::{Error, Result};
 use crate::limits::COMMAND_TIMEOUT;
 
@@ -40,42 +40,37 @@ pub struct Delay {
 
 /// Delays every packet that a host receives on its link.
 pub async fn delay_packets(cluster: &Cluster, name: HostName, delay: Delay) -> Result<FaultGuard> {
-    let namespace = cluster.layout.node_name(name);
+    let incoming = "PREROUTING -t raw -i eth0".to_owned();
+    delay_matching(&cluster.layout.node_name(name), &[incoming], delay).await
+}
+
+/// Delays the packets in a network namespace that match one of `rules`. Each is an iptables chain,
+/// followed by its table and the match.
+pub(super) async fn delay_matching(
+    namespace: &str,
+    rules: &[String],
+    delay: Delay,
+) -> Result<FaultGuard> {
     let (stop_sender, stop) = mpsc::channel();
-    let thread = start(&namespace, delay, stop)?;
-    let queue = QUEUE.to_string();
-    let rule = |action: &str| -> Vec<String> {
-        let args = [
-            "ip",
-            "netns",
-            "exec",
-            &namespace,
-            "iptables",
-            "-w",
-            "-t",
-            "raw",
-            action,
-            "PREROUTING",
-            "-i",
-            "eth0",
-            "-j",
-            "NFQUEUE",
-            "--queue-num",
-            &queue,
-            "--queue-bypass",
-        ];
-        args.into_iter().map(String::from).collect()
+    let thread = start(namespace, delay, stop)?;
+    let commands = |action: &str| -> Vec<String> {
+        let target = format!("-j NFQUEUE --queue-num {QUEUE} --queue-bypass");
+        let command =
+            |rule| format!("ip netns exec {namespace} iptables -w {action} {rule} {target}");
+        rules.iter().map(command).collect()
     };
-    let (add, remove) = (rule("-A"), rule("-D"));
+    let (add, remove) = (commands("-A"), commands("-D"));
     let fault = FaultGuard::new(move || {
         // Stop queueing new packets before releasing the queued ones.
-        let _ = std::process::Command::new(&remove[0])
-            .args(&remove[1..])
-            .output();
+        for command in remove {
+            FaultGuard::by_command(command.split(' ').map(String::from).collect()).undo();
+        }
         drop(stop_sender);
         let _ = thread.join();
     });
-    run(&add[0], &add[1..]).await?;
+    for command in add {
+        line(&command).await?;
+    }
     Ok(fault)
 }
 

@@ -12,6 +12,7 @@ mod guard;
 mod locate;
 mod packets;
 mod process;
+mod wan;
 mod webhook;
 
 use rustix::process::Signal;
@@ -39,6 +40,7 @@ pub use self::packets::{
     partition_one_way, partition_pods,
 };
 pub use self::process::{kill_container, starve, stop_container, stop_host, stop_kubelet};
+pub use self::wan::{TrafficMeter, WanLink};
 pub use self::webhook::delay_api_writes;
 
 /// Reverts every remaining fault: powered-off hosts, downed links, packet filters, frozen volumes,

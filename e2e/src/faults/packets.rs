@@ -90,16 +90,24 @@ async fn drop_packets(
     hook: &str,
     rules: &[String],
 ) -> Result<FaultGuard> {
-    let namespace = cluster.layout.node_name(name);
+    let (_, guard) = add_table(&cluster.layout.node_name(name), hook, rules).await?;
+    Ok(guard)
+}
+
+/// Adds an nftables table with one chain of `rules`, and returns its name.
+pub(super) async fn add_table(
+    namespace: &str,
+    hook: &str,
+    rules: &[String],
+) -> Result<(String, FaultGuard)> {
     let table = format!("{TABLE}{}", NEXT_TABLE.fetch_add(1, Ordering::Relaxed));
     let chain = format!("type filter hook {hook} priority {HOOK_PRIORITY}");
     let rules = rules.join("\n");
-    let text = format!("table inet {table} {{\nchain drops {{\n{chain};\n{rules}\n}}\n}}\n");
-    run("ip", &["netns", "exec", &namespace, "nft", &text]).await?;
+    let text = format!("table inet {table} {{\nchain rules {{\n{chain};\n{rules}\n}}\n}}\n");
+    run("ip", &["netns", "exec", namespace, "nft", &text]).await?;
     let undo = format!("ip netns exec {namespace} nft delete table inet {table}");
-    Ok(FaultGuard::by_command(
-        undo.split(' ').map(String::from).collect(),
-    ))
+    let guard = FaultGuard::by_command(undo.split(' ').map(String::from).collect());
+    Ok((table, guard))
 }
 
 /// Makes a host assign `address` to its next pod. The address must be free by then.

@@ -1,7 +1,9 @@
 //! The end-to-end tests. Each is a module with a `run` function, listed below in execution order.
 
 mod forced_promotion;
+mod groups;
 mod runner;
+mod sites;
 
 use std::process::ExitCode;
 
@@ -57,6 +59,15 @@ scenarios! {
     zeo_partition: AllFailures,
     zeo_host_lost: AllFailures,
     zeo_forced_promotion: AllFailures.timeout(zeo_forced_promotion::TIMEOUT),
+
+    group_sample: AllFailures.etcd_only(),
+    group_bad_resources: AllFailures.etcd_only(),
+    group_scale: AllFailures.both_interfaces(),
+    group_puller_killed: AllFailures.both_interfaces(),
+    group_partitioned: AllFailures.both_interfaces(),
+    group_home_lost: AllFailures.both_interfaces(),
+    site_bad_input: AllFailures.etcd_only(),
+    site_switchover: AllFailures.both_interfaces().two_clusters().timeout(site_switchover::TIMEOUT),
 
     disk_fails: AllFailures,
     host_paused: AllFailures,

@@ -15,7 +15,8 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use standby_e2e::cargo::Profile;
-use standby_e2e::cluster::Cluster;
+use standby_e2e::cluster::layout::HIGHEST_NUMBER;
+use standby_e2e::cluster::{Cluster, network};
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
@@ -34,12 +35,16 @@ const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
 const ZEO: &str = "zeo";
 /// The number of operator replicas at the start of every test.
 pub const OPERATORS: u8 = 2;
+/// The distance between the numbers of the local Kubernetes and of a test's second one.
+const REMOTE_OFFSET: u8 = 50;
 
 /// The environment of one test.
 pub struct TestEnv {
     /// The local Kubernetes.
     pub cluster: Cluster,
-    /// The namespace created for this test.
+    /// A second local Kubernetes, for a test that is registered with [`Scenario::two_clusters`].
+    pub remote: Option<Cluster>,
+    /// The namespace created for this test, in each Kubernetes.
     pub namespace: String,
     /// The interface of the clusters that the methods create.
     pub interface: Interface,
@@ -106,15 +111,17 @@ impl Tier {
 type TestFn = for<'a> fn(&'a TestEnv) -> LocalBoxFuture<'a, Result<()>>;
 
 /// One e2e test. It runs against ZEO if its name starts with `zeo`. Otherwise it runs against etcd,
-/// and in the full tier also against ZEO, as `zeo_NAME`.
+/// and by default in the full tier also against ZEO, as `zeo_NAME`.
 pub struct Scenario {
     name: &'static str,
-    etcd_only: bool,
+    /// The tier in which the test is repeated against ZEO, if it is.
+    zeo_tier: Option<Tier>,
     tier: Tier,
     run: TestFn,
     timeout: Duration,
     needs_operator: bool,
     after_previous_cleanup: bool,
+    two_clusters: bool,
 }
 
 impl Scenario {
@@ -122,18 +129,31 @@ impl Scenario {
     pub const fn new(name: &'static str, tier: Tier, run: TestFn) -> Self {
         Self {
             name,
-            etcd_only: false,
+            zeo_tier: Some(Tier::Full),
             tier,
             run,
             timeout: TEST_TIMEOUT,
             needs_operator: true,
             after_previous_cleanup: false,
+            two_clusters: false,
         }
     }
 
     /// Does not repeat this test against ZEO.
     pub const fn etcd_only(mut self) -> Self {
-        self.etcd_only = true;
+        self.zeo_tier = None;
+        self
+    }
+
+    /// Repeats this test against ZEO in its own tier.
+    pub const fn both_interfaces(mut self) -> Self {
+        self.zeo_tier = Some(self.tier);
+        self
+    }
+
+    /// Starts a second Kubernetes with its own operator for this test, and connects the two.
+    pub const fn two_clusters(mut self) -> Self {
+        self.two_clusters = true;
         self
     }
 
@@ -188,12 +208,14 @@ fn tests(scenarios: &'static [Scenario]) -> impl Iterator<Item = Test> {
     });
     let repeated = scenarios
         .iter()
-        .filter(|scenario| !scenario.etcd_only && !scenario.name.starts_with(ZEO))
-        .map(|scenario| Test {
-            name: format!("{ZEO}_{}", scenario.name),
-            tier: Tier::Full,
-            interface: Interface::Zeo,
-            scenario,
+        .filter(|scenario| !scenario.name.starts_with(ZEO))
+        .filter_map(|scenario| {
+            Some(Test {
+                name: format!("{ZEO}_{}", scenario.name),
+                tier: scenario.zeo_tier?,
+                interface: Interface::Zeo,
+                scenario,
+            })
         });
     own.chain(repeated)
 }
@@ -321,9 +343,14 @@ impl Suite {
         // A setup or cleanup failure leaves the shared cluster unusable, so it always stops the
         // run.
         self.state = State::Stopped;
-        let outcome = Box::pin(self.run_with_cleanup(test))
-            .await
-            .map_err(|error| format!("setup or cleanup failed: {error}"))?;
+        let outcome = Box::pin(self.run_with_cleanup(test)).await;
+        // Also with `--keep`, because an idle Kubernetes takes CPU from the next tests.
+        if test.scenario.two_clusters
+            && let Err(error) = Cluster::down(self.remote_number()).await
+        {
+            self.record_error(format!("cannot remove the second Kubernetes: {error}"));
+        }
+        let outcome = outcome.map_err(|error| format!("setup or cleanup failed: {error}"))?;
         let failed = outcome.is_err() || !self.harness_errors.is_empty();
         if !(failed && self.fail_fast) {
             self.state = State::Running;
@@ -347,8 +374,10 @@ impl Suite {
             Err(failure) => {
                 let message = failure.message().unwrap_or_default();
                 eprintln!("FAILED {name} ({seconds:.1} s): {message}");
-                for namespace in [&env.namespace, OPERATOR_NAMESPACE] {
-                    eprintln!("{}", env.cluster.api.diagnostics(namespace).await);
+                for cluster in std::iter::once(&env.cluster).chain(&env.remote) {
+                    for namespace in [&env.namespace, OPERATOR_NAMESPACE] {
+                        eprintln!("{}", cluster.api.diagnostics(namespace).await);
+                    }
                 }
             }
         }
@@ -369,11 +398,30 @@ impl Suite {
             self.operator_installed = true;
         }
         let namespace = format!("e2e-{}", test.name.replace('_', "-"));
+        let remote = if test.scenario.two_clusters {
+            Some(self.start_remote(&cluster, &namespace).await?)
+        } else {
+            None
+        };
         Ok(TestEnv {
             cluster,
+            remote,
             namespace,
             interface: test.interface,
         })
+    }
+
+    fn remote_number(&self) -> u8 {
+        (self.number + REMOTE_OFFSET) % (HIGHEST_NUMBER + 1)
+    }
+
+    /// Starts a second Kubernetes with one operator and `namespace`, and connects it to `home`.
+    async fn start_remote(&self, home: &Cluster, namespace: &str) -> Result<Cluster> {
+        let remote = Cluster::up(self.remote_number(), &self.progress).await?;
+        network::connect(home.layout, remote.layout).await?;
+        operator::install(&remote, 1, Profile::Fast, &self.progress).await?;
+        remote.api.namespace(namespace).await?;
+        Ok(remote)
     }
 
     /// Reverts the test's faults and starts deleting its namespace.
