@@ -70,8 +70,8 @@ struct Results {
 
 /// The load generator's report of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Report {
-    per_second: f64,
+pub(super) struct Report {
+    pub per_second: f64,
     p50_ms: f64,
     p99_ms: f64,
 }
@@ -174,7 +174,8 @@ fn summarize(report: &BTreeMap<(&str, &str), Vec<Report>>) -> Results {
     results
 }
 
-async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Report> {
+/// Runs the load generator with the arguments in `load`.
+pub(super) async fn once(programs: &Programs, endpoints: &str, load: &str) -> Result<Report> {
     let plain = endpoints.replace("http://", "");
     let program: PathBuf = programs.path("benchmark");
     let mut command = Command::new(program);

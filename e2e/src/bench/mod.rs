@@ -7,6 +7,7 @@ pub mod etcd;
 pub mod failover;
 mod false_positives;
 pub mod footprint;
+pub mod groups;
 pub mod log;
 pub mod operator;
 pub mod processes;
@@ -87,6 +88,11 @@ pub fn parse_output_path(text: &str) -> std::result::Result<PathBuf, String> {
         }
         _ => Ok(file),
     }
+}
+
+/// Parses the path of a file that must exist.
+fn existing_file(text: &str) -> std::result::Result<PathBuf, String> {
+    std::fs::canonicalize(text).map_err(|error| error.to_string())
 }
 
 /// Writes results as JSON, if a file was given.

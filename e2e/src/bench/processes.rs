@@ -56,9 +56,19 @@ impl ProcessMeter {
     }
 }
 
+/// The total CPU time of this process's children that have exited.
+pub fn children_cpu_time() -> Result<Duration> {
+    let own = Process::myself().and_then(|own| own.stat());
+    let stat = own.map_err(unreadable(std::process::id().cast_signed()))?;
+    Ok(duration((stat.cutime + stat.cstime).unsigned_abs()))
+}
+
 /// The total CPU time of a process.
 fn cpu_time(stat: &Stat) -> Duration {
-    let ticks = stat.utime + stat.stime;
+    duration(stat.utime + stat.stime)
+}
+
+fn duration(ticks: u64) -> Duration {
     Duration::from_millis(ticks * 1_000 / procfs::ticks_per_second())
 }
 

@@ -103,6 +103,8 @@ enum Bench {
     /// Compare Standby with stock runzeo, and measure starts, large transactions, pack, resync and
     /// failover of a ZEO cluster.
     Zeo(bench::zeo::Options),
+    /// Measure what a remote replica group costs the writers at home, and how far it lags.
+    Groups(bench::groups::Options),
     /// Compare the commit log with plain synced appends.
     Log,
     /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
@@ -219,6 +221,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         }
         Bench::Etcd { only, rounds } => bench::etcd::run(&only, rounds, json).await?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
+        Bench::Groups(options) => bench::groups::run(&options, json).await?,
         Bench::Log => bench::log::run(json).await?,
         Bench::Detection {
             runs,
