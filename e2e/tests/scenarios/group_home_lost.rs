@@ -81,15 +81,17 @@ async fn request_promotion(db: &Database<'_>) -> Result<()> {
         (ANNOTATION_ACCEPT_DATA_LOSS, approval.to_string()),
     ] {
         db.annotate(annotation, &value).await?;
-        db.wait_for_status("the request to be refused", FAILOVER_TIMEOUT, |now| {
-            match now.orders.iter().find(|it| annotation.ends_with(&it.order)) {
+        db.wait_for_status(
+            "the request to be refused",
+            FAILOVER_TIMEOUT,
+            |now| match now.orders.iter().find(|it| annotation.ends_with(&it.order)) {
                 Some(request) if request.outcome == OrderOutcome::Refused => {
                     eprintln!("       {}: {}", request.order, request.reason);
                     Ok(())
                 }
                 other => Err(format!("{other:?}")),
-            }
-        })
+            },
+        )
         .await?;
         db.annotate(annotation, "").await?;
     }

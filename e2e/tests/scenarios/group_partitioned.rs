@@ -58,9 +58,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn wait_for_ready_hosts(env: &TestEnv, count: usize) -> Result<()> {
-    poll_until(&format!("{count} Ready hosts"), NODE_READY_TIMEOUT, async || {
-        env.cluster.api.nodes_ready(count).await
-    })
+    poll_until(
+        &format!("{count} Ready hosts"),
+        NODE_READY_TIMEOUT,
+        async || env.cluster.api.nodes_ready(count).await,
+    )
     .await
 }
 

@@ -61,7 +61,15 @@ async fn set_groups(db: &Database<'_>, groups: Value) -> Result<()> {
 /// Waits until no object and no part of the status belongs to a group.
 async fn wait_for_removal(db: &Database<'_>) -> Result<()> {
     let kinds = "pods,pvc,services,endpointslices,poddisruptionbudgets,networkpolicies";
-    let list = ["-n", &db.namespace, "get", kinds, "-l", LABEL_GROUP, "-o=name"];
+    let list = [
+        "-n",
+        &db.namespace,
+        "get",
+        kinds,
+        "-l",
+        LABEL_GROUP,
+        "-o=name",
+    ];
     let gone = async || match db.cluster.api.kubectl(&list).await {
         Ok(left) if left.is_empty() => Ok(()),
         other => Err(format!("{other:?}")),

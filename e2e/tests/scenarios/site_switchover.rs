@@ -83,7 +83,10 @@ impl Pair {
         let partition = self.link.partition().await?;
         self.records.write(&home.target().await?, RECORDS).await?;
         sites::wait_for_replication(remote, SiteReason::SourceUnreachable).await?;
-        wait_for_site(remote, "the lag", |it| it.lag_ms >= Some(REPORTED_LAG_MIN_MS)).await?;
+        wait_for_site(remote, "the lag", |it| {
+            it.lag_ms >= Some(REPORTED_LAG_MIN_MS)
+        })
+        .await?;
         reader.finish().await?;
 
         let pod = remote.pod("db-1").await?;
@@ -122,7 +125,9 @@ impl Pair {
             format!("the old home was resynced: {bytes} bytes; PVCs {before:?}, then {after:?}")
         })?;
         let losses = to.status().await?.data_loss;
-        ensure(losses.is_empty(), || format!("a loss is recorded: {losses:?}"))
+        ensure(losses.is_empty(), || {
+            format!("a loss is recorded: {losses:?}")
+        })
     }
 
     /// Promotes the replica during a partition. The old home keeps the lost writes until the
@@ -137,7 +142,10 @@ impl Pair {
         plugin(remote, "promote-site", &approval).await?;
         wait_until_home(remote).await?;
         // A client that saw the lost writes can tell that the history has changed.
-        let (now, status) = (position(&remote.target().await?).await?, remote.status().await?);
+        let (now, status) = (
+            position(&remote.target().await?).await?,
+            remote.status().await?,
+        );
         ensure(now > seen && status.data_loss.len() == 1, || {
             format!("position {seen}, then {now}; {:?}", status.data_loss)
         })?;
@@ -149,7 +157,9 @@ impl Pair {
         .await?;
         self.expect_no_writes(home).await?;
         let after = volumes(home).await?;
-        ensure(after == before, || format!("PVCs {before:?}, then {after:?}"))?;
+        ensure(after == before, || {
+            format!("PVCs {before:?}, then {after:?}")
+        })?;
         for (name, node) in home.targets_of_pods().await? {
             self.records.expect_copy(&name, &node).await?;
         }
@@ -167,7 +177,11 @@ impl Pair {
     }
 
     /// Writes at `home`, and checks that every node of both sites has every acknowledged write.
-    async fn expect_replication(&mut self, home: &Database<'_>, replica: &Database<'_>) -> Result<()> {
+    async fn expect_replication(
+        &mut self,
+        home: &Database<'_>,
+        replica: &Database<'_>,
+    ) -> Result<()> {
         wait_until_streaming(replica).await?;
         self.records.write(&home.target().await?, RECORDS).await?;
         for db in [home, replica] {

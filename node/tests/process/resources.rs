@@ -52,10 +52,7 @@ impl Standalone {
                 return line.to_owned();
             }
             let exit = self.process.try_wait().expect("poll the process");
-            assert!(
-                exit.is_none() && start.elapsed() < TIMEOUT,
-                "{text}: {log}"
-            );
+            assert!(exit.is_none() && start.elapsed() < TIMEOUT, "{text}: {log}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

@@ -23,7 +23,7 @@ use serde_json::{Value, to_value};
 
 use self::resync::Recovery;
 use self::throughput::Mix;
-use super::{save, select_by_name};
+use super::{existing_file, save, select_by_name};
 use crate::cargo::{self, Profile};
 use crate::error::{Error, Result, ensure};
 use crate::progress::Progress;
@@ -101,10 +101,6 @@ fn positive(text: &str) -> std::result::Result<f64, String> {
     let number = text.parse().ok();
     let valid = number.filter(|number| *number > 0.0 && *number <= 3_600.0);
     valid.ok_or_else(|| "must be a number above 0 and at most 3600".to_owned())
-}
-
-fn existing_file(text: &str) -> std::result::Result<PathBuf, String> {
-    std::fs::canonicalize(text).map_err(|error| error.to_string())
 }
 
 /// What a part runs with.
