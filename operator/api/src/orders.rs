@@ -3,20 +3,30 @@
 
 use crate::{names, site};
 
-/// Every request annotation.
-pub const ALL: [&str; 11] = [
+/// The requests that act within one site. [`all`] adds those for a site as a whole.
+pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
-    site::ANNOTATION_DEMOTE,
-    site::ANNOTATION_DISCARD_VOLUMES,
     names::ANNOTATION_FENCE,
-    site::ANNOTATION_FORCE_PROMOTE_SITE,
     names::ANNOTATION_PAUSED,
     names::ANNOTATION_PROMOTE,
-    site::ANNOTATION_PROMOTE_SITE,
     names::ANNOTATION_RESTART,
     names::ANNOTATION_SWITCHOVER,
 ];
+
+const SITE: [&str; 4] = [
+    site::ANNOTATION_DEMOTE,
+    site::ANNOTATION_DISCARD_VOLUMES,
+    site::ANNOTATION_FORCE_PROMOTE_SITE,
+    site::ANNOTATION_PROMOTE_SITE,
+];
+
+/// Every request annotation, in alphabetical order.
+pub fn all() -> impl Iterator<Item = &'static str> {
+    let mut all = [&ALL[..], &SITE].concat();
+    all.sort_unstable();
+    all.into_iter()
+}
 
 /// The prefix of every request annotation.
 pub const PREFIX: &str = "standby.dev/";

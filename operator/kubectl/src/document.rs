@@ -373,8 +373,7 @@ fn is_finished(cluster: &StandbyCluster, request: &str, value: &str) -> bool {
 
 /// The request annotations that have not finished, by short name.
 fn pending_requests(cluster: &StandbyCluster) -> BTreeMap<String, String> {
-    orders::ALL
-        .into_iter()
+    orders::all()
         .filter_map(|name| {
             let value = cluster.annotations().get(name)?;
             let request = short(name);
