@@ -141,7 +141,7 @@ pub struct FeedSite {
     )]
     pub name: String,
     /// Whether this cluster stops accepting writes when the site reports that it was promoted by
-    /// force. Whoever holds the site's certificate can then stop this cluster.
+    /// force. Any holder of the site's certificate can then stop this cluster.
     #[serde(default)]
     pub may_take_over: bool,
 }

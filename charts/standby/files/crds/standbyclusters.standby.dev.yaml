@@ -248,7 +248,7 @@ spec:
                       properties:
                         mayTakeOver:
                           default: false
-                          description: Whether this cluster stops accepting writes when the site reports that it was promoted by force. Whoever holds the site's certificate can then stop this cluster.
+                          description: Whether this cluster stops accepting writes when the site reports that it was promoted by force. Any holder of the site's certificate can then stop this cluster.
                           type: boolean
                         name:
                           description: 'Name of the site: at most 15 of a-z, 0-9 and -, starting with a letter.'

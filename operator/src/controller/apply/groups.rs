@@ -36,7 +36,7 @@ impl Object for NetworkPolicy {}
 impl Object for Secret {}
 
 /// Writes the objects that differ from `written`, or all of them if that is `None`. Nothing is
-/// written if the Service belongs to somebody else, whose clients would be routed to the group.
+/// written if the Service has another owner, whose clients would be routed to the group.
 pub async fn write(
     context: &Context,
     group: &ValidatedCluster,

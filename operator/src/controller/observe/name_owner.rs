@@ -25,7 +25,7 @@ pub fn name_conflict(context: &Context, key: &Key, prefix: &str) -> Option<Strin
     owner(&key.name, prefix, pvc_owner, has_group)
 }
 
-/// Whoever has PVCs keeps the names. Until then, the cluster with the longest name wins.
+/// The cluster that has PVCs keeps the names. Until then, the one with the longest name wins.
 /// `claims(cluster, group)` tells whether that cluster exists and, if one is given, has that group.
 fn owner(
     cluster: &str,
