@@ -1,0 +1,1 @@
+//! Base backups and archived log in object storage.

@@ -1,0 +1,1 @@
+//! Reader and bulk writer for bbolt files, the format of etcd's snapshots.
