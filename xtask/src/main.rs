@@ -1,5 +1,6 @@
 //! The project's commands. Each checks the machine, then runs cargo or the harness in `e2e`.
 
+mod background;
 mod cargo;
 mod conformance;
 mod lint;

@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use clap::Args;
 
+use crate::background::Background;
 use crate::machine::{self, Needs};
 use crate::{cargo, lint, prometheus};
 
@@ -118,7 +119,15 @@ fn default_tests(options: &Options) -> Result<()> {
         None => cargo::output(Command::new(cargo::built_binary("standby-e2e")?).arg("helm-path"))?
             .into(),
     };
-    cargo::run(cargo_test(options, "none").env("STANDBY_HELM", helm))
+    // Many tests mostly wait, which leaves CPU time for the images of the e2e tests.
+    let images = (!options.no_cluster).then(|| {
+        let mut command = cargo_test(options, "core");
+        command.args(["--test", "scenarios", "--", "--build-images"]);
+        Background::start(&command)
+    });
+    let images = images.transpose()?;
+    cargo::run(cargo_test(options, "none").env("STANDBY_HELM", helm))?;
+    images.map_or(Ok(()), Background::wait)
 }
 
 fn long_tests(options: &Options) -> Result<()> {

@@ -21,6 +21,7 @@ use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
 use standby_e2e::fixture::Fixture;
+use standby_e2e::images;
 use standby_e2e::interface::Interface;
 use standby_e2e::kubernetes::TestNamespace;
 use standby_e2e::limits::TEST_TIMEOUT;
@@ -229,6 +230,9 @@ struct Options {
     /// The number of the local Kubernetes. The default differs from the demo's.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(0..=99))]
     number: u8,
+    /// Only build the images that the tests need.
+    #[arg(long)]
+    build_images: bool,
     #[command(flatten)]
     libtest: Arguments,
 }
@@ -247,6 +251,10 @@ fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<Exit
     };
     let has_filter = options.libtest.filter.is_some();
     let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
+    if options.build_images {
+        runtime.block_on(images::build(Profile::Fast, &Progress::new()))?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let suite = Arc::new(Mutex::new(Suite::new(options)));
     let trials: Vec<Trial> = tests(scenarios)
         .map(|test| {
