@@ -14,6 +14,15 @@ nodeImage:
   # Defaults to the chart's appVersion.
   tag: ""
 
+# Requests of storage nodes whose StandbyCluster has no spec.resources; 0 for none. A change restarts
+# no pod, and applies when a pod is next created.
+nodeRequests:
+  cpu: 100m
+  memory: 128Mi
+
+# The DNS domain of the Kubernetes cluster, for the names in the nodes' certificates.
+clusterDomain: cluster.local
+
 # Names of Secrets with credentials for pulling the operator's image.
 imagePullSecrets: []
 

@@ -52,6 +52,7 @@ spec:
     storageClassName: fast
     # Retain keeps the volumes when the cluster is deleted.
     deletionPolicy: Delete
+  # Default: the operator's requests, and no limits. docs/storage.md says how to size the memory.
   resources:
     requests:
       cpu: 100m
@@ -61,6 +62,11 @@ spec:
   tls:
     # ServerOnly requires no client certificate. Disabled uses no TLS.
     client: Mutual
+    # Further names for the nodes' certificates, such as a load balancer's.
+    extraNames: [db.example.org, 192.0.2.7]
+    # Your own certificate for the client ports, and a further CA for client certificates.
+    # serverSecret: {name: db-server}
+    # clientCASecret: {name: tenant-ca, key: ca.crt}
   placement:
     nodeSelector:
       kubernetes.io/os: linux
@@ -69,14 +75,36 @@ spec:
         operator: Exists
         effect: NoSchedule
     spread:
+      # Exclusive leaves a pod pending rather than share a host.
       hosts: Required
       zones: Preferred
+    affinity:
+      nodeAffinity:
+        preferredDuringSchedulingIgnoredDuringExecution:
+          - weight: 1
+            preference:
+              matchExpressions:
+                - {key: example.org/disk, operator: In, values: [nvme]}
+    topologySpreadConstraints:
+      - {topologyKey: example.org/rack, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
     priorityClassName: system-cluster-critical
   services:
     # Whether the read-only Service includes the synchronous standby.
     readOnlyFromSynchronous: false
+    # readOnly and read take the same fields. Default: type ClusterIP.
+    readWrite:
+      type: LoadBalancer
+      labels:
+        team: shop
+      annotations:
+        example.org/internal: "true"
+      loadBalancerSourceRanges: [10.1.0.0/16]
+      # loadBalancerClass: example.org/lb
+      # nodePort: 32379
   networkPolicy:
     enabled: true
+    # Allow the nodes' own egress and deny the rest. Default: egress is not restricted.
+    # egress: true
     # Default: clients may connect from anywhere.
     clientsFrom:
       - namespaceLabels:
@@ -92,11 +120,22 @@ spec:
       team: shop
     annotations:
       example.org/note: ours
+  # Merged into each pod; see docs/pods.md.
+  podTemplate:
+    spec:
+      containers:
+        - name: node
+          env:
+            - {name: STANDBY_LOG_LEVEL, value: info}
   etcd:
     # Default: half of the volume's size beyond 528 MiB, at most 2 GiB.
-    quotaBackendBytes: 2147483648
-    # One hour. Default: compact only near the quota. With 0, only clients compact.
-    autoCompactionRetentionMs: 3600000
+    quota: 2Gi
+    # Default: compact only near the quota. With 0s, only clients compact.
+    autoCompactionRetention: 1h
+    # Instead of the field above, keep a number of revisions.
+    # autoCompactionRevisions: 10000
+    maxRequestSize: 1.5Mi
+    maxTxnOps: 128
   # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
   # feed:
   #   serviceType: NodePort

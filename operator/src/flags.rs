@@ -4,8 +4,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_core::Micros;
 use standby_operator_core::election::LeaseTimes;
+use standby_operator_core::spec::certificates::is_dns_name;
+use standby_operator_core::spec::validate::{Settings, bytes};
+
+const DEFAULT_DOMAIN: &str = "cluster.local";
 
 /// Runs replicated storage clusters on Kubernetes: watches `StandbyCluster` resources, creates
 /// their pods, and fails over when a primary fails.
@@ -15,6 +20,15 @@ pub struct Flags {
     /// Storage node image for clusters that do not specify one.
     #[arg(long, env = "STANDBY_NODE_IMAGE")]
     pub node_image: String,
+    /// CPU request of storage nodes whose spec has no `resources`; 0 for none. Applies to new pods.
+    #[arg(long, env = "STANDBY_NODE_CPU_REQUEST", default_value = "100m", value_parser = quantity)]
+    pub node_cpu_request: Quantity,
+    /// Memory request of storage nodes whose spec has no `resources`; 0 for none. Applies to new pods.
+    #[arg(long, env = "STANDBY_NODE_MEMORY_REQUEST", default_value = "128Mi", value_parser = quantity)]
+    pub node_memory_request: Quantity,
+    /// DNS domain of the Kubernetes cluster, for the names in server certificates.
+    #[arg(long, env = "STANDBY_CLUSTER_DOMAIN", default_value = DEFAULT_DOMAIN, value_parser = domain)]
+    pub cluster_domain: String,
     /// Comma-separated namespaces to watch. Default: all.
     #[arg(long, env = "STANDBY_WATCH_NAMESPACES", value_delimiter = ',')]
     pub watch_namespaces: Vec<String>,
@@ -64,7 +78,35 @@ pub enum LogFormat {
     Text,
 }
 
+fn quantity(text: &str) -> Result<Quantity, &'static str> {
+    let quantity = Some(Quantity(text.to_owned())).filter(|it| bytes(it).is_some());
+    quantity.ok_or("must be a quantity, such as 100m or 128Mi")
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    let name = text.trim_end_matches('.').to_ascii_lowercase();
+    let name = Some(name).filter(|name| is_dns_name(name));
+    name.ok_or("must be a DNS name, such as cluster.local")
+}
+
 impl Flags {
+    /// The settings that affect generated objects.
+    #[must_use]
+    pub fn settings(&self) -> Settings {
+        let requests = [
+            ("cpu".to_owned(), self.node_cpu_request.clone()),
+            ("memory".to_owned(), self.node_memory_request.clone()),
+        ];
+        let requests = requests.into_iter();
+        Settings {
+            node_image: self.node_image.clone(),
+            operator_namespace: self.lease_namespace.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cluster_domain: Some(self.cluster_domain.clone()).filter(|it| it != DEFAULT_DOMAIN),
+            default_requests: requests.filter(|(_, it)| bytes(it) != Some(0)).collect(),
+        }
+    }
+
     /// The leader election timing.
     #[must_use]
     pub fn lease_times(&self) -> LeaseTimes {

@@ -20,7 +20,6 @@ use anyhow::{Context as _, bail};
 use clap::Parser;
 use kube::runtime::events::Reporter;
 use kube::{Api, Client, Config};
-use standby_operator_core::spec::validate::Settings;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
@@ -226,11 +225,7 @@ fn context(
         instance: Some(flags.identity.clone()),
     };
     Context {
-        settings: Settings {
-            node_image: flags.node_image.clone(),
-            operator_namespace: flags.lease_namespace.clone(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-        },
+        settings: flags.settings(),
         clock,
         caches,
         wakers: Wakers::default(),

@@ -84,6 +84,7 @@ pub fn settings() -> Settings {
         node_image: "node:1".into(),
         operator_namespace: "operators".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     }
 }
 

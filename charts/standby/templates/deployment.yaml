@@ -56,6 +56,13 @@ spec:
           env:
             - name: STANDBY_NODE_IMAGE
               value: {{ include "standby.nodeImage" . | quote }}
+            {{- $requests := .Values.nodeRequests | default dict }}
+            - name: STANDBY_NODE_CPU_REQUEST
+              value: {{ dig "cpu" "100m" $requests | toJson | trimAll "\"" | quote }}
+            - name: STANDBY_NODE_MEMORY_REQUEST
+              value: {{ dig "memory" "128Mi" $requests | toJson | trimAll "\"" | quote }}
+            - name: STANDBY_CLUSTER_DOMAIN
+              value: {{ .Values.clusterDomain | default "cluster.local" | quote }}
             - name: STANDBY_WATCH_NAMESPACES
               value: {{ join "," .Values.watchNamespaces | quote }}
             - name: STANDBY_LOG

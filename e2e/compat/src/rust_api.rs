@@ -4,7 +4,7 @@
 use syn::{Attribute, Fields, Signature, UseTree, Visibility};
 
 use crate::Item;
-use crate::source::{self, Source, text};
+use crate::source::{self, File, Source, text};
 
 pub fn items(source: &Source) -> Vec<Item> {
     let mut items = Vec::new();
@@ -20,8 +20,34 @@ pub fn items(source: &Source) -> Vec<Item> {
         for item in &file.items {
             items.extend(describe(&prefix, item));
         }
+        for item in reexported_types(source, file) {
+            items.extend(describe(&prefix, item));
+        }
     }
     items
+}
+
+/// The types that `parent` re-exports from its private submodules, and their `impl` blocks. To
+/// users they are items of `parent`.
+fn reexported_types<'a>(source: &'a Source, parent: &File) -> Vec<&'a syn::Item> {
+    let names = parent.items.iter().flat_map(|item| match item {
+        syn::Item::Use(item) if is_public(&item.vis) => reexports(&item.tree),
+        _ => Vec::new(),
+    });
+    let names: Vec<String> = names.collect();
+    let is_private_child = |file: &&File| {
+        let above = file.module.split_last().map(|(_, above)| above);
+        above == Some(parent.module.as_slice()) && !is_exported(source, &file.module)
+    };
+    let is_reexported = |item: &&syn::Item| match item {
+        syn::Item::Struct(item) => names.contains(&item.ident.to_string()),
+        syn::Item::Enum(item) => names.contains(&item.ident.to_string()),
+        syn::Item::Impl(block) => names.contains(&text(&block.self_ty)),
+        _ => false,
+    };
+    let children = source.files.iter().filter(is_private_child);
+    let items = children.flat_map(|file| &file.items);
+    items.filter(is_reexported).collect()
 }
 
 /// Whether every module on the path is declared `pub`.

@@ -15,13 +15,27 @@
     reason = "printer columns of the same type are not duplicates"
 )]
 
-use std::collections::BTreeMap;
+mod etcd;
+mod failover;
+mod network;
+mod pods;
+mod tls;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
+pub use self::etcd::EtcdOptions;
+pub use self::failover::{
+    Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
+};
+pub use self::network::{
+    NetworkPolicyOptions, NetworkSource, ServiceOptions, ServiceTemplate, ServiceType,
+};
+pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources, Storage};
+pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
 use crate::group::ReplicaGroup;
 use crate::placement::Placement;
 use crate::site::{Feed, ReplicaOf};
@@ -101,7 +115,10 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes").field_path(".etcd.quotaBackendBytes").message(Message::Expression(
         "'etcd.quotaBackendBytes must be less than storage.size (' + self.storage.size + ')'".into()
     )),
-    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetentionMs))").field_path(".etcd").message(
+    validation = Rule::new("!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0").field_path(".etcd.quota").message(Message::Expression(
+        "'etcd.quota must be less than storage.size (' + self.storage.size + ')'".into()
+    )),
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps))").field_path(".etcd").message(
         "the fields of etcd need interface: Etcd"
     ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
@@ -147,7 +164,7 @@ pub struct StandbyClusterSpec {
     pub hibernated: bool,
     /// The persistent volume of each node.
     pub storage: Storage,
-    /// Compute resources of each node.
+    /// Compute resources of each node. If empty, pods get the operator's default requests.
     #[serde(default)]
     pub resources: Resources,
     /// TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
@@ -169,7 +186,7 @@ pub struct StandbyClusterSpec {
     /// once it is demoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_of: Option<ReplicaOf>,
-    /// Endpoint selection for the cluster's Services.
+    /// The cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
     /// The NetworkPolicy for the cluster's pods.
@@ -190,6 +207,12 @@ pub struct StandbyClusterSpec {
     /// reserved.
     #[serde(default)]
     pub pod_metadata: PodMetadata,
+    /// An overlay for the pods, in the form {spec: POD SPEC}. Lists are merged as in a strategic
+    /// merge patch, and the node's container is named node. The operator refuses unknown fields and
+    /// those that it owns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub pod_template: Option<Value>,
     /// Settings of the etcd interface.
     #[serde(default)]
     pub etcd: EtcdOptions,
@@ -228,6 +251,7 @@ impl StandbyClusterSpec {
             image_pull_policy: None,
             image_pull_secrets: Vec::new(),
             pod_metadata: PodMetadata::default(),
+            pod_template: None,
             etcd: EtcdOptions::default(),
             zeo: None,
         }
@@ -264,381 +288,6 @@ pub enum Reads {
     Confirmed,
 }
 
-/// Failover policy and failure detection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Failover {
-    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
-    /// failure and waits for the standby.dev/promote annotation.
-    #[serde(default)]
-    pub mode: FailoverMode,
-    /// Failure detection thresholds.
-    #[serde(default)]
-    pub detection: Detection,
-    /// How long a host may be unreachable before its pod is recreated on another host, in
-    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
-    /// if the host's Node object is gone and other nodes are in sync.
-    #[serde(default = "replace_after_ms_default")]
-    #[schemars(range(min = 1_000, max = 86_400_000))]
-    pub replace_after_ms: i64,
-    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
-    /// is switched back during a maintenance window.
-    #[serde(default)]
-    pub preference: Preference,
-    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
-    /// gone is always failed over.
-    #[serde(default)]
-    pub limit: FailoverLimit,
-}
-
-/// Preferred locations of the primary, best first. Nodes that match neither list rank last.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Preference {
-    /// Preferred zones (the host's topology.kubernetes.io/zone label), best first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
-    #[x_kube(validation = Rule::new("self.all(z, self.exists_one(y, y == z))").message("zones must not contain duplicates"))]
-    pub zones: Vec<String>,
-    /// Preferred pod names, best first. Takes precedence over zones.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
-    #[x_kube(validation = Rule::new("self.all(n, self.exists_one(m, m == n))").message("nodes must not contain duplicates"))]
-    pub nodes: Vec<String>,
-}
-
-/// Rate limit for failovers without proof that the primary has terminated. A primary whose
-/// container or pod is known to be gone is always failed over.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct FailoverLimit {
-    /// Further failovers are delayed once this many have happened within withinMs.
-    #[serde(default = "failover_count_default")]
-    #[schemars(range(min = 1, max = 10))]
-    pub count: i32,
-    /// Length of the rate limit's window, in milliseconds.
-    #[serde(default = "failover_within_ms_default")]
-    #[schemars(range(min = 1_000, max = 86_400_000))]
-    pub within_ms: i64,
-}
-
-/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Maintenance {
-    /// Maintenance windows. If empty, maintenance may happen at any time.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
-    pub windows: Vec<MaintenanceWindow>,
-}
-
-/// A recurring maintenance window.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct MaintenanceWindow {
-    /// Start of the window as a five-field cron expression: minute, hour, day of month, month, day
-    /// of week.
-    #[schemars(length(min = 9, max = 128))]
-    #[x_kube(validation = Rule::new("self.matches('^[^ ]+( [^ ]+){4}$')").message(Message::Expression(
-        "'schedule must have five fields separated by single spaces (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into()
-    )))]
-    pub schedule: String,
-    /// IANA time zone of the schedule, such as Europe/Berlin.
-    #[serde(default = "time_zone_default")]
-    #[schemars(length(min = 1, max = 64))]
-    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')").message(Message::Expression(
-        "'timeZone must be an IANA time zone name, such as Europe/Berlin, was \"' + self + '\"'".into()
-    )))]
-    pub time_zone: String,
-    /// Length of the window, in minutes.
-    #[schemars(range(min = 1, max = 10_080))]
-    pub duration_minutes: i32,
-}
-
-/// Who decides to fail over.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum FailoverMode {
-    /// The operator.
-    #[default]
-    Automatic,
-    /// The administrator.
-    Manual,
-}
-
-/// Failure detection thresholds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("self.silenceMinMs <= self.silenceMaxMs")
-        .field_path(".silenceMinMs")
-        .message("silenceMinMs must be at most silenceMaxMs"),
-    validation = Rule::new("self.silenceMinMs >= 2 * self.heartbeatIntervalMs")
-        .field_path(".silenceMinMs")
-        .message("silenceMinMs must be at least twice heartbeatIntervalMs")
-)]
-pub struct Detection {
-    /// Interval between heartbeats among the operator and the nodes, in milliseconds.
-    #[serde(default = "heartbeat_interval_ms_default")]
-    #[schemars(range(min = 20, max = 5_000))]
-    pub heartbeat_interval_ms: i64,
-    /// Threshold of the phi accrual failure detector. 8 means one false positive in 10^8 heartbeats
-    /// at the observed timing.
-    #[serde(default = "phi_default")]
-    #[schemars(range(min = 1, max = 16))]
-    pub phi: i32,
-    /// Minimum time without a heartbeat before a node is suspected, in milliseconds. Must be at
-    /// least twice heartbeatIntervalMs and at most silenceMaxMs.
-    #[serde(default = "silence_min_ms_default")]
-    #[schemars(range(min = 100, max = 60_000))]
-    pub silence_min_ms: i64,
-    /// Time without a heartbeat after which a node is always suspected, in milliseconds.
-    #[serde(default = "silence_max_ms_default")]
-    #[schemars(range(min = 200, max = 600_000))]
-    pub silence_max_ms: i64,
-    /// How long the primary's commit index may stall while writes are waiting before the primary
-    /// counts as failed, in milliseconds. Detects a dead or hung disk.
-    #[serde(default = "stuck_writes_ms_default")]
-    #[schemars(range(min = 500, max = 600_000))]
-    pub stuck_writes_ms: i64,
-}
-
-/// The persistent volume of each node.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)").field_path(".storageClassName").message(
-        "storageClassName is immutable: volumes cannot move between storage classes; create a \
-         new cluster"
-    )
-)]
-pub struct Storage {
-    /// Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class
-    /// allows it, and never shrunk.
-    #[schemars(schema_with = "crate::schemas::quantity_text")]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0").message(Message::Expression(
-        "'size must be a quantity of at least 1Gi, such as 10Gi, was \"' + self + '\"'".into()
-    )))]
-    pub size: Quantity,
-    /// Storage class of the volumes. Defaults to the default StorageClass. Immutable.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub storage_class_name: Option<String>,
-    /// What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain:
-    /// they are kept, and a new cluster with the same name adopts them.
-    #[serde(default)]
-    pub deletion_policy: Deletion,
-}
-
-/// What happens to the PVCs when the cluster is deleted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Deletion {
-    /// They are deleted with the cluster.
-    #[default]
-    Delete,
-    /// They are kept.
-    Retain,
-}
-
-/// Compute resources of each node, as in a container spec.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Resources {
-    /// Resource requests, as in a container spec.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::quantity_map")]
-    pub requests: BTreeMap<String, Quantity>,
-    /// Resource limits, as in a container spec.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::quantity_map")]
-    pub limits: BTreeMap<String, Quantity>,
-}
-
-/// TLS settings. Traffic between nodes, and between the operator and nodes, always uses mutual TLS.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Tls {
-    /// TLS mode for clients. Mutual: clients must present a certificate from the cluster's CA
-    /// (Secret NAME-client-tls). ServerOnly: TLS without client certificates. Disabled: plaintext.
-    #[serde(default)]
-    pub client: Client,
-}
-
-/// TLS mode for clients.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Client {
-    /// Clients must present a certificate from the cluster's CA.
-    #[default]
-    Mutual,
-    /// TLS without client certificates.
-    ServerOnly,
-    /// Plaintext.
-    Disabled,
-}
-
-/// Endpoint selection for the cluster's Services.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ServiceOptions {
-    /// Includes the synchronous standby in the read-only Service. Off by default so that reads
-    /// cannot slow down writes; the Service then falls back to the primary while there is no
-    /// replica.
-    #[serde(default)]
-    pub read_only_from_synchronous: bool,
-}
-
-/// The NetworkPolicy for the cluster's pods.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct NetworkPolicyOptions {
-    /// Whether the operator manages a NetworkPolicy for the cluster.
-    #[serde(default = "network_policy_enabled_default")]
-    pub enabled: bool,
-    /// Sources allowed to connect as clients. If empty, all sources are allowed.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
-    pub clients_from: Vec<NetworkSource>,
-}
-
-/// A set of pods that may connect.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct NetworkSource {
-    /// Namespace labels to match. If empty, only the cluster's own namespace matches.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::label_map")]
-    pub namespace_labels: BTreeMap<String, String>,
-    /// Pod labels to match. If empty, every pod in those namespaces matches.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::label_map")]
-    pub pod_labels: BTreeMap<String, String>,
-}
-
-/// Image pull policy. Defaults to the Kubernetes default for the image's tag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ImagePullPolicy {
-    /// Pull at every container start.
-    Always,
-    /// Pull if the image is not on the host.
-    IfNotPresent,
-    /// Never pull; the image must be on the host.
-    Never,
-}
-
-/// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
-/// reserved.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PodMetadata {
-    /// Labels added to every pod.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::label_map")]
-    pub labels: BTreeMap<String, String>,
-    /// Annotations added to every pod.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "crate::schemas::annotation_map")]
-    pub annotations: BTreeMap<String, String>,
-}
-
-/// Settings of the etcd interface.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct EtcdOptions {
-    /// Database size in bytes at which writes are rejected with etcd's NOSPACE error. Must be less
-    /// than storage.size. Defaults to (storage.size - 528 MiB) / 2, up to 2 GiB.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 16_777_216, max = 1_099_511_627_776_i64))]
-    pub quota_backend_bytes: Option<i64>,
-    /// History older than this many milliseconds is compacted, like etcd's periodic
-    /// auto-compaction. Must be 0 or at least 60000; 0 leaves compaction to clients. If unset,
-    /// history is compacted only when the quota is nearly reached.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 2_678_400_000_i64))]
-    #[x_kube(validation = Rule::new("self == 0 || self >= 60000").message("autoCompactionRetentionMs must be 0, or at least 60000"))]
-    pub auto_compaction_retention_ms: Option<i64>,
-}
-
-impl Default for Failover {
-    fn default() -> Self {
-        Self {
-            mode: FailoverMode::default(),
-            detection: Detection::default(),
-            replace_after_ms: replace_after_ms_default(),
-            preference: Preference::default(),
-            limit: FailoverLimit::default(),
-        }
-    }
-}
-
-impl Default for FailoverLimit {
-    fn default() -> Self {
-        Self {
-            count: failover_count_default(),
-            within_ms: failover_within_ms_default(),
-        }
-    }
-}
-
-impl Default for Detection {
-    fn default() -> Self {
-        Self {
-            heartbeat_interval_ms: heartbeat_interval_ms_default(),
-            phi: phi_default(),
-            silence_min_ms: silence_min_ms_default(),
-            silence_max_ms: silence_max_ms_default(),
-            stuck_writes_ms: stuck_writes_ms_default(),
-        }
-    }
-}
-
-impl Default for NetworkPolicyOptions {
-    fn default() -> Self {
-        Self {
-            enabled: network_policy_enabled_default(),
-            clients_from: Vec::new(),
-        }
-    }
-}
-
 fn instances_default() -> i32 {
     3
-}
-
-fn replace_after_ms_default() -> i64 {
-    60_000
-}
-
-fn failover_count_default() -> i32 {
-    5
-}
-
-fn failover_within_ms_default() -> i64 {
-    600_000
-}
-
-fn time_zone_default() -> String {
-    "UTC".into()
-}
-
-fn heartbeat_interval_ms_default() -> i64 {
-    250
-}
-
-fn phi_default() -> i32 {
-    8
-}
-
-fn silence_min_ms_default() -> i64 {
-    1_000
-}
-
-fn silence_max_ms_default() -> i64 {
-    5_000
-}
-
-fn stuck_writes_ms_default() -> i64 {
-    3_000
-}
-
-fn network_policy_enabled_default() -> bool {
-    true
 }

@@ -6,7 +6,7 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::StandbyCluster;
 use crate::reference;
@@ -60,10 +60,11 @@ pub fn generated_files() -> Vec<(String, String)> {
 /// Returns each CRD as JSON, with the same content as its manifest.
 #[must_use]
 pub fn definitions() -> Vec<Value> {
-    [StandbyCluster::crd(), StandbyView::crd()]
-        .into_iter()
-        .map(|crd| trimmed(&crd))
-        .collect()
+    let mut cluster = trimmed(&StandbyCluster::crd());
+    // Flux takes a resource without `observedGeneration` for ready.
+    let schema = &mut cluster["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    schema["properties"]["status"]["default"] = json!({ "observedGeneration": -1 });
+    vec![cluster, trimmed(&StandbyView::crd())]
 }
 
 fn trimmed(crd: &CustomResourceDefinition) -> Value {

@@ -10,8 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::cluster::Resources;
+use crate::cluster::{Resources, ServiceTemplate};
 use crate::placement::Placement;
 use crate::zeo::ZeoRecovery;
 
@@ -44,6 +45,13 @@ pub struct ReplicaGroup {
     /// Compute resources of each node. Defaults to spec.resources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
+    /// An overlay for the group's pods, instead of spec.podTemplate. Defaults to spec.podTemplate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub pod_template: Option<Value>,
+    /// The Service NAME-GROUP-ro. Nothing is inherited from spec.services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceTemplate>,
     /// What a ZEO node copies when it resyncs. Defaults to spec.zeo.recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<ZeoRecovery>,

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::Toleration;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// Pod scheduling constraints.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -27,6 +28,15 @@ pub struct Placement {
     /// How strictly the pods are spread over hosts and zones.
     #[serde(default)]
     pub spread: Spread,
+    /// Affinity, as in a pod spec. It applies in addition to spread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub affinity: Option<Value>,
+    /// Topology spread constraints, as in a pod spec. One without a labelSelector selects the pods
+    /// that are spread together. One for hosts or zones replaces the operator's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "crate::schemas::embedded_objects")]
+    pub topology_spread_constraints: Vec<Value>,
     /// PriorityClass of the pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
@@ -37,12 +47,14 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
-    /// Spread across hosts. Required: a pod stays pending rather than share a host while another
-    /// host is eligible. Preferred: best effort.
+    /// Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an
+    /// autoscaler add one. Required: pods share a host only if no other is eligible. Preferred:
+    /// best effort.
     #[serde(default = "required")]
     pub hosts: SpreadPolicy,
-    /// Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending
-    /// rather than skew the spread. Preferred: best effort.
+    /// Spread across zones (the topology.kubernetes.io/zone label). Exclusive: a pod stays pending
+    /// rather than share a zone. Required: a pod stays pending rather than skew the spread.
+    /// Preferred: best effort.
     #[serde(default = "preferred")]
     pub zones: SpreadPolicy,
 }
@@ -54,6 +66,8 @@ pub enum SpreadPolicy {
     Required,
     /// Best effort.
     Preferred,
+    /// A pod stays pending rather than share a host or zone.
+    Exclusive,
 }
 
 impl Default for Spread {

@@ -1,4 +1,4 @@
-//! Handwritten schemas for quantities and bounded maps.
+//! Handwritten schemas for quantities, bounded maps and embedded Kubernetes types.
 //!
 //! The derived ones do not fit: `Quantity` has a 2 kB description, and an unbounded map pushes
 //! nearby CEL rules over the cost limit.
@@ -50,6 +50,22 @@ pub(crate) fn annotation_map(_: &mut SchemaGenerator) -> Schema {
         "type": "object",
         "maxProperties": MAP_ENTRIES_MAX,
         "additionalProperties": { "type": "string", "maxLength": ANNOTATION_VALUE_LENGTH_MAX },
+    })
+}
+
+/// An object of an upstream type, whose full schema would make the CRD too large for a client-side
+/// apply. The operator checks its fields.
+pub(crate) fn embedded_object(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// A list of [`embedded_object`]s.
+pub(crate) fn embedded_objects(generator: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "array",
+        "maxItems": MAP_ENTRIES_MAX,
+        "x-kubernetes-list-type": "atomic",
+        "items": embedded_object(generator),
     })
 }
 

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::token::{Token, TokenError};
+use crate::cluster::ServiceType;
 use crate::group::GroupNodeStatus;
 
 /// Request, `<site>@<epoch>`: stop accepting writes and issue a promotion token for this site. Void
@@ -93,7 +94,7 @@ pub fn is_endpoint(text: &str) -> bool {
 pub struct Feed {
     /// Type of the Service NAME-feed. Its port is 2383, and TLS must be passed through.
     #[serde(default)]
-    pub service_type: FeedServiceType,
+    pub service_type: ServiceType,
     /// Node port of the Service. Kubernetes allocates one by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
@@ -114,19 +115,6 @@ pub struct Feed {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 8))]
     pub sites: Vec<FeedSite>,
-}
-
-/// The type of the feed's Service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum FeedServiceType {
-    /// Reachable only inside the Kubernetes cluster, or through a gateway.
-    #[default]
-    #[serde(rename = "ClusterIP")]
-    ClusterIp,
-    /// Reachable on a port of every host.
-    NodePort,
-    /// Reachable through a load balancer.
-    LoadBalancer,
 }
 
 /// A site that may subscribe to the feed.

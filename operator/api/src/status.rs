@@ -30,7 +30,7 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
     pub conditions: Vec<Condition>,
-    /// The metadata.generation that this status describes.
+    /// The metadata.generation that this status describes; -1 until the operator has written one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Human-readable summary of the state. Programs should read the conditions instead.

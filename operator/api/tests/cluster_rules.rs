@@ -395,3 +395,60 @@ fn a_node_port_needs_a_service_type_that_has_one() {
     let valid = with_feed(json!({ "nodePort": 30_383, "serviceType": "NodePort" }));
     assert_eq!(validate(None, &valid), "");
 }
+
+#[test]
+fn conflicting_or_malformed_options_are_rejected() {
+    let secret = json!({ "name": "ours" });
+    for (mut spec, expected) in [
+        (
+            json!({ "etcd": { "quota": "512Mi", "quotaBackendBytes": 67_108_864 } }),
+            "set only one of quota and",
+        ),
+        (
+            json!({ "etcd": { "autoCompactionRetention": "1h", "autoCompactionRevisions": 9 } }),
+            "set only one of autoCompactionRetention",
+        ),
+        (
+            json!({ "etcd": { "quota": "1Gi" } }),
+            "etcd.quota must be less than storage.size (1Gi)",
+        ),
+        (
+            json!({ "etcd": { "quota": "2GB" } }),
+            "such as 2Gi, was \"2GB\"",
+        ),
+        (
+            json!({ "etcd": { "autoCompactionRetention": "1" } }),
+            "a duration with a unit",
+        ),
+        (
+            json!({ "etcd": { "maxRequestSize": "32Mi" } }),
+            "from 1Ki to 16Mi",
+        ),
+        (
+            json!({ "tls": { "client": "Disabled", "serverSecret": secret } }),
+            "serverSecret needs",
+        ),
+        (
+            json!({ "tls": { "client": "ServerOnly", "clientCASecret": secret } }),
+            "clientCASecret needs",
+        ),
+        (
+            json!({ "services": { "read": { "nodePort": 32_379 } } }),
+            "nodePort needs type",
+        ),
+        (
+            json!({ "services": { "read": { "loadBalancerClass": "lb" } } }),
+            "need type LoadBalancer",
+        ),
+    ] {
+        spec["storage"] = json!({ "size": "1Gi" });
+        assert_rejected(None, &cluster(&spec), expected);
+    }
+}
+
+#[test]
+fn a_new_cluster_has_an_outdated_observed_generation() {
+    let new = cluster(&json!({ "storage": { "size": "1Gi" } }));
+    let defaulted = apply_defaults(&schema_of("StandbyCluster"), &new);
+    assert_eq!(defaulted["status"], json!({ "observedGeneration": -1 }));
+}

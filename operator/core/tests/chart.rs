@@ -148,6 +148,7 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
 #[test]
 fn values_of_the_first_release_suffice() {
     let absent = "flowSchema=null,requireTwoHosts=null,networkPolicy.egress=null,\
+                  nodeRequests=null,clusterDomain=null,\
                   metrics.etcdMixin=null,metrics.prometheusRule=null,metrics.dashboard=null";
     assert_eq!(
         render("default", &["--set", absent]),
@@ -160,6 +161,8 @@ fn invalid_values_are_rejected_by_name() {
     for (value, name) in [
         ("replicaCount=0", "/replicaCount"),
         ("replicaCuont=2", "replicaCuont"),
+        ("nodeRequests.memory=1GB", "/nodeRequests/memory"),
+        ("clusterDomain=my_domain", "/clusterDomain"),
         ("logFormat=xml", "/logFormat"),
         ("image.pullPolicy=Sometimes", "/image/pullPolicy"),
         ("watchNamespaces={Shop}", "/watchNamespaces/0"),

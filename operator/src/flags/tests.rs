@@ -26,3 +26,33 @@ fn namespaces_are_split_and_empty_ones_dropped() {
     ];
     assert_eq!(Flags::parse_from(text).namespaces(), ["a", "b"]);
 }
+
+fn parse(more: &[&str]) -> Result<Flags, clap::Error> {
+    Flags::try_parse_from([&["op", "--node-image=i", "--identity=a"], more].concat())
+}
+
+#[test]
+fn default_requests_can_be_changed_or_turned_off() {
+    let requests =
+        |more: &[&str]| serde_json::json!(parse(more).unwrap().settings().default_requests);
+    assert_eq!(
+        requests(&[]),
+        serde_json::json!({"cpu": "100m", "memory": "128Mi"})
+    );
+    let changed = requests(&["--node-cpu-request=0", "--node-memory-request=1Gi"]);
+    assert_eq!(changed, serde_json::json!({"memory": "1Gi"}));
+    let error = parse(&["--node-memory-request=1GB"])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("must be a quantity"), "{error}");
+}
+
+#[test]
+fn cluster_domain_is_normalized_and_checked() {
+    assert_eq!(parse(&[]).unwrap().settings().cluster_domain, None);
+    let other = parse(&["--cluster-domain=K8s.Example."])
+        .unwrap()
+        .settings();
+    assert_eq!(other.cluster_domain.as_deref(), Some("k8s.example"));
+    assert!(parse(&["--cluster-domain=a b"]).is_err());
+}

@@ -62,8 +62,16 @@ spec:
                 default: {}
                 description: Settings of the etcd interface.
                 properties:
+                  autoCompactionRetention:
+                    description: History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h; 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted only when the quota is nearly reached.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''autoCompactionRetention must be a duration with a unit, such as 30m or 1h, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')
                   autoCompactionRetentionMs:
-                    description: History older than this many milliseconds is compacted, like etcd's periodic auto-compaction. Must be 0 or at least 60000; 0 leaves compaction to clients. If unset, history is compacted only when the quota is nearly reached.
+                    description: 'Like autoCompactionRetention, in milliseconds: 0, or at least 60000.'
                     format: int64
                     maximum: 2678400000.0
                     minimum: 0.0
@@ -71,13 +79,47 @@ spec:
                     x-kubernetes-validations:
                     - message: autoCompactionRetentionMs must be 0, or at least 60000
                       rule: self == 0 || self >= 60000
+                  autoCompactionRevisions:
+                    description: The number of revisions to keep, like etcd's revision auto-compaction.
+                    format: int64
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                  maxRequestSize:
+                    description: Size of the largest write request, from 1Ki to 16Mi. Defaults to 1.5Mi, as in etcd.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''maxRequestSize must be a quantity from 1Ki to 16Mi, was "'' + self + ''"'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('16Mi')) <= 0
+                  maxTxnOps:
+                    description: Maximum number of operations in a transaction. Defaults to 128, as in etcd.
+                    format: int64
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  quota:
+                    description: Database size at which writes are rejected with etcd's NOSPACE error, such as 2Gi. From 16Mi to 1Ti, and less than storage.size. Defaults to (storage.size - 528Mi) / 2, up to 2Gi.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''quota must be a quantity from 16Mi to 1Ti, such as 2Gi, was "'' + self + ''"'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
                   quotaBackendBytes:
-                    description: Database size in bytes at which writes are rejected with etcd's NOSPACE error. Must be less than storage.size. Defaults to (storage.size - 528 MiB) / 2, up to 2 GiB.
+                    description: Like quota, in bytes.
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 16777216.0
                     type: integer
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .quota
+                  message: set only one of quota and quotaBackendBytes
+                  rule: '!has(self.quota) || !has(self.quotaBackendBytes)'
+                - message: set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions
+                  rule: '(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1'
               failover:
                 default:
                   detection:
@@ -376,6 +418,9 @@ spec:
                       type: object
                     maxItems: 16
                     type: array
+                  egress:
+                    description: Allows the egress that nodes need, and thereby denies all other egress. For namespaces that deny egress by default. If false, the policy does not restrict egress.
+                    type: boolean
                   enabled:
                     default: true
                     description: Whether the operator manages a NetworkPolicy for the cluster.
@@ -388,6 +433,10 @@ spec:
                     zones: Preferred
                 description: Pod scheduling constraints.
                 properties:
+                  affinity:
+                    description: Affinity, as in a pod spec. It applies in addition to spread.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   nodeSelector:
                     additionalProperties:
                       maxLength: 63
@@ -407,17 +456,19 @@ spec:
                     properties:
                       hosts:
                         default: Required
-                        description: 'Spread across hosts. Required: a pod stays pending rather than share a host while another host is eligible. Preferred: best effort.'
+                        description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other is eligible. Preferred: best effort.'
                         enum:
                         - Required
                         - Preferred
+                        - Exclusive
                         type: string
                       zones:
                         default: Preferred
-                        description: 'Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
+                        description: 'Spread across zones (the topology.kubernetes.io/zone label). Exclusive: a pod stays pending rather than share a zone. Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
                         enum:
                         - Required
                         - Preferred
+                        - Exclusive
                         type: string
                     type: object
                   tolerations:
@@ -448,6 +499,14 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: atomic
+                  topologySpreadConstraints:
+                    description: Topology spread constraints, as in a pod spec. One without a labelSelector selects the pods that are spread together. One for hosts or zones replaces the operator's.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               podMetadata:
                 default: {}
@@ -468,6 +527,10 @@ spec:
                     maxProperties: 32
                     type: object
                 type: object
+              podTemplate:
+                description: 'An overlay for the pods, in the form {spec: POD SPEC}. Lists are merged as in a strategic merge patch, and the node''s container is named node. The operator refuses unknown fields and those that it owns.'
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               reads:
                 default: Leased
                 description: 'How the primary verifies its role before a linearizable read. Leased: a confirmation from the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it on virtual machines whose monotonic clock stops while they are paused.'
@@ -502,6 +565,10 @@ spec:
                           zones: Preferred
                       description: Pod scheduling constraints. Nothing is inherited from spec.placement.
                       properties:
+                        affinity:
+                          description: Affinity, as in a pod spec. It applies in addition to spread.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
                         nodeSelector:
                           additionalProperties:
                             maxLength: 63
@@ -521,17 +588,19 @@ spec:
                           properties:
                             hosts:
                               default: Required
-                              description: 'Spread across hosts. Required: a pod stays pending rather than share a host while another host is eligible. Preferred: best effort.'
+                              description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other is eligible. Preferred: best effort.'
                               enum:
                               - Required
                               - Preferred
+                              - Exclusive
                               type: string
                             zones:
                               default: Preferred
-                              description: 'Spread across zones (the topology.kubernetes.io/zone label). Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
+                              description: 'Spread across zones (the topology.kubernetes.io/zone label). Exclusive: a pod stays pending rather than share a zone. Required: a pod stays pending rather than skew the spread. Preferred: best effort.'
                               enum:
                               - Required
                               - Preferred
+                              - Exclusive
                               type: string
                           type: object
                         tolerations:
@@ -562,7 +631,19 @@ spec:
                           maxItems: 32
                           type: array
                           x-kubernetes-list-type: atomic
+                        topologySpreadConstraints:
+                          description: Topology spread constraints, as in a pod spec. One without a labelSelector selects the pods that are spread together. One for hosts or zones replaces the operator's.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
                       type: object
+                    podTemplate:
+                      description: An overlay for the group's pods, instead of spec.podTemplate. Defaults to spec.podTemplate.
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     promotion:
                       default: Never
                       description: 'Never: the nodes receive only committed writes, are never waited for, and never take over. Candidate: they are ordinary nodes that may become standby or primary. Immutable.'
@@ -597,6 +678,58 @@ spec:
                           maxProperties: 32
                           type: object
                       type: object
+                    service:
+                      description: The Service NAME-GROUP-ro. Nothing is inherited from spec.services.
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            maxLength: 4096
+                            type: string
+                          description: Annotations, for example to request an internal load balancer.
+                          maxProperties: 32
+                          type: object
+                        labels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: string
+                          description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                          maxProperties: 32
+                          type: object
+                        loadBalancerClass:
+                          description: The load balancer implementation. Kubernetes refuses a change while the type is LoadBalancer.
+                          maxLength: 317
+                          minLength: 1
+                          type: string
+                        loadBalancerSourceRanges:
+                          description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                          items:
+                            maxLength: 43
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          type: array
+                        nodePort:
+                          description: Node port of the Service. Kubernetes allocates one by default.
+                          format: int32
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: integer
+                        type:
+                          default: ClusterIP
+                          description: Type of the Service. A load balancer must pass TLS through.
+                          enum:
+                          - ClusterIP
+                          - NodePort
+                          - LoadBalancer
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .nodePort
+                        message: nodePort needs type NodePort or LoadBalancer
+                        rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                      - fieldPath: .type
+                        message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
+                        rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                     storage:
                       default: {}
                       description: The persistent volume of each node.
@@ -664,7 +797,7 @@ spec:
                 type: object
               resources:
                 default: {}
-                description: Compute resources of each node.
+                description: Compute resources of each node. If empty, pods get the operator's default requests.
                 properties:
                   limits:
                     additionalProperties:
@@ -684,12 +817,168 @@ spec:
               services:
                 default:
                   readOnlyFromSynchronous: false
-                description: Endpoint selection for the cluster's Services.
+                description: The cluster's Services.
                 properties:
+                  read:
+                    description: The Service NAME-r, which routes to every readable node.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: Annotations, for example to request an internal load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        maxProperties: 32
+                        type: object
+                      loadBalancerClass:
+                        description: The load balancer implementation. Kubernetes refuses a change while the type is LoadBalancer.
+                        maxLength: 317
+                        minLength: 1
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        items:
+                          maxLength: 43
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                      nodePort:
+                        description: Node port of the Service. Kubernetes allocates one by default.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      type:
+                        default: ClusterIP
+                        description: Type of the Service. A load balancer must pass TLS through.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .nodePort
+                      message: nodePort needs type NodePort or LoadBalancer
+                      rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                    - fieldPath: .type
+                      message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
+                      rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
+                  readOnly:
+                    description: The Service NAME-ro, which routes to the read replicas.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: Annotations, for example to request an internal load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        maxProperties: 32
+                        type: object
+                      loadBalancerClass:
+                        description: The load balancer implementation. Kubernetes refuses a change while the type is LoadBalancer.
+                        maxLength: 317
+                        minLength: 1
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        items:
+                          maxLength: 43
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                      nodePort:
+                        description: Node port of the Service. Kubernetes allocates one by default.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      type:
+                        default: ClusterIP
+                        description: Type of the Service. A load balancer must pass TLS through.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .nodePort
+                      message: nodePort needs type NodePort or LoadBalancer
+                      rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                    - fieldPath: .type
+                      message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
+                      rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                   readOnlyFromSynchronous:
                     default: false
                     description: Includes the synchronous standby in the read-only Service. Off by default so that reads cannot slow down writes; the Service then falls back to the primary while there is no replica.
                     type: boolean
+                  readWrite:
+                    description: The Service NAME-rw, which routes to the primary.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: Annotations, for example to request an internal load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        maxProperties: 32
+                        type: object
+                      loadBalancerClass:
+                        description: The load balancer implementation. Kubernetes refuses a change while the type is LoadBalancer.
+                        maxLength: 317
+                        minLength: 1
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        items:
+                          maxLength: 43
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                      nodePort:
+                        description: Node port of the Service. Kubernetes allocates one by default.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      type:
+                        default: ClusterIP
+                        description: Type of the Service. A load balancer must pass TLS through.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .nodePort
+                      message: nodePort needs type NodePort or LoadBalancer
+                      rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                    - fieldPath: .type
+                      message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
+                      rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                 type: object
               storage:
                 description: The persistent volume of each node.
@@ -734,7 +1023,53 @@ spec:
                     - ServerOnly
                     - Disabled
                     type: string
+                  clientCASecret:
+                    description: A Secret with CA certificates that the client ports trust in addition to the cluster's CA. No other port trusts them. Renewals need no restart.
+                    properties:
+                      key:
+                        default: ca.crt
+                        description: The key with the PEM certificates. Only this key is mounted.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[-._a-zA-Z0-9]+$
+                        type: string
+                      name:
+                        description: Name of the Secret, in the cluster's namespace.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  extraNames:
+                    description: Additional DNS names and IP addresses for the server certificates that the operator issues, such as those of a load balancer.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
+                  serverSecret:
+                    description: A Secret with tls.crt and tls.key, which the nodes present to clients instead of the certificates that the operator issues. Renewals need no restart.
+                    properties:
+                      name:
+                        description: Name of the Secret, in the cluster's namespace.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - name
+                    type: object
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .serverSecret
+                  message: 'serverSecret needs client: Mutual or ServerOnly'
+                  rule: '!has(self.serverSecret) || self.client != ''Disabled'''
+                - fieldPath: .clientCASecret
+                  message: 'clientCASecret needs client: Mutual'
+                  rule: '!has(self.clientCASecret) || self.client == ''Mutual'''
               zeo:
                 description: Settings of the ZEO interface.
                 properties:
@@ -807,9 +1142,12 @@ spec:
             - fieldPath: .etcd.quotaBackendBytes
               messageExpression: '''etcd.quotaBackendBytes must be less than storage.size ('' + self.storage.size + '')'''
               rule: '!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes'
+            - fieldPath: .etcd.quota
+              messageExpression: '''etcd.quota must be less than storage.size ('' + self.storage.size + '')'''
+              rule: '!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0'
             - fieldPath: .etcd
               message: 'the fields of etcd need interface: Etcd'
-              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetentionMs))
+              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps))
             - fieldPath: .zeo
               message: 'zeo needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.zeo)
@@ -823,6 +1161,8 @@ spec:
               message: 'a cluster has at most 30 nodes: instances plus the instances of all groups'
               rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the cluster.
             properties:
               conditions:
@@ -1076,7 +1416,7 @@ spec:
                 maxLength: 16
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status describes.
+                description: The metadata.generation that this status describes; -1 until the operator has written one.
                 format: int64
                 type: integer
               options:

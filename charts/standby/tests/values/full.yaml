@@ -5,6 +5,10 @@ image:
 nodeImage:
   repository: registry.example.org/standby-node
   tag: "0.2.0"
+nodeRequests:
+  cpu: 0
+  memory: 268435456
+clusterDomain: k8s.example.org
 imagePullSecrets: [registry]
 replicaCount: 3
 watchNamespaces: [shop, team-a]

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyPeer};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use standby_api::site::{Feed, FeedServiceType, feed_service_name};
+use standby_api::site::{Feed, feed_service_name};
 
 use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
@@ -22,16 +22,11 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     );
     let annotations = &feed.service_annotations;
     metadata.annotations = (!annotations.is_empty()).then(|| annotations.clone());
-    let kind = match feed.service_type {
-        FeedServiceType::ClusterIp => "ClusterIP",
-        FeedServiceType::NodePort => "NodePort",
-        FeedServiceType::LoadBalancer => "LoadBalancer",
-    };
     let port = limits::PORT_FEED.into();
     Some(Service {
         metadata,
         spec: Some(ServiceSpec {
-            type_: Some(kind.to_owned()),
+            type_: Some(feed.service_type.as_str().to_owned()),
             ports: Some(vec![ServicePort {
                 name: Some(PORT_NAME.to_owned()),
                 port,

@@ -9,6 +9,10 @@ pub const DATA_DIR: &str = "/var/lib/standby";
 pub const TLS_DIR: &str = "/etc/standby/tls";
 /// Mount path of the Secret with which a node connects to another site.
 pub const SITE_DIR: &str = "/etc/standby/site";
+/// Mount path of the user's server certificate.
+pub const SERVER_TLS_DIR: &str = "/etc/standby/server-tls";
+/// Mount path of the user's client CAs.
+pub const CLIENT_CA_DIR: &str = "/etc/standby/client-ca";
 /// Only the owner and the group may read the private key.
 pub const TLS_FILE_MODE: i32 = 0o440;
 
@@ -20,6 +24,8 @@ pub const PORT_CONTROL: u16 = 2381;
 pub const PORT_PROBE: u16 = 2382;
 /// Port on which a node serves committed entries to nodes that never take over.
 pub const PORT_FEED: u16 = 2383;
+/// Port of the cluster's DNS servers.
+pub const PORT_DNS: u16 = 53;
 
 /// A terminating primary switches over and finishes in-flight writes almost immediately. A node
 /// that cannot, for example because its disk hangs, is killed after this period.

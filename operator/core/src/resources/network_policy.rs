@@ -1,10 +1,10 @@
 //! The `NetworkPolicy` that restricts access to each port of a cluster's pods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::networking::v1::{
-    NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
-    NetworkPolicySpec,
+    NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
+    NetworkPolicyPort, NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -17,7 +17,8 @@ use crate::spec::validate::ValidatedCluster;
 /// because mutual TLS already authenticates them. A group that never takes over has its own policy.
 #[must_use]
 pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
-    let sources = cluster.network_policy.as_ref()?;
+    let options = cluster.network_policy.as_ref()?;
+    let sources = &options.clients_from;
     let pods = |labels| NetworkPolicyPeer {
         pod_selector: Some(matching(labels)),
         ..NetworkPolicyPeer::default()
@@ -54,26 +55,65 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
             .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
         open_feed.map(|open| allow([limits::PORT_FEED], feed::admitted(open))),
     ];
+    // Any egress rule denies all other egress, which a sidecar may need.
+    let egress = options.egress.then(|| egress(cluster));
+    let mut policy_types = vec!["Ingress".to_owned()];
+    policy_types.extend(egress.is_some().then(|| "Egress".to_owned()));
     Some(NetworkPolicy {
         metadata: meta::owned(cluster, cluster.prefix(), meta::labels(cluster)),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(meta::selector(cluster)),
-            policy_types: Some(vec!["Ingress".to_owned()]),
+            policy_types: Some(policy_types),
             ingress: Some(rules.into_iter().flatten().collect()),
-            egress: None,
+            egress,
         }),
     })
+}
+
+/// Nodes connect to each other by address, and to another site by name.
+fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
+    let profile = cluster.profile();
+    let forwarded = profile.forwards_requests.then_some(profile.read_write_port);
+    let to_nodes = forwarded
+        .into_iter()
+        .chain([limits::PORT_PEER, limits::PORT_FEED]);
+    let nodes = [(names::LABEL_CLUSTER.to_owned(), cluster.name.clone())];
+    let mut rules = vec![NetworkPolicyEgressRule {
+        to: Some(vec![NetworkPolicyPeer {
+            pod_selector: Some(matching(nodes.into())),
+            ..NetworkPolicyPeer::default()
+        }]),
+        ports: Some(to_nodes.map(tcp).collect()),
+    }];
+    if let Some(other_site) = &cluster.sites.replica_of {
+        let endpoints = other_site.endpoints.iter();
+        let ports = endpoints.filter_map(|it| it.rsplit_once(':')?.1.parse::<u16>().ok());
+        // If the site is in this Kubernetes cluster, the policy sees the port of its pods.
+        let ports: BTreeSet<u16> = ports.chain([limits::PORT_FEED, limits::PORT_DNS]).collect();
+        let dns = NetworkPolicyPort {
+            protocol: Some("UDP".to_owned()),
+            ..tcp(limits::PORT_DNS)
+        };
+        rules.push(NetworkPolicyEgressRule {
+            to: None,
+            ports: Some(ports.into_iter().map(tcp).chain([dns]).collect()),
+        });
+    }
+    rules
+}
+
+fn tcp(port: u16) -> NetworkPolicyPort {
+    NetworkPolicyPort {
+        port: Some(IntOrString::Int(port.into())),
+        protocol: Some("TCP".to_owned()),
+        end_port: None,
+    }
 }
 
 fn allow(
     ports: impl IntoIterator<Item = u16>,
     from: Option<Vec<NetworkPolicyPeer>>,
 ) -> NetworkPolicyIngressRule {
-    let tcp = |port: u16| NetworkPolicyPort {
-        port: Some(IntOrString::Int(port.into())),
-        protocol: Some("TCP".to_owned()),
-        end_port: None,
-    };
     NetworkPolicyIngressRule {
         from,
         ports: Some(ports.into_iter().map(tcp).collect()),

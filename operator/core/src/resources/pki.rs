@@ -4,32 +4,23 @@
 //! Key generation uses system entropy, which makes it the only nondeterministic code in this crate.
 //! [`Authority::renewal`] reports whether a stored certificate must be replaced.
 
+mod subject;
+
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
+use x509_parser::extensions::GeneralName;
 
+pub use self::subject::{SAN_CLIENT, SAN_FEED, SAN_NODE, SAN_OPERATOR, Subject, extra_names};
 use super::limits;
-use super::secret_keys::{
-    KEY_CA, KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_FEED_CA, KEY_FEED_CERTIFICATE,
-    KEY_FEED_PRIVATE, KEY_PRIVATE,
-};
-use super::service::{self, Access};
-use crate::spec::groups::{self, member_of};
+use super::secret_keys::{KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
 
-/// The SAN that identifies a certificate as a node's. Peers require it.
-pub const SAN_NODE: &str = "node.standby.dev";
-/// The SAN that identifies the operator. Control ports accept no other.
-pub const SAN_OPERATOR: &str = "operator.standby.dev";
-/// The SAN that identifies an application.
-pub const SAN_CLIENT: &str = "client.standby.dev";
-/// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
-pub const SAN_FEED: &str = "feed.standby.dev";
 /// The organization in every certificate's subject.
 const ORGANIZATION: &str = "Standby";
 /// The longest common name X.509 allows.
@@ -110,150 +101,9 @@ pub enum Renewal {
     /// A required SAN is missing.
     #[error("the certificate lacks the SAN {0}")]
     Name(String),
-}
-
-/// The holder of a certificate, which determines its names and key usages.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subject<'a> {
-    /// A node. It serves clients, peers and the operator, and connects to other nodes.
-    Node {
-        /// The cluster's name.
-        cluster: &'a str,
-        /// The cluster's namespace.
-        namespace: &'a str,
-        /// The pod's name.
-        pod: &'a str,
-    },
-    /// A node of a replica group, which also serves the group's Service.
-    Member {
-        /// The cluster's name.
-        cluster: &'a str,
-        /// The cluster's namespace.
-        namespace: &'a str,
-        /// The pod's name.
-        pod: &'a str,
-        /// The group's name.
-        group: &'a str,
-    },
-    /// A node's feed port, as other sites see it.
-    Feed,
-    /// The site with this name, as a subscriber of the feed.
-    Site(&'a str),
-    /// An application.
-    Client,
-    /// The operator, as a client of the nodes.
-    Operator,
-}
-
-impl<'a> Subject<'a> {
-    /// The subject of the node `pod`.
-    #[must_use]
-    pub fn of_node(cluster: &'a str, namespace: &'a str, pod: &'a str) -> Self {
-        match member_of(cluster, pod) {
-            Some((group, _)) => Self::Member {
-                cluster,
-                namespace,
-                pod,
-                group,
-            },
-            None => Self::Node {
-                cluster,
-                namespace,
-                pod,
-            },
-        }
-    }
-
-    fn valid_days(&self) -> i64 {
-        match self {
-            Self::Node { .. } | Self::Member { .. } | Self::Feed | Self::Operator => {
-                limits::CERTIFICATE_VALID_DAYS
-            }
-            Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
-        }
-    }
-
-    /// The DNS names in the certificate; the first is its common name.
-    #[must_use]
-    pub fn names(&self) -> Vec<String> {
-        match self {
-            Self::Node {
-                cluster,
-                namespace,
-                pod,
-            } => {
-                let mut names = vec![(*pod).to_owned(), SAN_NODE.to_owned()];
-                for access in Access::ALL {
-                    names.extend(service_names(service::name(cluster, access), namespace));
-                }
-                names.push("localhost".to_owned());
-                names
-            }
-            Self::Member {
-                cluster,
-                namespace,
-                pod,
-                group,
-            } => {
-                let mut names = Self::Node {
-                    cluster,
-                    namespace,
-                    pod,
-                }
-                .names();
-                let service = service::name(&groups::prefix(cluster, group), Access::ReadOnly);
-                names.extend(service_names(service, namespace));
-                names
-            }
-            Self::Feed => vec![SAN_FEED.to_owned()],
-            Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
-            Self::Client => vec![SAN_CLIENT.to_owned()],
-            Self::Operator => vec![SAN_OPERATOR.to_owned()],
-        }
-    }
-
-    fn kind(&self) -> &'static str {
-        match self {
-            Self::Node { .. } | Self::Member { .. } => "node",
-            Self::Feed => "feed",
-            Self::Site(_) => "site",
-            Self::Client => "client",
-            Self::Operator => "operator",
-        }
-    }
-
-    fn usages(&self) -> Vec<ExtendedKeyUsagePurpose> {
-        match self {
-            Self::Node { .. } | Self::Member { .. } => {
-                vec![
-                    ExtendedKeyUsagePurpose::ServerAuth,
-                    ExtendedKeyUsagePurpose::ClientAuth,
-                ]
-            }
-            Self::Feed => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            Self::Client | Self::Operator | Self::Site(_) => {
-                vec![ExtendedKeyUsagePurpose::ClientAuth]
-            }
-        }
-    }
-
-    /// The Secret keys of its certificate, its private key and the trusted CAs.
-    fn keys(&self) -> [&'static str; 3] {
-        match self {
-            Self::Feed => [KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_FEED_CA],
-            _ => [KEY_CERTIFICATE, KEY_PRIVATE, KEY_CA],
-        }
-    }
-}
-
-/// The DNS names of a Service.
-fn service_names(name: String, namespace: &str) -> [String; 4] {
-    [
-        format!("{name}.{namespace}"),
-        format!("{name}.{namespace}.svc"),
-        format!("{name}.{namespace}.svc.cluster.local"),
-        name,
-    ]
+    /// A SAN is no longer wanted.
+    #[error("the certificate has the surplus SAN {0}")]
+    Surplus(String),
 }
 
 impl Authority {
@@ -331,16 +181,22 @@ impl Authority {
 
     /// Issues a certificate with a new key.
     pub fn issue(&self, subject: &Subject<'_>, now: Timestamp) -> Result<Issued, PkiError> {
+        self.issue_with(subject, &[], now)
+    }
+
+    /// Like [`Authority::issue`], with additional DNS names and IP addresses.
+    pub fn issue_with(
+        &self,
+        subject: &Subject<'_>,
+        extra_names: &[String],
+        now: Timestamp,
+    ) -> Result<Issued, PkiError> {
         let fail = |source| PkiError::Generate {
             kind: subject.kind(),
             source,
         };
-        let names = subject.names();
+        let names = all_names(subject, extra_names);
         let mut params = CertificateParams::new(names.clone()).map_err(fail)?;
-        if matches!(subject, Subject::Node { .. } | Subject::Member { .. }) {
-            let localhost = IpAddr::V4(Ipv4Addr::LOCALHOST);
-            params.subject_alt_names.push(SanType::IpAddress(localhost));
-        }
         params.distinguished_name = distinguished_name(&names[0]);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = subject.usages();
@@ -364,6 +220,18 @@ impl Authority {
         subject: &Subject<'_>,
         now: Timestamp,
     ) -> Option<Renewal> {
+        self.renewal_with(secret, subject, &[], now)
+    }
+
+    /// Like [`Authority::renewal`], for a certificate with exactly these additional names.
+    #[must_use]
+    pub fn renewal_with(
+        &self,
+        secret: &Secret,
+        subject: &Subject<'_>,
+        extra_names: &[String],
+        now: Timestamp,
+    ) -> Option<Renewal> {
         let keys @ [certificate, _, trusted] = subject.keys();
         for key in keys {
             if secret_text(secret, key).is_none() {
@@ -378,12 +246,12 @@ impl Authority {
         else {
             return Some(Renewal::Unreadable);
         };
-        if let Some(name) = subject
-            .names()
-            .into_iter()
-            .find(|name| !names.contains(name))
-        {
-            return Some(Renewal::Name(name));
+        let wanted = all_names(subject, extra_names);
+        if let Some(name) = wanted.iter().find(|name| !names.contains(name)) {
+            return Some(Renewal::Name(name.clone()));
+        }
+        if let Some(name) = names.into_iter().find(|name| !wanted.contains(name)) {
+            return Some(Renewal::Surplus(name));
         }
         // Certificates are backdated by a week, so ordinary clock skew does not trigger this.
         if now < from && can_reissue(secret, now) {
@@ -407,6 +275,20 @@ impl fmt::Debug for Issued {
             .field("renew_at", &self.renew_at)
             .finish_non_exhaustive()
     }
+}
+
+/// The DNS names and IP addresses of a certificate, without duplicates.
+fn all_names(subject: &Subject<'_>, extra_names: &[String]) -> Vec<String> {
+    let mut names = subject.names();
+    if matches!(subject, Subject::Node { .. } | Subject::Member { .. }) {
+        names.push(Ipv4Addr::LOCALHOST.to_string());
+    }
+    for name in extra_names {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 /// Whether it is safe to replace a not-yet-valid certificate in `secret` with one issued at `now`.
@@ -462,7 +344,7 @@ pub(super) fn renewal_time(from: Timestamp, until: Timestamp) -> Timestamp {
     from + SignedDuration::from_secs(seconds)
 }
 
-/// Parses a certificate's start of validity, renewal time and DNS names.
+/// Parses a certificate's start of validity, renewal time, DNS names and IP addresses.
 fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
@@ -474,7 +356,12 @@ fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
         .general_names
         .iter()
         .filter_map(|name| match name {
-            x509_parser::extensions::GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                Some(address.ok()?.to_string())
+            }
             _ => None,
         })
         .collect();

@@ -57,18 +57,28 @@ pub fn port(cluster: &ValidatedCluster, access: Access) -> u16 {
 #[must_use]
 pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
     let port = port(cluster, access).into();
+    let template = match access {
+        Access::ReadWrite => cluster.services.read_write.clone(),
+        Access::ReadOnly => cluster.services.read_only.clone(),
+        Access::Read => cluster.services.read.clone(),
+    };
+    let mut labels = template.labels;
+    labels.extend(meta::labels(cluster));
+    let mut metadata = meta::owned(cluster, name(&cluster.prefix(), access), labels);
+    metadata.annotations = Some(template.annotations).filter(|all| !all.is_empty());
+    let source_ranges = template.load_balancer_source_ranges;
     Service {
-        metadata: meta::owned(
-            cluster,
-            name(&cluster.prefix(), access),
-            meta::labels(cluster),
-        ),
+        metadata,
         spec: Some(ServiceSpec {
-            type_: Some("ClusterIP".to_owned()),
+            type_: Some(template.type_.as_str().to_owned()),
+            ip_family_policy: Some("PreferDualStack".to_owned()),
+            load_balancer_class: template.load_balancer_class,
+            load_balancer_source_ranges: Some(source_ranges).filter(|all| !all.is_empty()),
             ports: Some(vec![ServicePort {
                 name: Some(PORT_NAME_CLIENT.to_owned()),
                 port,
                 target_port: Some(IntOrString::Int(port)),
+                node_port: template.node_port,
                 protocol: Some("TCP".to_owned()),
                 ..ServicePort::default()
             }]),

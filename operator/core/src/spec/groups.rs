@@ -84,6 +84,8 @@ pub(super) fn overlay(spec: &StandbyClusterSpec, group: &ReplicaGroup) -> Standb
     spec.instances = group.instances;
     spec.placement = group.placement;
     spec.resources = group.resources.unwrap_or(spec.resources);
+    spec.pod_template = group.pod_template.or(spec.pod_template);
+    spec.services.read_only = group.service;
     let storage = &mut spec.storage;
     if let Some(size) = group.storage.size {
         storage.size = size;

@@ -1,8 +1,13 @@
 //! Validation errors. Each message names the offending field.
 
+use std::collections::BTreeMap;
+
 use standby_api::{Interface, names};
 
 use crate::spec::policy::WindowError;
+
+/// Label and annotation keys with these prefixes are reserved for the operator.
+const RESERVED_PREFIXES: [&str; 2] = ["standby.dev/", "app.kubernetes.io/"];
 
 /// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -125,6 +130,14 @@ pub enum Invalid {
         /// The rejected value.
         given: String,
     },
+    /// A field cannot be used as given.
+    #[error("{field} {problem}")]
+    Field {
+        /// The field's path.
+        field: String,
+        /// The rest of the sentence.
+        problem: String,
+    },
     /// A resource request exceeds its limit.
     #[error("spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})")]
     Resources {
@@ -175,13 +188,24 @@ pub enum Invalid {
 }
 
 impl Invalid {
+    pub(super) fn field(field: impl Into<String>, problem: impl Into<String>) -> Self {
+        Self::Field {
+            field: field.into(),
+            problem: problem.into(),
+        }
+    }
+
     /// Restates an error about the cluster's field as one about the group's field of that name.
     pub(super) fn in_group(&self, group: &str) -> Self {
         let message = self.to_string();
         let problem = message.strip_prefix("spec.").unwrap_or(&message);
+        let problem = match problem.strip_prefix("services.readOnly") {
+            Some(rest) => format!("service{rest}"),
+            None => problem.to_owned(),
+        };
         Self::Group {
             group: group.to_owned(),
-            problem: problem.to_owned(),
+            problem,
         }
     }
 }
@@ -203,6 +227,17 @@ pub(super) fn check_range(
         });
     }
     u64::try_from(given).unwrap_or_default()
+}
+
+/// Appends an error for each key of `map` that is reserved for the operator.
+pub(super) fn check_reserved(
+    errors: &mut Vec<Invalid>,
+    field: &'static str,
+    map: &BTreeMap<String, String>,
+) {
+    let is_reserved = |key: &&String| RESERVED_PREFIXES.iter().any(|it| key.starts_with(it));
+    let reserved = map.keys().filter(is_reserved).cloned();
+    errors.extend(reserved.map(|key| Invalid::Reserved { field, key }));
 }
 
 /// All validation errors of a resource.

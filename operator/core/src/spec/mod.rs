@@ -1,10 +1,16 @@
 //! What the user asks for: the validated spec, the failover policy and requests in annotations.
 
+pub mod certificates;
+mod embedded;
 pub mod groups;
 pub mod interface;
 mod invalid;
+pub mod pod_template;
 pub mod policy;
 pub(crate) mod quantity;
 pub mod requests;
+pub mod scheduling;
+pub mod services;
 pub mod sites;
 pub mod validate;
+mod validated;

@@ -110,7 +110,7 @@ pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
     }
 }
 
-fn is_cidr(text: &str) -> bool {
+pub(super) fn is_cidr(text: &str) -> bool {
     let Some((address, length)) = text.split_once('/') else {
         return false;
     };

@@ -6,22 +6,23 @@
 
 pub use super::invalid::{Invalid, InvalidCluster};
 pub use super::quantity::whole as bytes;
+pub use super::validated::{Settings, ValidatedCluster, ValidatedDetection, ValidatedStorage};
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use standby_api::profile::Profile;
-use standby_api::{
-    Client, Deletion, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkSource,
-    Promotion, Reads, Spread, StandbyCluster, names,
-};
+use standby_api::{Deletion, Durability, Promotion, StandbyCluster, names};
 use standby_core::{ClusterId, Micros};
 
+use super::certificates::{self, Certificates};
 use super::groups;
 use super::interface::{self, InterfaceOptions};
-use super::invalid::check_range;
+use super::invalid::{check_range, check_reserved};
+use super::pod_template::{self, PodTemplate};
 use super::quantity;
+use super::scheduling::{self, Scheduling};
+use super::services::{self, Services};
 use super::sites::{self, Sites};
 use crate::spec::policy::{Limit, Policy, Window};
 
@@ -29,162 +30,6 @@ use crate::spec::policy::{Limit, Policy, Window};
 /// retains up to a quarter of the volume for nodes that reconnect. The engine's journals take up to
 /// 128 MiB. A smaller volume would run out of space almost immediately.
 const STORAGE_BYTES_MIN: u64 = 1 << 30;
-/// Label and annotation keys with these prefixes are reserved for the operator.
-const RESERVED_PREFIXES: [&str; 2] = ["standby.dev/", "app.kubernetes.io/"];
-
-/// The operator settings that affect generated objects.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    /// The node image for clusters that do not specify one.
-    pub node_image: String,
-    /// The operator's namespace. Control ports accept connections only from there.
-    pub operator_namespace: String,
-    /// The operator's version, for labels.
-    pub version: String,
-}
-
-/// A cluster whose spec has passed validation, or one of its replica groups.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ValidatedCluster {
-    /// The cluster's name.
-    pub name: String,
-    /// The cluster's namespace.
-    pub namespace: String,
-    /// The UID of the resource, for owner references.
-    pub uid: String,
-    /// The cluster ID stored on its volumes (V10).
-    pub id: ClusterId,
-    /// The `metadata.generation` that was validated.
-    pub generation: i64,
-    /// The protocol that clients speak.
-    pub interface: Interface,
-    /// The replica group that this value describes, or `None` for the cluster itself.
-    pub group: Option<String>,
-    /// The nodes never take over (V12).
-    pub never_promoted: bool,
-    /// The replica groups, each with the cluster's settings except for those it overrides.
-    pub groups: Vec<ValidatedCluster>,
-    /// The cluster's part in replication between sites.
-    pub sites: Sites,
-    /// The number of nodes, without those of `groups`.
-    pub instances: usize,
-    /// Whether writes wait when no synchronous standby is left (V7).
-    pub durability: Durability,
-    /// How linearizable reads are confirmed (V5).
-    pub reads: Reads,
-    /// Whether failover is automatic or manual.
-    pub failover_mode: FailoverMode,
-    /// The failure detection thresholds.
-    pub detection: ValidatedDetection,
-    /// How long to wait before replacing a node whose host or volume is gone.
-    pub replace_after: Micros,
-    /// The preferred placement of the primary, the failover limit and the maintenance windows.
-    pub policy: Policy,
-    /// The settings of the data volumes.
-    pub storage: ValidatedStorage,
-    /// CPU and memory of each node.
-    pub resources: ResourceRequirements,
-    /// The TLS mode of the client port.
-    pub client_tls: Client,
-    /// Labels of the hosts that pods may run on.
-    pub node_selector: BTreeMap<String, String>,
-    /// Taints that pods tolerate.
-    pub tolerations: Vec<Toleration>,
-    /// How strictly pods are spread.
-    pub spread: Spread,
-    /// The priority class of pods.
-    pub priority_class_name: Option<String>,
-    /// Whether the read-only Service may route to the synchronous standby.
-    pub read_only_from_synchronous: bool,
-    /// The allowed client sources, or `None` if the `NetworkPolicy` is disabled.
-    pub network_policy: Option<Vec<NetworkSource>>,
-    /// The node image.
-    pub image: String,
-    /// The image pull policy.
-    pub image_pull_policy: Option<ImagePullPolicy>,
-    /// The names of the image pull Secrets.
-    pub image_pull_secrets: Vec<String>,
-    /// Additional pod labels from the spec.
-    pub pod_labels: BTreeMap<String, String>,
-    /// Additional pod annotations from the spec.
-    pub pod_annotations: BTreeMap<String, String>,
-    /// The settings of the interface.
-    pub interface_options: InterfaceOptions,
-    /// Whether the cluster is hibernated, and so runs no pods.
-    pub hibernated: bool,
-    /// The namespace the operator runs in.
-    pub operator_namespace: String,
-    /// The operator's version.
-    pub version: String,
-}
-
-impl ValidatedCluster {
-    /// The properties of the cluster's interface.
-    #[must_use]
-    pub fn profile(&self) -> &'static Profile {
-        self.interface.profile()
-    }
-
-    /// The replica group with this name.
-    #[must_use]
-    pub fn find_group(&self, name: &str) -> Option<&Self> {
-        let mut all = self.groups.iter();
-        all.find(|group| group.group.as_deref() == Some(name))
-    }
-
-    /// The settings of the node `name`: those of its group, or else the cluster's.
-    #[must_use]
-    pub fn for_node(&self, name: &str) -> &Self {
-        let member = groups::member_of(&self.name, name);
-        let group = member.and_then(|(group, _)| self.find_group(group));
-        group.unwrap_or(self)
-    }
-
-    /// What the names of the pods, PVCs and Services start with.
-    #[must_use]
-    pub fn prefix(&self) -> String {
-        match &self.group {
-            Some(group) => groups::prefix(&self.name, group),
-            None => self.name.clone(),
-        }
-    }
-
-    /// Whether any node replicates through the feed port.
-    #[must_use]
-    pub fn serves_feed(&self) -> bool {
-        self.never_promoted
-            || self.sites.feed.is_some()
-            || self.groups.iter().any(|group| group.never_promoted)
-    }
-}
-
-/// The failure detection thresholds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValidatedDetection {
-    /// The interval between heartbeats.
-    pub heartbeat_interval: Micros,
-    /// The phi value at which a silent node counts as failed.
-    pub phi: u32,
-    /// A shorter silence never counts as a failure.
-    pub silence_min: Micros,
-    /// A longer silence always counts as a failure.
-    pub silence_max: Micros,
-    /// A disk counts as failed once writes have been stalled for this long.
-    pub stuck_writes: Micros,
-}
-
-/// The settings of the data volumes.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ValidatedStorage {
-    /// The size as written in the spec.
-    pub size: Quantity,
-    /// The size in bytes.
-    pub size_bytes: u64,
-    /// The storage class, if not the default one.
-    pub storage_class_name: Option<String>,
-    /// Whether the volumes outlive the cluster.
-    pub retain: bool,
-}
 
 /// Validates a resource. `adopted` is the cluster ID on PVCs that an earlier cluster of the same
 /// name left behind (`standby.dev/cluster-id`), if any.
@@ -272,6 +117,10 @@ struct Checked {
     detection: ValidatedDetection,
     replace_after: Micros,
     policy: Policy,
+    certificates: Certificates,
+    scheduling: Scheduling,
+    services: Services,
+    pod_template: PodTemplate,
 }
 
 fn assemble(
@@ -313,21 +162,26 @@ fn assemble(
             retain: spec.storage.deletion_policy == Deletion::Retain,
         },
         resources: requirements(spec.resources),
+        default_requests: settings.default_requests.clone(),
         client_tls: spec.tls.client,
+        certificates: Certificates {
+            cluster_domain: settings.cluster_domain.clone(),
+            ..checked.certificates
+        },
         node_selector: spec.placement.node_selector,
         tolerations: spec.placement.tolerations,
         spread: spec.placement.spread,
+        scheduling: checked.scheduling,
         priority_class_name: spec.placement.priority_class_name,
         read_only_from_synchronous: spec.services.read_only_from_synchronous,
-        network_policy: spec
-            .network_policy
-            .enabled
-            .then_some(spec.network_policy.clients_from),
+        services: checked.services,
+        network_policy: Some(spec.network_policy).filter(|policy| policy.enabled),
         image: spec.image.unwrap_or_else(|| settings.node_image.clone()),
         image_pull_policy: spec.image_pull_policy,
         image_pull_secrets: spec.image_pull_secrets,
         pod_labels: spec.pod_metadata.labels,
         pod_annotations: spec.pod_metadata.annotations,
+        pod_template: checked.pod_template,
         interface_options: checked.interface_options,
         hibernated: spec.hibernated,
         operator_namespace: settings.operator_namespace.clone(),
@@ -363,10 +217,12 @@ impl Validator {
         if spec.instances == 1 && spec.durability == Durability::Strict {
             self.0.push(Invalid::SingleStrict);
         }
-        self.reserved("spec.podMetadata.labels", &spec.pod_metadata.labels);
-        self.reserved(
+        let pods = &spec.pod_metadata;
+        check_reserved(&mut self.0, "spec.podMetadata.labels", &pods.labels);
+        check_reserved(
+            &mut self.0,
             "spec.podMetadata.annotations",
-            &spec.pod_metadata.annotations,
+            &pods.annotations,
         );
         self.resources(&spec.resources);
         sites::check(spec, &mut self.0);
@@ -374,6 +230,10 @@ impl Validator {
         let policy = self.policy(&spec.failover, &spec.maintenance);
         let replace_after_ms = spec.failover.replace_after_ms;
         Checked {
+            certificates: certificates::validate(&name, &spec.tls, &mut self.0),
+            scheduling: scheduling::validate(&spec.placement, &mut self.0),
+            services: services::validate(&spec.services, &mut self.0),
+            pod_template: pod_template::validate(spec.pod_template.as_ref(), &mut self.0),
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             uid: self.present("metadata.uid", meta.uid.clone()),
@@ -527,20 +387,6 @@ impl Validator {
                 500,
                 600_000,
             ),
-        }
-    }
-
-    fn reserved(&mut self, field: &'static str, map: &BTreeMap<String, String>) {
-        for key in map.keys() {
-            if RESERVED_PREFIXES
-                .iter()
-                .any(|prefix| key.starts_with(prefix))
-            {
-                self.0.push(Invalid::Reserved {
-                    field,
-                    key: key.clone(),
-                });
-            }
         }
     }
 

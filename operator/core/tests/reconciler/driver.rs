@@ -108,6 +108,7 @@ impl Driver {
                 node_image: "node:1".into(),
                 operator_namespace: "operators".into(),
                 version: "0.1.0".into(),
+                ..Settings::default()
             },
             adopted_id: &|| None,
             highest_serial: &|| 3,

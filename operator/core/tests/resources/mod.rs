@@ -1,7 +1,12 @@
 //! Tests of the Kubernetes objects that the operator builds for a cluster.
 
+mod etcd;
 mod groups;
+mod network;
 mod objects;
 mod pki;
+mod pod_template;
+mod pods;
+mod user_tls;
 mod zeo;
 mod zeo_clients;

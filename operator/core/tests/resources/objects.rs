@@ -23,6 +23,7 @@ pub(super) fn settings() -> Settings {
         node_image: "standby-node:0.1.0".into(),
         operator_namespace: "standby-system".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     }
 }
 
@@ -43,6 +44,29 @@ pub(super) fn resource(name: &str, spec: &Value) -> StandbyCluster {
 
 pub(super) fn valid(spec: &Value) -> ValidatedCluster {
     validate(&resource("db", spec), &settings(), None).expect("the resource is valid")
+}
+
+/// A minimal spec with the fields of `more`.
+pub(super) fn spec_with(more: &Value) -> Value {
+    let mut spec = more.clone();
+    spec["storage"] = json!({ "size": "10Gi" });
+    spec
+}
+
+pub(super) fn valid_with(more: &Value) -> ValidatedCluster {
+    valid(&spec_with(more))
+}
+
+/// The pod `name` of a cluster with the fields of `more`.
+pub(super) fn pod_with(more: &Value, name: &str) -> Value {
+    json!(pod::pod(&valid_with(more), name, None))
+}
+
+#[track_caller]
+pub(super) fn assert_refused(more: &Value, expected: &str) {
+    let result = validate(&resource("db", &spec_with(more)), &settings(), None);
+    let error = result.expect_err(expected).to_string();
+    assert!(error.contains(expected), "{error:?} lacks {expected:?}");
 }
 
 fn minimal() -> ValidatedCluster {
@@ -276,6 +300,18 @@ fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
         json!({ "podMetadata": { "labels": { "team": "shop" } } }),
         json!({ "podMetadata": { "annotations": { "shop/restarted-at": "now" } } }),
         json!({ "etcd": { "quotaBackendBytes": 67_108_864 } }),
+        json!({ "etcd": { "autoCompactionRetention": "1h" } }),
+        json!({ "etcd": { "autoCompactionRevisions": 1_024 } }),
+        json!({ "etcd": { "maxRequestSize": "1Ki" } }),
+        json!({ "etcd": { "maxTxnOps": 1_024 } }),
+        json!({ "placement": { "spread": { "hosts": "Exclusive" } } }),
+        json!({ "placement": { "affinity": { "podAffinity": {} } } }),
+        json!({ "placement": { "topologySpreadConstraints": [
+            { "topologyKey": "rack", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule" },
+        ] } }),
+        json!({ "podTemplate": { "spec": { "runtimeClassName": "kata" } } }),
+        json!({ "tls": { "serverSecret": { "name": "ours" } } }),
+        json!({ "tls": { "clientCASecret": { "name": "ours" } } }),
     ] {
         assert!(
             seen.insert(spec(more.clone())),
@@ -289,6 +325,10 @@ fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
         json!({ "failover": { "mode": "Manual" } }),
         json!({ "services": { "readOnlyFromSynchronous": true } }),
         json!({ "networkPolicy": { "enabled": false } }),
+        json!({ "networkPolicy": { "egress": true } }),
+        json!({ "services": { "readWrite": { "type": "LoadBalancer" } } }),
+        json!({ "tls": { "extraNames": ["db.example.org"] } }),
+        json!({ "podTemplate": { "spec": {} }, "placement": { "affinity": {} } }),
         json!({ "placement": { "spread": { "hosts": "Required" } } }),
     ] {
         assert_eq!(spec(more.clone()), plain, "{more} restarts pods");

@@ -23,6 +23,7 @@ fn cluster() -> ValidatedCluster {
         node_image: "standby-node:0.1.0".into(),
         operator_namespace: "standby-system".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     };
     validate(&resource, &settings, None).expect("the resource is valid")
 }

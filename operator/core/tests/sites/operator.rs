@@ -138,6 +138,7 @@ impl Site {
                 node_image: "node:1".into(),
                 operator_namespace: "operators".into(),
                 version: "0.1.0".into(),
+                ..Settings::default()
             },
             adopted_id: &|| (!self.nodes.is_empty()).then(crate::support::cluster_id),
             highest_serial: &|| 3,

@@ -19,6 +19,7 @@ fn validated(field: &str, value: Value) -> Result<ValidatedCluster, InvalidClust
         node_image: "node:1".into(),
         operator_namespace: "operators".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     };
     validate(&site.resource, &settings, None)
 }

@@ -125,7 +125,7 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
     if !pending.is_empty() {
         rows.push(("Requested", pending));
     }
-    if !document.current && status.observed_generation.is_some() {
+    if !document.current && status.observed_generation > Some(0) {
         let text = "the spec has changed since the operator last reconciled it";
         rows.push(("Note", text.into()));
     }

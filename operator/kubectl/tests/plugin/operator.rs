@@ -116,6 +116,7 @@ impl Operator {
             node_image: "standby-node:0.1.0".into(),
             operator_namespace: "standby-system".into(),
             version: "0.1.0".into(),
+            ..Settings::default()
         };
         let validated = validate(&self.cluster, &settings, None).expect("the spec is valid");
         let cluster = cluster_facts(&validated, &self.cluster);

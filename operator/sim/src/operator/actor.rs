@@ -111,6 +111,7 @@ impl Actor {
                 node_image: "standby-node".into(),
                 operator_namespace: "operators".into(),
                 version: "0".into(),
+                ..Settings::default()
             },
             adopted_id: &|| None,
             highest_serial: &|| 0,

@@ -23,6 +23,9 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         StepError::LeftOver { .. } => {
             Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
         }
+        StepError::UserSecret { .. } => {
+            Some(Event::new(EventReason::ObjectRefused, error.to_string()))
+        }
         StepError::Api(ApiError::Kube { what, source }) => match &**source {
             kube::Error::Api(status) if is_persistent(status) => {
                 let message = format!("cannot {what}: {}", status.message);

@@ -12,17 +12,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
-use standby_api::{NodeRole, StandbyCluster, names};
+use standby_api::{StandbyCluster, names};
 use standby_operator_core::model::Recorded;
 use standby_operator_core::model::{Action, PlannedAction};
 use standby_operator_core::reconciler::ViewRecord;
 use standby_operator_core::resources::service::Access;
-use standby_operator_core::resources::{meta, network_policy, pdb, pod as build_pod, pvc, service};
+use standby_operator_core::resources::{meta, network_policy, pdb, pvc, service};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::{info, warn};
 
 use super::pki::ApplyOutcome;
-use super::{StepError, feed, finalizers, pki, view};
+use super::{StepError, feed, finalizers, pki, pods, user_secrets, view};
 use crate::context::{Context, Key};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
 
@@ -56,6 +56,8 @@ pub async fn objects(
             .map(|_| ()),
         None => remove::<NetworkPolicy>(context, cluster).await,
     });
+    outcome.check(user_secrets::check(context, cluster).await);
+    pods::mark_evictable(context, cluster).await;
     Ok(outcome)
 }
 
@@ -196,7 +198,7 @@ async fn execute(
         }
         Action::CreatePod { node } => {
             pki::ensure(context, cluster, std::slice::from_ref(node)).await?;
-            create_pod(context, cluster, node).await?;
+            pods::create(context, cluster, node).await?;
         }
         Action::DeletePod { node, uid, force } => {
             delete_pod(context, cluster, node, uid, *force).await?;
@@ -223,39 +225,10 @@ async fn create_pvc(
     create(context, cluster, node, &pvc).await
 }
 
-async fn create_pod(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    node: &str,
-) -> Result<(), StepError> {
-    let mut pod = build_pod::pod(cluster, node, None::<NodeRole>);
-    if let Some(volume) = volume_of(context, cluster, node) {
-        let affinity = match volume_affinity(context, &volume).await {
-            // The scheduler enforces the affinity anyway. Without the hint it only spreads pods
-            // less accurately.
-            Err(error) if error.is_forbidden() => None,
-            affinity => affinity?,
-        };
-        build_pod::pin_to_volume(&mut pod, &volume, affinity);
-    }
-    create(context, cluster, node, &pod).await
-}
-
-/// The name of the `PersistentVolume` that is bound to a node's PVC.
-fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Option<String> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
-    let pvcs = context.caches.pvcs(&key);
-    let pvc = pvcs.iter().find(|pvc| pvc.name_any() == node)?;
-    pvc.spec.as_ref()?.volume_name.clone()
-}
-
 /// Uses create instead of apply, because an existing object may belong to another owner and would
 /// then be deleted with the cluster. The caches hold only labeled objects, so mistaking a foreign
 /// pod for the node's would mean waiting for it forever.
-async fn create<K>(
+pub(super) async fn create<K>(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,

@@ -8,7 +8,9 @@ pub mod feed;
 pub mod finalizers;
 pub mod groups;
 pub mod pki;
+mod pods;
 pub mod status;
+mod user_secrets;
 pub mod view;
 
 #[cfg(test)]
@@ -55,6 +57,16 @@ alone. Delete it if it is unused, or rename the group"
         kind: String,
         /// Its name.
         name: String,
+    },
+    /// A Secret that the spec names is missing or incomplete.
+    #[error("{field}: Secret {secret} {problem}, so new pods cannot start")]
+    UserSecret {
+        /// The field that names it.
+        field: &'static str,
+        /// Its name.
+        secret: String,
+        /// What is wrong with it.
+        problem: String,
     },
     /// A Secret of an earlier cluster with the same name still exists.
     #[error(

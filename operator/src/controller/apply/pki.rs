@@ -8,7 +8,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use standby_api::site::site_secret_name;
-use standby_operator_core::resources::pki::{Authority, Issued, PkiError, Renewal, Subject};
+use standby_operator_core::resources::pki::{
+    Authority, Issued, PkiError, Renewal, Subject, extra_names,
+};
 use standby_operator_core::resources::{ca_rotation, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
@@ -315,12 +317,13 @@ async fn node_leaf(
     pod: &str,
 ) -> Result<(Secret, bool), StepError> {
     let subject = Subject::of_node(&cluster.name, &cluster.namespace, pod);
+    let names = extra_names(cluster, pod);
     let renewal = |stored: &Secret, now| {
-        let own = authority.renewal(stored, &subject, now);
+        let own = authority.renewal_with(stored, &subject, &names, now);
         own.or_else(|| feed?.renewal(stored, &Subject::Feed, now))
     };
     let issue = |now| {
-        let mut node = secret::node(cluster, pod, &authority.issue(&subject, now)?);
+        let mut node = secret::node(cluster, pod, &authority.issue_with(&subject, &names, now)?);
         if let Some(feed) = feed {
             secret::add_feed(&mut node, &feed.issue(&Subject::Feed, now)?);
         }

@@ -9,7 +9,7 @@ use standby_api::SpreadPolicy;
 use standby_operator_core::model::NodeFacts;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::Volumes;
+use super::volumes::{Volumes, fits};
 use crate::k8s::host::{cordoned, host_ready, tolerates};
 
 /// If any pod is on a cordoned host, marks each PVC whose pod could move to another host with its
@@ -37,7 +37,7 @@ pub fn mark_movable(
     for (name, facts) in nodes {
         let Some(pvc) = &mut facts.pvc else { continue };
         let spec = cluster.for_node(name);
-        let one_per_host = spec.spread.hosts == SpreadPolicy::Required;
+        let one_per_host = spec.spread.hosts != SpreadPolicy::Preferred;
         pvc.schedulable_elsewhere = hosts.iter().any(|host| {
             is_schedulable(host, spec)
                 && !(one_per_host && used.contains(&(peers(name), host.name_any())))
@@ -52,6 +52,12 @@ fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
         .node_selector
         .iter()
         .all(|(key, value)| labels.get(key) == Some(value));
+    let affinity = cluster.scheduling.affinity.node_affinity.as_ref();
+    let required = affinity.and_then(|it| {
+        it.required_during_scheduling_ignored_during_execution
+            .as_ref()
+    });
+    let selected = selected && required.is_none_or(|hosts| fits(hosts, host));
     let tolerated = |taint: &Taint| {
         taint.effect == "PreferNoSchedule"
             || cluster.tolerations.iter().any(|one| tolerates(one, taint))

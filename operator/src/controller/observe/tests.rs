@@ -283,6 +283,7 @@ fn one_node_per_host() -> Arc<ValidatedCluster> {
         node_image: "node:1".into(),
         operator_namespace: "operators".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     };
     Arc::new(validate(&cluster, &settings, None).expect("a valid cluster"))
 }

@@ -80,6 +80,12 @@ impl Volumes {
         })
     }
 
+    /// Whether a volume is known to be usable on other hosts than its current one.
+    #[must_use]
+    pub fn is_movable(&self, volume: &str) -> bool {
+        matches!(self.places.get(volume), Some(Place::Anywhere))
+    }
+
     /// The only host on which a volume can be used, or `None` if there are several. Until the
     /// affinity has been looked up, this is `selected`, the host for which the volume was
     /// provisioned.
@@ -138,7 +144,7 @@ fn deleted_host(affinity: &NodeSelector, selected: Option<&String>) -> Option<St
     named.cloned().or_else(|| hostnames.next())
 }
 
-fn fits(affinity: &NodeSelector, host: &Node) -> bool {
+pub(super) fn fits(affinity: &NodeSelector, host: &Node) -> bool {
     let name = host.name_any();
     affinity.node_selector_terms.iter().any(|term| {
         let mut labels = term.match_expressions.iter().flatten();

@@ -300,8 +300,9 @@ impl Caches {
         let (found, wanted) = (found.spec.as_ref()?, wanted.spec.as_ref()?);
         let ports = found.ports.as_deref().unwrap_or_default();
         // Users may have added ports of their own.
-        let mut ours = wanted.ports.iter().flatten();
-        Some(found.type_ == wanted.type_ && ours.all(|port| ports.contains(port)))
+        let ours = wanted.ports.iter().flatten().cloned();
+        let mut ours = ours.map(prune::managed_port_fields);
+        Some(found.type_ == wanted.type_ && ours.all(|port| ports.contains(&port)))
     }
 
     /// Whether a Service with this name belongs to any cluster.

@@ -90,8 +90,8 @@ impl Prune for Service {
     }
 }
 
-/// Keeps only the port fields that the operator sets.
-fn managed_port_fields(port: ServicePort) -> ServicePort {
+/// Keeps only the port fields that the operator always sets.
+pub(super) fn managed_port_fields(port: ServicePort) -> ServicePort {
     ServicePort {
         node_port: None,
         app_protocol: None,

@@ -105,7 +105,10 @@ async fn caches_become_ready_without_permission_to_list_services() {
 
 #[tokio::test(start_paused = true)]
 async fn service_matches_unless_a_managed_field_changed() {
-    let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster(), access));
+    let mut cluster = cluster();
+    cluster.services.read_write.type_ = standby_api::ServiceType::NodePort;
+    cluster.services.read_write.node_port = Some(32_379);
+    let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster, access));
     let (mut used, mut altered) = (json!(rw), json!(ro));
     used["spec"]["clusterIP"] = json!("10.96.0.7");
     used["metadata"]["annotations"] = json!({"example.com/team": "shop"});

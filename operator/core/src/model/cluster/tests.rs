@@ -19,6 +19,7 @@ fn validated(object: &StandbyCluster) -> Option<ValidatedCluster> {
         node_image: "node:1".into(),
         operator_namespace: "operators".into(),
         version: "0.1.0".into(),
+        ..Settings::default()
     };
     validate(object, &settings, None).ok()
 }

@@ -2,6 +2,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, Time};
 
 use super::*;
+use crate::resources::secret_keys::KEY_CA;
 
 #[test]
 fn certificate_issued_by_a_fast_clock_is_reissued() {

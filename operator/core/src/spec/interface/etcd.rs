@@ -1,43 +1,155 @@
-//! The flags for `spec.etcd`.
+//! The flags for `spec.etcd`. Values are hashed as numbers, so that rewriting one in another form
+//! restarts no pod. An invalid field yields no flag, so that the node still starts.
 
+use std::ops::RangeInclusive;
+
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::StandbyClusterSpec;
+use standby_api::{EtcdOptions, StandbyClusterSpec};
 
 use super::InterfaceOptions;
 use crate::spec::invalid::{Invalid, check_range};
+use crate::spec::quantity;
+
+const QUOTA_BYTES: RangeInclusive<u64> = (16 << 20)..=(1 << 40);
+const REQUEST_BYTES: RangeInclusive<u64> = (1 << 10)..=(16 << 20);
+const RETENTION_MS: RangeInclusive<i64> = 60_000..=2_678_400_000;
+const REVISIONS: RangeInclusive<i64> = 1..=1_000_000_000;
+const TXN_OPS: RangeInclusive<i64> = 1..=1_000_000;
 
 pub(super) fn validate(
     spec: &StandbyClusterSpec,
     size_bytes: u64,
     errors: &mut Vec<Invalid>,
 ) -> InterfaceOptions {
-    let field = "spec.etcd.autoCompactionRetentionMs";
-    let retention_ms = spec
-        .etcd
-        .auto_compaction_retention_ms
-        .map(|given| match given {
-            0 => 0,
-            given => check_range(errors, field, given, 60_000, 2_678_400_000),
-        });
-    let quota = spec.etcd.quota_backend_bytes.and_then(|given| {
-        let fits = |bytes: &u64| (1..size_bytes).contains(bytes);
-        let bytes = u64::try_from(given).ok().filter(fits);
-        if bytes.is_none() {
-            let size = spec.storage.size.0.clone();
-            errors.push(Invalid::Quota { size, given });
-        }
-        bytes
-    });
+    let etcd = &spec.etcd;
     let mut options = InterfaceOptions::default();
+    let quota = quota(spec, size_bytes, errors);
     // The default quota follows the actual disk size. Changing `storage.size` then restarts no pod,
     // and a volume that cannot be expanded keeps a quota that fits it.
     let value = quota.map_or_else(|| "half-disk".to_owned(), |bytes| bytes.to_string());
     options.flags.push(format!("--quota-backend-bytes={value}"));
     options.hashed.insert("quota", json!(quota));
-    if let Some(retention_ms) = retention_ms {
-        let flag = format!("--auto-compaction-retention-ms={retention_ms}");
+
+    let (retention_ms, revisions) = compaction(etcd, errors);
+    if revisions.is_some() {
+        let flag = "--auto-compaction-mode=revision".to_owned();
         options.optional_flags.push(flag);
-        options.hashed.insert("autoCompaction", json!(retention_ms));
+    }
+    let request_bytes = etcd.max_request_size.as_ref().and_then(|given| {
+        let (field, expected) = ("spec.etcd.maxRequestSize", "a quantity from 1Ki to 16Mi");
+        let bytes = size(given).filter(|bytes| REQUEST_BYTES.contains(bytes));
+        or_error(bytes, field, expected, given, errors)
+    });
+    let txn_ops = etcd.max_txn_ops;
+    let txn_ops = txn_ops.and_then(|it| within("spec.etcd.maxTxnOps", it, &TXN_OPS, errors));
+    for (key, flag, value) in [
+        (
+            "autoCompaction",
+            "auto-compaction-retention-ms",
+            retention_ms,
+        ),
+        ("revisions", "auto-compaction-retention", revisions),
+        ("requestBytes", "max-request-bytes", request_bytes),
+        ("txnOps", "max-txn-ops", txn_ops),
+    ] {
+        if let Some(value) = value {
+            options.optional_flags.push(format!("--{flag}={value}"));
+            options.hashed.insert(key, json!(value));
+        }
     }
     options
+}
+
+fn quota(spec: &StandbyClusterSpec, size_bytes: u64, errors: &mut Vec<Invalid>) -> Option<u64> {
+    let fits = |bytes: &u64| (1..size_bytes).contains(bytes);
+    if let Some(given) = spec.etcd.quota_backend_bytes {
+        if spec.etcd.quota.is_some() {
+            let problem = "must set only one of quota and quotaBackendBytes";
+            errors.push(Invalid::field("spec.etcd", problem));
+        }
+        let bytes = u64::try_from(given).ok().filter(fits);
+        if bytes.is_none() {
+            let size = spec.storage.size.0.clone();
+            errors.push(Invalid::Quota { size, given });
+        }
+        return bytes;
+    }
+    let given = spec.etcd.quota.as_ref()?;
+    let bytes = size(given).filter(|bytes| QUOTA_BYTES.contains(bytes) && fits(bytes));
+    let expected = "a quantity from 16Mi to 1Ti that is less than storage.size";
+    or_error(bytes, "spec.etcd.quota", expected, given, errors)
+}
+
+/// The history to keep, in milliseconds or in revisions.
+fn compaction(etcd: &EtcdOptions, errors: &mut Vec<Invalid>) -> (Option<u64>, Option<u64>) {
+    match (
+        &etcd.auto_compaction_retention,
+        etcd.auto_compaction_retention_ms,
+        etcd.auto_compaction_revisions,
+    ) {
+        (None, None, None) => (None, None),
+        (None, Some(0), None) => (Some(0), None),
+        (None, Some(given), None) => {
+            let field = "spec.etcd.autoCompactionRetentionMs";
+            (within(field, given, &RETENTION_MS, errors), None)
+        }
+        (Some(given), None, None) => {
+            let field = "spec.etcd.autoCompactionRetention";
+            let expected = "0s, or a duration from 1m to 744h";
+            (
+                or_error(retention_ms(given), field, expected, given, errors),
+                None,
+            )
+        }
+        (None, None, Some(given)) => {
+            let field = "spec.etcd.autoCompactionRevisions";
+            (None, within(field, given, &REVISIONS, errors))
+        }
+        _ => {
+            let problem = "must set only one of autoCompactionRetention, \
+                           autoCompactionRetentionMs and autoCompactionRevisions";
+            errors.push(Invalid::field("spec.etcd", problem));
+            (None, None)
+        }
+    }
+}
+
+fn retention_ms(text: &str) -> Option<u64> {
+    let duration: SignedDuration = text.parse().ok()?;
+    let millis = i64::try_from(duration.as_millis()).ok()?;
+    (duration.is_zero() || RETENTION_MS.contains(&millis)).then_some(millis.unsigned_abs())
+}
+
+fn size(text: &str) -> Option<u64> {
+    quantity::whole(&Quantity(text.to_owned()))
+}
+
+fn within(
+    field: &'static str,
+    given: i64,
+    range: &RangeInclusive<i64>,
+    errors: &mut Vec<Invalid>,
+) -> Option<u64> {
+    let value = check_range(errors, field, given, *range.start(), *range.end());
+    range.contains(&given).then_some(value)
+}
+
+/// Appends an error about `given` if it yielded no `value`.
+fn or_error(
+    value: Option<u64>,
+    field: &'static str,
+    expected: &'static str,
+    given: &str,
+    errors: &mut Vec<Invalid>,
+) -> Option<u64> {
+    if value.is_none() {
+        errors.push(Invalid::Form {
+            field,
+            expected,
+            given: given.to_owned(),
+        });
+    }
+    value
 }

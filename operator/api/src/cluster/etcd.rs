@@ -1,0 +1,59 @@
+//! `spec.etcd`.
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// Settings of the etcd interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.quota) || !has(self.quotaBackendBytes)").field_path(".quota").message(
+        "set only one of quota and quotaBackendBytes"
+    ),
+    validation = Rule::new("(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1").message(
+        "set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions"
+    )
+)]
+pub struct EtcdOptions {
+    /// Database size at which writes are rejected with etcd's NOSPACE error, such as 2Gi. From 16Mi
+    /// to 1Ti, and less than storage.size. Defaults to (storage.size - 528Mi) / 2, up to 2Gi.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0").message(Message::Expression(
+        "'quota must be a quantity from 16Mi to 1Ti, such as 2Gi, was \"' + self + '\"'".into()
+    )))]
+    pub quota: Option<String>,
+    /// Like quota, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 16_777_216, max = 1_099_511_627_776_i64))]
+    pub quota_backend_bytes: Option<i64>,
+    /// History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h;
+    /// 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted
+    /// only when the quota is nearly reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')").message(Message::Expression(
+        "'autoCompactionRetention must be a duration with a unit, such as 30m or 1h, was \"' + self + '\"'".into()
+    )))]
+    pub auto_compaction_retention: Option<String>,
+    /// Like autoCompactionRetention, in milliseconds: 0, or at least 60000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 2_678_400_000_i64))]
+    #[x_kube(validation = Rule::new("self == 0 || self >= 60000").message("autoCompactionRetentionMs must be 0, or at least 60000"))]
+    pub auto_compaction_retention_ms: Option<i64>,
+    /// The number of revisions to keep, like etcd's revision auto-compaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub auto_compaction_revisions: Option<i64>,
+    /// Size of the largest write request, from 1Ki to 16Mi. Defaults to 1.5Mi, as in etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('16Mi')) <= 0").message(Message::Expression(
+        "'maxRequestSize must be a quantity from 1Ki to 16Mi, was \"' + self + '\"'".into()
+    )))]
+    pub max_request_size: Option<String>,
+    /// Maximum number of operations in a transaction. Defaults to 128, as in etcd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000))]
+    pub max_txn_ops: Option<i64>,
+}

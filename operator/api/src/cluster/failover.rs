@@ -1,0 +1,212 @@
+//! `spec.failover` and `spec.maintenance`.
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Failover policy and failure detection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Failover {
+    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
+    /// failure and waits for the standby.dev/promote annotation.
+    #[serde(default)]
+    pub mode: FailoverMode,
+    /// Failure detection thresholds.
+    #[serde(default)]
+    pub detection: Detection,
+    /// How long a host may be unreachable before its pod is recreated on another host, in
+    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
+    /// if the host's Node object is gone and other nodes are in sync.
+    #[serde(default = "replace_after_ms_default")]
+    #[schemars(range(min = 1_000, max = 86_400_000))]
+    pub replace_after_ms: i64,
+    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
+    /// is switched back during a maintenance window.
+    #[serde(default)]
+    pub preference: Preference,
+    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
+    /// gone is always failed over.
+    #[serde(default)]
+    pub limit: FailoverLimit,
+}
+
+/// Who decides to fail over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum FailoverMode {
+    /// The operator.
+    #[default]
+    Automatic,
+    /// The administrator.
+    Manual,
+}
+
+/// Failure detection thresholds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("self.silenceMinMs <= self.silenceMaxMs")
+        .field_path(".silenceMinMs")
+        .message("silenceMinMs must be at most silenceMaxMs"),
+    validation = Rule::new("self.silenceMinMs >= 2 * self.heartbeatIntervalMs")
+        .field_path(".silenceMinMs")
+        .message("silenceMinMs must be at least twice heartbeatIntervalMs")
+)]
+pub struct Detection {
+    /// Interval between heartbeats among the operator and the nodes, in milliseconds.
+    #[serde(default = "heartbeat_interval_ms_default")]
+    #[schemars(range(min = 20, max = 5_000))]
+    pub heartbeat_interval_ms: i64,
+    /// Threshold of the phi accrual failure detector. 8 means one false positive in 10^8 heartbeats
+    /// at the observed timing.
+    #[serde(default = "phi_default")]
+    #[schemars(range(min = 1, max = 16))]
+    pub phi: i32,
+    /// Minimum time without a heartbeat before a node is suspected, in milliseconds. Must be at
+    /// least twice heartbeatIntervalMs and at most silenceMaxMs.
+    #[serde(default = "silence_min_ms_default")]
+    #[schemars(range(min = 100, max = 60_000))]
+    pub silence_min_ms: i64,
+    /// Time without a heartbeat after which a node is always suspected, in milliseconds.
+    #[serde(default = "silence_max_ms_default")]
+    #[schemars(range(min = 200, max = 600_000))]
+    pub silence_max_ms: i64,
+    /// How long the primary's commit index may stall while writes are waiting before the primary
+    /// counts as failed, in milliseconds. Detects a dead or hung disk.
+    #[serde(default = "stuck_writes_ms_default")]
+    #[schemars(range(min = 500, max = 600_000))]
+    pub stuck_writes_ms: i64,
+}
+
+/// Preferred locations of the primary, best first. Nodes that match neither list rank last.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Preference {
+    /// Preferred zones (the host's topology.kubernetes.io/zone label), best first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
+    #[x_kube(validation = Rule::new("self.all(z, self.exists_one(y, y == z))").message("zones must not contain duplicates"))]
+    pub zones: Vec<String>,
+    /// Preferred pod names, best first. Takes precedence over zones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 9), inner(length(min = 1, max = 63)))]
+    #[x_kube(validation = Rule::new("self.all(n, self.exists_one(m, m == n))").message("nodes must not contain duplicates"))]
+    pub nodes: Vec<String>,
+}
+
+/// Rate limit for failovers without proof that the primary has terminated. A primary whose
+/// container or pod is known to be gone is always failed over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FailoverLimit {
+    /// Further failovers are delayed once this many have happened within withinMs.
+    #[serde(default = "failover_count_default")]
+    #[schemars(range(min = 1, max = 10))]
+    pub count: i32,
+    /// Length of the rate limit's window, in milliseconds.
+    #[serde(default = "failover_within_ms_default")]
+    #[schemars(range(min = 1_000, max = 86_400_000))]
+    pub within_ms: i64,
+}
+
+/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Maintenance {
+    /// Maintenance windows. If empty, maintenance may happen at any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub windows: Vec<MaintenanceWindow>,
+}
+
+/// A recurring maintenance window.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MaintenanceWindow {
+    /// Start of the window as a five-field cron expression: minute, hour, day of month, month, day
+    /// of week.
+    #[schemars(length(min = 9, max = 128))]
+    #[x_kube(validation = Rule::new("self.matches('^[^ ]+( [^ ]+){4}$')").message(Message::Expression(
+        "'schedule must have five fields separated by single spaces (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into()
+    )))]
+    pub schedule: String,
+    /// IANA time zone of the schedule, such as Europe/Berlin.
+    #[serde(default = "time_zone_default")]
+    #[schemars(length(min = 1, max = 64))]
+    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$')").message(Message::Expression(
+        "'timeZone must be an IANA time zone name, such as Europe/Berlin, was \"' + self + '\"'".into()
+    )))]
+    pub time_zone: String,
+    /// Length of the window, in minutes.
+    #[schemars(range(min = 1, max = 10_080))]
+    pub duration_minutes: i32,
+}
+
+impl Default for Failover {
+    fn default() -> Self {
+        Self {
+            mode: FailoverMode::default(),
+            detection: Detection::default(),
+            replace_after_ms: replace_after_ms_default(),
+            preference: Preference::default(),
+            limit: FailoverLimit::default(),
+        }
+    }
+}
+
+impl Default for FailoverLimit {
+    fn default() -> Self {
+        Self {
+            count: failover_count_default(),
+            within_ms: failover_within_ms_default(),
+        }
+    }
+}
+
+impl Default for Detection {
+    fn default() -> Self {
+        Self {
+            heartbeat_interval_ms: heartbeat_interval_ms_default(),
+            phi: phi_default(),
+            silence_min_ms: silence_min_ms_default(),
+            silence_max_ms: silence_max_ms_default(),
+            stuck_writes_ms: stuck_writes_ms_default(),
+        }
+    }
+}
+
+fn replace_after_ms_default() -> i64 {
+    60_000
+}
+
+fn failover_count_default() -> i32 {
+    5
+}
+
+fn failover_within_ms_default() -> i64 {
+    600_000
+}
+
+fn time_zone_default() -> String {
+    "UTC".into()
+}
+
+fn heartbeat_interval_ms_default() -> i64 {
+    250
+}
+
+fn phi_default() -> i32 {
+    8
+}
+
+fn silence_min_ms_default() -> i64 {
+    1_000
+}
+
+fn silence_max_ms_default() -> i64 {
+    5_000
+}
+
+fn stuck_writes_ms_default() -> i64 {
+    3_000
+}

@@ -1,0 +1,136 @@
+//! `spec.services` and `spec.networkPolicy`.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The cluster's Services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ServiceOptions {
+    /// Includes the synchronous standby in the read-only Service. Off by default so that reads
+    /// cannot slow down writes; the Service then falls back to the primary while there is no
+    /// replica.
+    #[serde(default)]
+    pub read_only_from_synchronous: bool,
+    /// The Service NAME-rw, which routes to the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_write: Option<ServiceTemplate>,
+    /// The Service NAME-ro, which routes to the read replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<ServiceTemplate>,
+    /// The Service NAME-r, which routes to every readable node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read: Option<ServiceTemplate>,
+}
+
+/// The type and metadata of one Service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.nodePort) || self.type != 'ClusterIP'").field_path(".nodePort").message(
+        "nodePort needs type NodePort or LoadBalancer"
+    ),
+    validation = Rule::new("self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))").field_path(".type").message(
+        "loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer"
+    )
+)]
+#[non_exhaustive]
+pub struct ServiceTemplate {
+    /// Type of the Service. A load balancer must pass TLS through.
+    #[serde(default, rename = "type")]
+    pub type_: ServiceType,
+    /// Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::label_map")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations, for example to request an internal load balancer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::annotation_map")]
+    pub annotations: BTreeMap<String, String>,
+    /// Node port of the Service. Kubernetes allocates one by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub node_port: Option<i32>,
+    /// The load balancer implementation. Kubernetes refuses a change while the type is
+    /// LoadBalancer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub load_balancer_class: Option<String>,
+    /// CIDR blocks that the load balancer admits. If empty, it admits all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 43)))]
+    pub load_balancer_source_ranges: Vec<String>,
+}
+
+/// The type of a Service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ServiceType {
+    /// Reachable only inside the Kubernetes cluster, or through a gateway.
+    #[default]
+    #[serde(rename = "ClusterIP")]
+    ClusterIp,
+    /// Reachable on a port of every host.
+    NodePort,
+    /// Reachable through a load balancer.
+    LoadBalancer,
+}
+
+impl ServiceType {
+    /// The value of a Service's `spec.type`.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::ClusterIp => "ClusterIP",
+            Self::NodePort => "NodePort",
+            Self::LoadBalancer => "LoadBalancer",
+        }
+    }
+}
+
+/// The NetworkPolicy for the cluster's pods.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct NetworkPolicyOptions {
+    /// Whether the operator manages a NetworkPolicy for the cluster.
+    #[serde(default = "network_policy_enabled_default")]
+    pub enabled: bool,
+    /// Sources allowed to connect as clients. If empty, all sources are allowed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub clients_from: Vec<NetworkSource>,
+    /// Allows the egress that nodes need, and thereby denies all other egress. For namespaces that
+    /// deny egress by default. If false, the policy does not restrict egress.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub egress: bool,
+}
+
+/// A set of pods that may connect.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct NetworkSource {
+    /// Namespace labels to match. If empty, only the cluster's own namespace matches.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::label_map")]
+    pub namespace_labels: BTreeMap<String, String>,
+    /// Pod labels to match. If empty, every pod in those namespaces matches.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::label_map")]
+    pub pod_labels: BTreeMap<String, String>,
+}
+
+impl Default for NetworkPolicyOptions {
+    fn default() -> Self {
+        Self {
+            enabled: network_policy_enabled_default(),
+            clients_from: Vec::new(),
+            egress: false,
+        }
+    }
+}
+
+fn network_policy_enabled_default() -> bool {
+    true
+}

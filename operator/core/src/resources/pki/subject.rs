@@ -1,0 +1,178 @@
+//! The holders of certificates, and the names that each one gets.
+
+use rcgen::ExtendedKeyUsagePurpose;
+
+use crate::resources::limits;
+use crate::resources::secret_keys::{
+    KEY_CA, KEY_CERTIFICATE, KEY_FEED_CA, KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_PRIVATE,
+};
+use crate::resources::service::{self, Access};
+use crate::spec::groups::{self, member_of};
+use crate::spec::validate::ValidatedCluster;
+
+/// The SAN that identifies a certificate as a node's. Peers require it.
+pub const SAN_NODE: &str = "node.standby.dev";
+/// The SAN that identifies the operator. Control ports accept no other.
+pub const SAN_OPERATOR: &str = "operator.standby.dev";
+/// The SAN that identifies an application.
+pub const SAN_CLIENT: &str = "client.standby.dev";
+/// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
+pub const SAN_FEED: &str = "feed.standby.dev";
+
+/// The holder of a certificate, which determines its names and key usages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Subject<'a> {
+    /// A node. It serves clients, peers and the operator, and connects to other nodes.
+    Node {
+        /// The cluster's name.
+        cluster: &'a str,
+        /// The cluster's namespace.
+        namespace: &'a str,
+        /// The pod's name.
+        pod: &'a str,
+    },
+    /// A node of a replica group, which also serves the group's Service.
+    Member {
+        /// The cluster's name.
+        cluster: &'a str,
+        /// The cluster's namespace.
+        namespace: &'a str,
+        /// The pod's name.
+        pod: &'a str,
+        /// The group's name.
+        group: &'a str,
+    },
+    /// A node's feed port, as other sites see it.
+    Feed,
+    /// The site with this name, as a subscriber of the feed.
+    Site(&'a str),
+    /// An application.
+    Client,
+    /// The operator, as a client of the nodes.
+    Operator,
+}
+
+impl<'a> Subject<'a> {
+    /// The subject of the node `pod`.
+    #[must_use]
+    pub fn of_node(cluster: &'a str, namespace: &'a str, pod: &'a str) -> Self {
+        match member_of(cluster, pod) {
+            Some((group, _)) => Self::Member {
+                cluster,
+                namespace,
+                pod,
+                group,
+            },
+            None => Self::Node {
+                cluster,
+                namespace,
+                pod,
+            },
+        }
+    }
+
+    pub(super) fn valid_days(&self) -> i64 {
+        match self {
+            Self::Node { .. } | Self::Member { .. } | Self::Feed | Self::Operator => {
+                limits::CERTIFICATE_VALID_DAYS
+            }
+            Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
+        }
+    }
+
+    /// The DNS names in the certificate; the first is its common name.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        match self {
+            Self::Node {
+                cluster,
+                namespace,
+                pod,
+            } => {
+                let mut names = vec![(*pod).to_owned(), SAN_NODE.to_owned()];
+                for access in Access::ALL {
+                    names.extend(service_names(service::name(cluster, access), namespace));
+                }
+                names.push("localhost".to_owned());
+                names
+            }
+            Self::Member {
+                cluster,
+                namespace,
+                pod,
+                group,
+            } => {
+                let mut names = Self::Node {
+                    cluster,
+                    namespace,
+                    pod,
+                }
+                .names();
+                let service = service::name(&groups::prefix(cluster, group), Access::ReadOnly);
+                names.extend(service_names(service, namespace));
+                names
+            }
+            Self::Feed => vec![SAN_FEED.to_owned()],
+            Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
+            Self::Client => vec![SAN_CLIENT.to_owned()],
+            Self::Operator => vec![SAN_OPERATOR.to_owned()],
+        }
+    }
+
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Node { .. } | Self::Member { .. } => "node",
+            Self::Feed => "feed",
+            Self::Site(_) => "site",
+            Self::Client => "client",
+            Self::Operator => "operator",
+        }
+    }
+
+    pub(super) fn usages(&self) -> Vec<ExtendedKeyUsagePurpose> {
+        match self {
+            Self::Node { .. } | Self::Member { .. } => {
+                vec![
+                    ExtendedKeyUsagePurpose::ServerAuth,
+                    ExtendedKeyUsagePurpose::ClientAuth,
+                ]
+            }
+            Self::Feed => vec![ExtendedKeyUsagePurpose::ServerAuth],
+            Self::Client | Self::Operator | Self::Site(_) => {
+                vec![ExtendedKeyUsagePurpose::ClientAuth]
+            }
+        }
+    }
+
+    /// The Secret keys of its certificate, its private key and the trusted CAs.
+    pub(super) fn keys(&self) -> [&'static str; 3] {
+        match self {
+            Self::Feed => [KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_FEED_CA],
+            _ => [KEY_CERTIFICATE, KEY_PRIVATE, KEY_CA],
+        }
+    }
+}
+
+/// The DNS names of a Service.
+fn service_names(name: String, namespace: &str) -> [String; 4] {
+    [
+        format!("{name}.{namespace}"),
+        format!("{name}.{namespace}.svc"),
+        format!("{name}.{namespace}.svc.cluster.local"),
+        name,
+    ]
+}
+
+/// The names that the node `pod` needs beyond those of its [`Subject`]: its Services in the
+/// cluster's DNS domain, and `tls.extraNames`.
+#[must_use]
+pub fn extra_names(cluster: &ValidatedCluster, pod: &str) -> Vec<String> {
+    let mut names = cluster.certificates.extra_names.clone();
+    if let Some(domain) = &cluster.certificates.cluster_domain {
+        let own = Subject::of_node(&cluster.name, &cluster.namespace, pod).names();
+        let suffix = format!(".{}.svc", cluster.namespace);
+        let services = own.iter().filter(|name| name.ends_with(&suffix));
+        names.extend(services.map(|service| format!("{service}.{domain}")));
+    }
+    names
+}

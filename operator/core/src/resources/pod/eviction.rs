@@ -1,0 +1,49 @@
+//! Decides whether cluster-autoscaler may remove a pod's host. Without an annotation it never does,
+//! because it knows only Kubernetes' own controllers.
+
+use standby_api::Durability;
+
+use crate::spec::validate::ValidatedCluster;
+
+/// The annotation that cluster-autoscaler reads.
+pub const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+
+/// What to do with a pod's annotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Update {
+    /// Set it to whether the pod's volume can move to another host.
+    FromVolume,
+    /// Remove it.
+    Remove,
+}
+
+/// The update for the pod `name`, whose annotation has the value `current`.
+#[must_use]
+pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> Option<Update> {
+    if cluster
+        .pod_annotations
+        .contains_key(ANNOTATION_SAFE_TO_EVICT)
+    {
+        return None;
+    }
+    match (current, serves_without(cluster, name)) {
+        (None, true) => Some(Update::FromVolume),
+        (Some("true"), false) => Some(Update::Remove),
+        _ => None,
+    }
+}
+
+/// Whether the other nodes can do the work of the node `name`.
+fn serves_without(cluster: &ValidatedCluster, name: &str) -> bool {
+    let own = cluster.for_node(name);
+    if own.never_promoted {
+        return own.instances > 1;
+    }
+    let groups = cluster.groups.iter().filter(|group| !group.never_promoted);
+    let candidates = cluster.instances + groups.map(|group| group.instances).sum::<usize>();
+    let needed = match cluster.durability {
+        Durability::Strict => 2,
+        Durability::Available => 1,
+    };
+    candidates > needed
+}

@@ -1,0 +1,90 @@
+//! Validates the additional names and the user's own certificates in `spec.tls`.
+
+use std::net::IpAddr;
+
+use standby_api::{Client, ClientCaSecret, Tls, names};
+
+use super::groups::member_of;
+use super::invalid::Invalid;
+
+const NAME_LENGTH_MAX: usize = 253;
+const LABEL_LENGTH_MAX: usize = 63;
+
+/// What the server certificates need beyond their defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Certificates {
+    /// Additional DNS names and IP addresses, in canonical form.
+    pub extra_names: Vec<String>,
+    /// The DNS domain of the Kubernetes cluster, if it is not `cluster.local`.
+    pub cluster_domain: Option<String>,
+    /// The Secret with the certificate that the client ports present.
+    pub server_secret: Option<String>,
+    /// The Secret with further CAs that the client ports trust.
+    pub client_ca_secret: Option<ClientCaSecret>,
+}
+
+/// Whether `name` is a lower-case DNS name without a trailing dot.
+#[must_use]
+pub fn is_dns_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = |label: &str| {
+        (1..=LABEL_LENGTH_MAX).contains(&label.len())
+            && label.bytes().all(is_allowed)
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+    };
+    // A numeric last label is a mistyped IP address.
+    let last = name.rsplit('.').next().unwrap_or_default();
+    name.len() <= NAME_LENGTH_MAX
+        && name.split('.').all(is_label)
+        && !last.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+pub(super) fn validate(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> Certificates {
+    let mut extra_names = Vec::new();
+    for given in &tls.extra_names {
+        match canonical_name(cluster, given) {
+            Ok(name) => extra_names.push(name),
+            Err(expected) => errors.push(Invalid::Form {
+                field: "spec.tls.extraNames",
+                expected,
+                given: given.clone(),
+            }),
+        }
+    }
+    let mut certificates = Certificates {
+        extra_names,
+        cluster_domain: None,
+        server_secret: tls.server_secret.as_ref().map(|it| it.name.clone()),
+        client_ca_secret: tls.client_ca_secret.clone(),
+    };
+    if tls.client == Client::Disabled && certificates.server_secret.take().is_some() {
+        let problem = "needs spec.tls.client: Mutual or ServerOnly";
+        errors.push(Invalid::field("spec.tls.serverSecret", problem));
+    }
+    if tls.client != Client::Mutual && certificates.client_ca_secret.take().is_some() {
+        let problem = "needs spec.tls.client: Mutual";
+        errors.push(Invalid::field("spec.tls.clientCASecret", problem));
+    }
+    certificates
+}
+
+/// Refuses the names by which nodes and the operator recognize each other, because every node
+/// would get them.
+fn canonical_name(cluster: &str, given: &str) -> Result<String, &'static str> {
+    if let Ok(address) = given.parse::<IpAddr>() {
+        return Ok(address.to_string());
+    }
+    let name = given.to_ascii_lowercase();
+    if !is_dns_name(name.strip_prefix("*.").unwrap_or(&name)) {
+        return Err("a DNS name or an IP address");
+    }
+    if name.ends_with(&format!(".{}", names::GROUP)) {
+        return Err("outside standby.dev");
+    }
+    let serial = name.strip_prefix(&format!("{cluster}-"));
+    if serial.is_some_and(|it| it.parse::<u32>().is_ok()) || member_of(cluster, &name).is_some() {
+        return Err("other than the name of a node");
+    }
+    Ok(name)
+}

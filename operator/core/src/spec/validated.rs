@@ -1,0 +1,189 @@
+//! The validated form of a `StandbyCluster`, and the operator's settings that complete it.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use standby_api::profile::Profile;
+use standby_api::{
+    Client, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkPolicyOptions, Reads,
+    Spread,
+};
+use standby_core::{ClusterId, Micros};
+
+use super::certificates::Certificates;
+use super::groups;
+use super::interface::InterfaceOptions;
+use super::pod_template::PodTemplate;
+use super::policy::Policy;
+use super::scheduling::Scheduling;
+use super::services::Services;
+use super::sites::Sites;
+
+/// The operator settings that affect generated objects.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Settings {
+    /// The node image for clusters that do not specify one.
+    pub node_image: String,
+    /// The operator's namespace. Control ports accept connections only from there.
+    pub operator_namespace: String,
+    /// The operator's version, for labels.
+    pub version: String,
+    /// The DNS domain of the Kubernetes cluster, if it is not `cluster.local`.
+    pub cluster_domain: Option<String>,
+    /// The requests of nodes whose spec has no `resources`.
+    pub default_requests: BTreeMap<String, Quantity>,
+}
+
+/// A cluster whose spec has passed validation, or one of its replica groups.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ValidatedCluster {
+    /// The cluster's name.
+    pub name: String,
+    /// The cluster's namespace.
+    pub namespace: String,
+    /// The UID of the resource, for owner references.
+    pub uid: String,
+    /// The cluster ID stored on its volumes (V10).
+    pub id: ClusterId,
+    /// The `metadata.generation` that was validated.
+    pub generation: i64,
+    /// The protocol that clients speak.
+    pub interface: Interface,
+    /// The replica group that this value describes, or `None` for the cluster itself.
+    pub group: Option<String>,
+    /// The nodes never take over (V12).
+    pub never_promoted: bool,
+    /// The replica groups, each with the cluster's settings except for those it overrides.
+    pub groups: Vec<ValidatedCluster>,
+    /// The cluster's part in replication between sites.
+    pub sites: Sites,
+    /// The number of nodes, without those of `groups`.
+    pub instances: usize,
+    /// Whether writes wait when no synchronous standby is left (V7).
+    pub durability: Durability,
+    /// How linearizable reads are confirmed (V5).
+    pub reads: Reads,
+    /// Whether failover is automatic or manual.
+    pub failover_mode: FailoverMode,
+    /// The failure detection thresholds.
+    pub detection: ValidatedDetection,
+    /// How long to wait before replacing a node whose host or volume is gone.
+    pub replace_after: Micros,
+    /// The preferred placement of the primary, the failover limit and the maintenance windows.
+    pub policy: Policy,
+    /// The settings of the data volumes.
+    pub storage: ValidatedStorage,
+    /// CPU and memory of each node.
+    pub resources: ResourceRequirements,
+    /// The requests of a node if `resources` is empty. They are not part of the pod hash.
+    pub default_requests: BTreeMap<String, Quantity>,
+    /// The TLS mode of the client port.
+    pub client_tls: Client,
+    /// The additional names in server certificates, and the user's own certificates.
+    pub certificates: Certificates,
+    /// Labels of the hosts that pods may run on.
+    pub node_selector: BTreeMap<String, String>,
+    /// Taints that pods tolerate.
+    pub tolerations: Vec<Toleration>,
+    /// How strictly pods are spread.
+    pub spread: Spread,
+    /// The user's affinity and topology spread constraints.
+    pub scheduling: Scheduling,
+    /// The priority class of pods.
+    pub priority_class_name: Option<String>,
+    /// Whether the read-only Service may route to the synchronous standby.
+    pub read_only_from_synchronous: bool,
+    /// The type and metadata of the Services.
+    pub services: Services,
+    /// The settings of the `NetworkPolicy`, or `None` if it is disabled.
+    pub network_policy: Option<NetworkPolicyOptions>,
+    /// The node image.
+    pub image: String,
+    /// The image pull policy.
+    pub image_pull_policy: Option<ImagePullPolicy>,
+    /// The names of the image pull Secrets.
+    pub image_pull_secrets: Vec<String>,
+    /// Additional pod labels from the spec.
+    pub pod_labels: BTreeMap<String, String>,
+    /// Additional pod annotations from the spec.
+    pub pod_annotations: BTreeMap<String, String>,
+    /// The user's overlay for pods.
+    pub pod_template: PodTemplate,
+    /// The settings of the interface.
+    pub interface_options: InterfaceOptions,
+    /// Whether the cluster is hibernated, and so runs no pods.
+    pub hibernated: bool,
+    /// The namespace the operator runs in.
+    pub operator_namespace: String,
+    /// The operator's version.
+    pub version: String,
+}
+
+impl ValidatedCluster {
+    /// The properties of the cluster's interface.
+    #[must_use]
+    pub fn profile(&self) -> &'static Profile {
+        self.interface.profile()
+    }
+
+    /// The replica group with this name.
+    #[must_use]
+    pub fn find_group(&self, name: &str) -> Option<&Self> {
+        let mut all = self.groups.iter();
+        all.find(|group| group.group.as_deref() == Some(name))
+    }
+
+    /// The settings of the node `name`: those of its group, or else the cluster's.
+    #[must_use]
+    pub fn for_node(&self, name: &str) -> &Self {
+        let member = groups::member_of(&self.name, name);
+        let group = member.and_then(|(group, _)| self.find_group(group));
+        group.unwrap_or(self)
+    }
+
+    /// What the names of the pods, PVCs and Services start with.
+    #[must_use]
+    pub fn prefix(&self) -> String {
+        match &self.group {
+            Some(group) => groups::prefix(&self.name, group),
+            None => self.name.clone(),
+        }
+    }
+
+    /// Whether any node replicates through the feed port.
+    #[must_use]
+    pub fn serves_feed(&self) -> bool {
+        self.never_promoted
+            || self.sites.feed.is_some()
+            || self.groups.iter().any(|group| group.never_promoted)
+    }
+}
+
+/// The failure detection thresholds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ValidatedDetection {
+    /// The interval between heartbeats.
+    pub heartbeat_interval: Micros,
+    /// The phi value at which a silent node counts as failed.
+    pub phi: u32,
+    /// A shorter silence never counts as a failure.
+    pub silence_min: Micros,
+    /// A longer silence always counts as a failure.
+    pub silence_max: Micros,
+    /// A disk counts as failed once writes have been stalled for this long.
+    pub stuck_writes: Micros,
+}
+
+/// The settings of the data volumes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ValidatedStorage {
+    /// The size as written in the spec.
+    pub size: Quantity,
+    /// The size in bytes.
+    pub size_bytes: u64,
+    /// The storage class, if not the default one.
+    pub storage_class_name: Option<String>,
+    /// Whether the volumes outlive the cluster.
+    pub retain: bool,
+}

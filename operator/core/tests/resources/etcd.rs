@@ -1,0 +1,74 @@
+//! The flags for `spec.etcd`.
+
+use serde_json::{Value, json};
+
+use super::objects::{assert_refused, pod_with};
+
+fn pod(etcd: &Value) -> Value {
+    pod_with(&json!({ "etcd": etcd }), "db-1")
+}
+
+#[test]
+fn both_forms_give_the_same_pod() {
+    let old =
+        json!({ "quotaBackendBytes": 2_147_483_648_i64, "autoCompactionRetentionMs": 5_400_000 });
+    let new = json!({ "quota": "2Gi", "autoCompactionRetention": "1h30m" });
+    assert_eq!(pod(&old), pod(&new));
+    assert_eq!(
+        pod(&json!({ "autoCompactionRetentionMs": 0 })),
+        pod(&json!({ "autoCompactionRetention": "0s" }))
+    );
+}
+
+#[test]
+fn limits_and_revisions_become_flags() {
+    let pod = pod(
+        &json!({ "maxRequestSize": "1.5Mi", "maxTxnOps": 512, "autoCompactionRevisions": 1_000 }),
+    );
+    let flags = pod["spec"]["containers"][0]["args"].as_array().unwrap();
+    let expected = [
+        "--auto-compaction-mode=revision",
+        "--auto-compaction-retention=1000",
+        "--max-request-bytes=1572864",
+        "--max-txn-ops=512",
+    ];
+    assert_eq!(flags[flags.len() - 4..], expected);
+}
+
+#[test]
+fn bad_values_and_both_forms_are_refused() {
+    for (etcd, expected) in [
+        (
+            json!({ "quota": "1Gi", "quotaBackendBytes": 67_108_864 }),
+            "only one of quota and",
+        ),
+        (
+            json!({ "autoCompactionRetention": "1h", "autoCompactionRetentionMs": 0 }),
+            "only one of",
+        ),
+        (
+            json!({ "autoCompactionRetention": "1h", "autoCompactionRevisions": 9 }),
+            "only one of",
+        ),
+        (
+            json!({ "quota": "10Gi" }),
+            "less than storage.size, was \"10Gi\"",
+        ),
+        (
+            json!({ "quota": "2GB" }),
+            "spec.etcd.quota must be a quantity",
+        ),
+        (
+            json!({ "autoCompactionRetention": "30s" }),
+            "from 1m to 744h, was \"30s\"",
+        ),
+        (
+            json!({ "autoCompactionRetention": "-1h" }),
+            "from 1m to 744h",
+        ),
+        (json!({ "maxRequestSize": "17Mi" }), "from 1Ki to 16Mi"),
+        (json!({ "maxTxnOps": 0 }), "maxTxnOps must be between 1 and"),
+    ] {
+        assert_refused(&json!({ "etcd": etcd }), expected);
+    }
+}

@@ -1,0 +1,128 @@
+use std::sync::Arc;
+
+use http::Method;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::http::Readiness;
+use crate::k8s::cache::Caches;
+use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::test_support::{cluster, context_of, failure, mock_client};
+
+const ZONE: &str = "topology.gke.io/zone";
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
+type Writes = Arc<Mutex<Vec<Value>>>;
+
+/// An API server with the pod `db-1`, whose volume is bound to the value that the only host has for
+/// `label`. `admit` returns the status code of each write.
+async fn api(label: &'static str, admit: fn(&Value) -> u16) -> (Context, Writes) {
+    let writes = Writes::default();
+    let log = writes.clone();
+    let client = mock_client(move |method, uri, sent| {
+        if *method != Method::GET {
+            let code = admit(&sent);
+            log.lock().push(sent.clone());
+            let message = format!("refusal {}", log.lock().len());
+            return Some((
+                code,
+                if code == 200 {
+                    sent
+                } else {
+                    failure(code, &message)
+                },
+            ));
+        }
+        let own = json!({"name": "db-1", "namespace": "shop", "uid": "u1",
+            "labels": {"standby.dev/cluster": "db"}});
+        let items = match uri.split('?').next()?.rsplit('/').next()? {
+            _ if uri.contains("watch=") => return None,
+            "pv-1" => {
+                let value = if label == ZONE { "a" } else { "host-1" };
+                let term = json!({"matchExpressions": [{"key": label, "operator": "In", "values": [value]}]});
+                let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+                return Some((200, json!({"metadata": {"name": "pv-1"}, "spec": spec})));
+            }
+            "pods" => json!([{"metadata": own}]),
+            "persistentvolumeclaims" => json!([{"metadata": own, "spec": {"volumeName": "pv-1"}}]),
+            "nodes" => {
+                json!([{"metadata": {"name": "host-1", "labels": {ZONE: "a", HOSTNAME: "host-1"}}}])
+            }
+            _ => json!([]),
+        };
+        Some((
+            200,
+            json!({"metadata": {"resourceVersion": "1"}, "items": items}),
+        ))
+    });
+    let stop = CancellationToken::new();
+    let caches = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
+    caches.ready(&Readiness::default()).await;
+    (context_of(client, caches), writes)
+}
+
+fn has_affinity(pod: &Value) -> bool {
+    !pod["spec"]["affinity"].is_null()
+}
+
+fn has_requests(pod: &Value) -> bool {
+    !pod["spec"]["containers"][0]["resources"]["requests"].is_null()
+}
+
+/// The result, and whether each attempt had the affinity and the requests.
+async fn attempts(admit: fn(&Value) -> u16) -> (Result<(), String>, Vec<(bool, bool)>) {
+    let (context, writes) = api(ZONE, admit).await;
+    let mut cluster = cluster();
+    cluster.default_requests = [("cpu".to_owned(), Quantity("100m".into()))].into();
+    let result = create(&context, &cluster, "db-1").await;
+    let writes = writes.lock();
+    for pod in writes.iter() {
+        // Without this annotation, the planner would replace a pending pod again and again.
+        assert_eq!(pod["metadata"]["annotations"]["standby.dev/volume"], "pv-1");
+    }
+    let shapes = writes
+        .iter()
+        .map(|pod| (has_affinity(pod), has_requests(pod)));
+    (result.map_err(|error| error.to_string()), shapes.collect())
+}
+
+#[tokio::test]
+async fn refused_volume_affinity_is_left_out() {
+    assert_eq!(attempts(|_| 200).await, (Ok(()), vec![(true, true)]));
+    let refused = attempts(|pod| if has_affinity(pod) { 422 } else { 200 }).await;
+    assert_eq!(refused, (Ok(()), vec![(true, true), (false, true)]));
+}
+
+#[tokio::test]
+async fn refused_default_requests_are_left_out() {
+    let (result, shapes) = attempts(|pod| if has_requests(pod) { 403 } else { 200 }).await;
+    assert_eq!((result, shapes.last()), (Ok(()), Some(&(true, false))));
+}
+
+#[tokio::test]
+async fn if_every_variant_is_refused_the_error_is_about_the_pod_with_requests() {
+    let (result, shapes) = attempts(|_| 403).await;
+    assert_eq!((shapes.len(), shapes[1]), (4, (false, true)));
+    assert!(result.unwrap_err().contains("refusal 2"));
+}
+
+#[tokio::test]
+async fn a_server_error_leaves_nothing_out() {
+    let (result, shapes) = attempts(|_| 500).await;
+    assert!(result.is_err());
+    assert_eq!(shapes, [(true, true)]);
+}
+
+#[tokio::test]
+async fn only_a_pod_with_a_movable_volume_is_safe_to_evict() {
+    for (label, expected) in [(ZONE, "true"), (HOSTNAME, "false")] {
+        let (context, writes) = api(label, |_| 200).await;
+        mark_evictable(&context, &cluster()).await;
+        let annotations = json!({ANNOTATION_SAFE_TO_EVICT: expected});
+        let patch = json!({"metadata": {"uid": "u1", "annotations": annotations}});
+        assert_eq!(*writes.lock(), [patch]);
+    }
+}

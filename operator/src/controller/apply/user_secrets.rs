@@ -1,0 +1,50 @@
+//! Checks the Secrets that `spec.tls` names. A pod that lacks one only stays in `ContainerCreating`,
+//! and its status does not say why.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::Api;
+use standby_operator_core::resources::secret::{KEY_CERTIFICATE, KEY_PRIVATE};
+use standby_operator_core::spec::validate::ValidatedCluster;
+
+use super::StepError;
+use crate::context::Context;
+use crate::k8s::call::{BACKGROUND, call_api};
+
+/// Fails if a Secret is missing or lacks a key that the pods mount.
+pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
+    let mut needed = Vec::new();
+    if let Some(name) = &cluster.certificates.server_secret {
+        let keys = vec![KEY_CERTIFICATE, KEY_PRIVATE];
+        needed.push(("spec.tls.serverSecret", name, keys));
+    }
+    if let Some(secret) = &cluster.certificates.client_ca_secret {
+        let keys = vec![secret.key.as_str()];
+        needed.push(("spec.tls.clientCASecret", &secret.name, keys));
+    }
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    for (field, name, keys) in needed {
+        let what = format!("read Secret {name}");
+        let found = call_api(BACKGROUND, what, secrets.get_opt(name)).await?;
+        if let Some(problem) = problem(found, &keys) {
+            return Err(StepError::UserSecret {
+                field,
+                secret: name.clone(),
+                problem,
+            });
+        }
+    }
+    Ok(())
+}
+
+fn problem(secret: Option<Secret>, keys: &[&str]) -> Option<String> {
+    let Some(secret) = secret else {
+        return Some("does not exist".to_owned());
+    };
+    let data = secret.data.unwrap_or_default();
+    let is_missing = |key: &&&str| data.get(**key).is_none_or(|value| value.0.is_empty());
+    let missing = keys.iter().find(is_missing)?;
+    Some(format!("has no {missing}"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,28 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::test_support::{cluster, context, failure, serve};
+
+async fn checked(code: u16, body: Value) -> Result<(), String> {
+    let (context, mut server) = context();
+    let mut cluster = cluster();
+    cluster.certificates.server_secret = Some("ours".into());
+    let (result, _) = tokio::join!(check(&context, &cluster), serve(&mut server, code, body));
+    result.map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn missing_secret_or_key_is_named() {
+    let secret = |data: Value| json!({"metadata": {"name": "ours"}, "data": data});
+    let error = checked(404, failure(404, "NotFound")).await.unwrap_err();
+    assert!(
+        error.starts_with("spec.tls.serverSecret: Secret ours does not exist"),
+        "{error}"
+    );
+    let error = checked(200, secret(json!({"tls.crt": "eA=="})))
+        .await
+        .unwrap_err();
+    assert!(error.contains("has no tls.key"), "{error}");
+    let complete = secret(json!({"tls.crt": "eA==", "tls.key": "eA=="}));
+    assert_eq!(checked(200, complete).await, Ok(()));
+}
