@@ -9,3 +9,5 @@ pub const RESUMABLE_SNAPSHOT: &str = "resumable-snapshot";
 pub const ZEO: &str = "zeo";
 /// The node serves the feed, takes `PushView.feed`, and knows `--never-promote` and `--site-dir`.
 pub const FEED: &str = "feed";
+/// The node serves base backups on the feed, and reports `wants_level`.
+pub const ARCHIVE: &str = "archive";

@@ -6,6 +6,7 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/standby.control.v1.rs"));
 }
 
+pub mod archive;
 mod convert;
 pub mod features;
 pub mod session;

@@ -50,7 +50,13 @@ pub enum EntryKind {
     Open,
     /// A command of the client protocol.
     Data,
+    /// The primary's wall clock, for restores to a point in time. It changes no state, and needs
+    /// format level 2.
+    Clock,
 }
+
+/// A command is proposed less than this long after the clock entry that precedes it.
+pub const CLOCK_EVERY_MS: u64 = 100;
 
 impl EntryKind {
     /// The kind's encoding on disk and on the wire.
@@ -59,6 +65,7 @@ impl EntryKind {
         match self {
             Self::Open => 1,
             Self::Data => 2,
+            Self::Clock => 3,
         }
     }
 
@@ -68,6 +75,7 @@ impl EntryKind {
         match byte {
             1 => Some(Self::Open),
             2 => Some(Self::Data),
+            3 => Some(Self::Clock),
             _ => None,
         }
     }
@@ -154,6 +162,29 @@ impl Entry {
             kind: EntryKind::Data,
             payload,
         }
+    }
+
+    /// A clock entry. The payload is the milliseconds since 1970, little-endian.
+    #[must_use]
+    pub fn clock(position: Position, unix_ms: u64) -> Self {
+        Self {
+            position,
+            kind: EntryKind::Clock,
+            payload: Bytes::copy_from_slice(&unix_ms.to_le_bytes()),
+        }
+    }
+
+    /// The time in a clock entry.
+    #[must_use]
+    pub fn unix_ms(&self) -> Option<u64> {
+        let bytes = self.payload.first_chunk()?;
+        (self.kind == EntryKind::Clock).then(|| u64::from_le_bytes(*bytes))
+    }
+
+    /// The new history that an epoch's opening entry records.
+    #[must_use]
+    pub fn new_history(&self) -> Option<NewHistory> {
+        (self.kind == EntryKind::Open).then(|| NewHistory::decode(&self.payload))?
     }
 }
 

@@ -20,7 +20,7 @@ pub mod replica;
 pub mod view;
 
 pub use backoff::Backoff;
-pub use entry::{Entry, EntryKind, NewHistory, Position};
+pub use entry::{CLOCK_EVERY_MS, Entry, EntryKind, NewHistory, Position};
 pub use ids::{
     ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, OTHER_INTERFACE_MESSAGE,
     ParseNodeIdError, VolumeId,

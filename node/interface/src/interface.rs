@@ -48,6 +48,18 @@ pub trait Interface: Sized + Send + Sync + 'static {
         dir: &dyn StateDir,
     ) -> Result<(Self, Self::Machine), MachineError>;
 
+    /// Fills the empty `machine` from a snapshot file of the protocol's original server.
+    /// [`StateMachine::rebase`] follows. [`MachineError::Undecodable`] says why the file is refused.
+    fn import(
+        &self,
+        _machine: &mut Self::Machine,
+        _file: &Path,
+        _check_hash: bool,
+    ) -> Result<(), MachineError> {
+        let reason = format!("the interface {} cannot import a snapshot", Self::NAME);
+        Err(MachineError::Storage(reason.into()))
+    }
+
     /// Starts listening, and returns the future that serves clients until
     /// [`ServeParts::shutdown`]. Called once, on the server runtime.
     fn serve(

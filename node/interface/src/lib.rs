@@ -16,10 +16,11 @@ pub use interface::{
     Connecting, DamageHandler, Host, Interface, InterfaceOptions, OutcomeOf, ServeError,
     ServeParts, StateDir, TlsSource, warn_if_exposed,
 };
-pub use machine::{MachineError, SnapshotChunk, SnapshotSource, StateMachine};
+pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;
 pub use port::{ListenAddress, Listener, Port, Stream};
 pub use replication::{
-    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    LEVEL_2, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication, ReplicationError,
+    ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
 pub use writer::{OrderedReplication, Writer};

@@ -34,8 +34,30 @@ pub type SnapshotChunk = Bytes;
 pub trait SnapshotSource: Send {
     /// The position at which the snapshot was taken.
     fn position(&self) -> Position;
+    /// The state's [`StateMachine::mark`] at that position, if the snapshot's opener recorded it.
+    fn mark(&self) -> Option<u64> {
+        None
+    }
     /// The next chunk; `None` at the end. A snapshot has at least one.
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError>;
+}
+
+/// How a state from a backup becomes the first state of a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rebase {
+    /// The new applied position. Its epoch is zero, and its index at least the applied one.
+    pub position: Position,
+    /// Makes clients of the source notice the new history. `None` keeps all counters.
+    pub jump: Option<Jump>,
+}
+
+/// Bounds what clients of the source, or of an earlier restore from it, may have seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Jump {
+    /// The highest [`StateMachine::mark`] that the source is known to have reached.
+    pub highest_mark: u64,
+    /// At most this many entries followed that mark, or the restored state. At most 2^56.
+    pub entries: u64,
 }
 
 /// A deterministic state machine over the commit log. It receives only committed entries, once each
@@ -111,4 +133,23 @@ pub trait StateMachine: Send + 'static {
 
     /// The state's size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
+
+    /// The number by which clients know the applied state: etcd's revision, or ZEO's last
+    /// transaction ID. It never decreases.
+    fn mark(&self) -> u64 {
+        self.applied().index.0
+    }
+
+    /// A hash of what clients can read. States at the same position have the same digest, however
+    /// they were built and however far their background work is. It may read the whole state, and
+    /// is compared only within one process.
+    fn digest(&mut self) -> Result<u64, MachineError> {
+        Err(MachineError::Storage("the state has no digest".into()))
+    }
+
+    /// Durably makes a restored state the start of a new cluster: moves it to a new position,
+    /// forgets the source's forced promotions, and jumps. The state is closed afterwards.
+    fn rebase(&mut self, _rebase: Rebase) -> Result<(), MachineError> {
+        Err(MachineError::Storage("the state cannot be rebased".into()))
+    }
 }

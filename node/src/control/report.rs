@@ -25,13 +25,6 @@ impl Session {
 
     /// Builds a report. `answers` is the sequence number of the command being answered, or 0.
     pub(super) fn build_report(&self, answers: u64, status: &CoreStatus) -> v1::Report {
-        let role = match status.role {
-            RoleKind::Unassigned => v1::Role::Unspecified,
-            RoleKind::Follower => v1::Role::Follower,
-            RoleKind::Primary => v1::Role::Primary,
-            RoleKind::Restarted => v1::Role::Restarted,
-            RoleKind::SteppedDown => v1::Role::SteppedDown,
-        };
         let number = |value: &std::sync::atomic::AtomicU64| value.load(Ordering::Relaxed);
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
@@ -41,7 +34,7 @@ impl Session {
             node: Some((&self.node).into()),
             cluster_id: self.cluster_id.0.clone(),
             run: self.run.clone(),
-            role: role.into(),
+            role: role(status.role).into(),
             view: status.view.as_ref().map(Into::into),
             log_first: status.first.0,
             log_last_index: status.last.index.0,
@@ -89,11 +82,24 @@ impl Session {
             features: self.shared.capabilities.features.clone(),
             level_max: self.shared.capabilities.level_max,
             level: self.shared.level(),
+            wants_level: self.shared.wanted_level(),
+            archive: None,
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),
+            received_bytes: number(&self.shared.from_primary_bytes),
             committed_bytes: number(&self.shared.applied_bytes),
         }
+    }
+}
+
+fn role(kind: RoleKind) -> v1::Role {
+    match kind {
+        RoleKind::Unassigned => v1::Role::Unspecified,
+        RoleKind::Follower => v1::Role::Follower,
+        RoleKind::Primary => v1::Role::Primary,
+        RoleKind::Restarted => v1::Role::Restarted,
+        RoleKind::SteppedDown => v1::Role::SteppedDown,
     }
 }
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
-use standby_core::feed::{Action, Failure, FailureKind, Publisher, Reply, Request};
+use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
 use standby_core::{Epoch, Index, Position};
+use standby_interface::LEVEL_2;
 use standby_store::log::LogError;
 use standby_store::volume::FIRST_LEVEL;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,7 +21,7 @@ use crate::limits::{
 };
 use crate::peers::connection::{CloseReason, Progress, Snapshot, exit_if_log_unreadable};
 use crate::peers::wire as peer;
-use crate::replication::{Registration, Shared, SubscriberInfo, Superseded};
+use crate::replication::{Registration, Shared, SubscriberInfo, Superseded, unix_ms};
 use crate::tls::CertifiedSite;
 
 /// Tells a peer why it is not served.
@@ -46,6 +47,7 @@ pub(super) async fn serve<O: Send + 'static>(
         registration: None,
         sending: Sending::Nothing,
         sent_level: FIRST_LEVEL,
+        is_base: false,
     };
     if let Err(error) = connection.run(read).await {
         tracing::debug!(%error, "feed connection closed");
@@ -98,6 +100,8 @@ struct Connection<'a, O, W> {
     sending: Sending,
     /// The highest format level sent.
     sent_level: u32,
+    /// The subscriber is an archiver that takes a base backup.
+    is_base: bool,
 }
 
 impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
@@ -154,6 +158,11 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                 self.sending = Sending::Nothing;
                 self.check_build().await?;
                 subscribe.commit
+            }
+            (Request::Base { name, .. }, Some(build)) => {
+                (self.subscriber, self.is_base) = (Some((name.clone(), build)), true);
+                self.check_build().await?;
+                offer.state.commit
             }
             (Request::Ping { commit, .. }, _) => *commit,
             _ => offer.state.commit,
@@ -237,6 +246,9 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             Failure::new(FailureKind::OtherInterface, detail)
         } else if let Err(unsupported) = build.capabilities.check_level(level) {
             Failure::new(FailureKind::NewerFormat, unsupported.to_string())
+        } else if self.is_base && level < LEVEL_2 {
+            // The log after the base would have no clock entries.
+            Failure::unreachable("backups need format level 2, which the cluster has not reached")
         } else {
             return Ok(());
         };
@@ -253,7 +265,10 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
     async fn send_data(&mut self, ready: Ready) -> Result<(), CloseReason> {
         let encoded = match ready {
             Ready::EntriesAfter(sent) => self.read_entries(sent).await?,
-            Ready::Snapshot(Progress::Opened) => return Ok(()),
+            Ready::Snapshot(Progress::Opened(position, mark)) if self.is_base => {
+                return self.describe_base(position, mark).await;
+            }
+            Ready::Snapshot(Progress::Opened(..)) => return Ok(()),
             Ready::Snapshot(Progress::Chunk(chunk)) => chunk,
             Ready::Snapshot(Progress::End(end)) => {
                 self.sending = Sending::Nothing;
@@ -268,6 +283,25 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             self.send(peer::encode_level(level)).await?;
         }
         self.send(encoded).await
+    }
+
+    async fn describe_base(
+        &mut self,
+        position: Position,
+        mark: Option<u64>,
+    ) -> Result<(), CloseReason> {
+        let history = self.context.offer().await?.history_at(position);
+        let Some((history, mark)) = history.zip(mark) else {
+            let detail = "it has committed nothing in its current view yet";
+            return self.refuse(Failure::unreachable(detail)).await;
+        };
+        let info = BaseInfo {
+            position,
+            history,
+            mark,
+            unix_ms: unix_ms(),
+        };
+        self.send(wire::encode_base_info(info)).await
     }
 
     /// Encodes the next committed entries (V12).

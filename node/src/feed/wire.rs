@@ -5,12 +5,12 @@ mod schema;
 
 use bytes::Bytes;
 use prost::Message as _;
-use standby_core::feed::{Failure, FailureKind, Reply, Request, SourceState, Subscribe};
+use standby_core::feed::{BaseInfo, Failure, FailureKind, Reply, Request, SourceState, Subscribe};
 use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View};
 
 use self::schema::{
-    WireAccepted, WireAnnounce, WireHeartbeat, WireKind, WirePacket, WirePing, WireRefusal,
-    WireState, WireSubscribe,
+    WireAccepted, WireAnnounce, WireBaseInfo, WireHeartbeat, WireKind, WirePacket, WirePing,
+    WireRefusal, WireState, WireSubscribe,
 };
 use crate::limits::FEED_TEXT_CHARS_MAX;
 use crate::peers::wire::{self as peer, WireError};
@@ -35,6 +35,8 @@ pub enum Packet {
     Reply(Reply),
     /// To a subscriber: the snapshot starts once it has sent its cursor.
     CursorWanted,
+    /// To an archiver: the snapshot that follows.
+    BaseInfo(BaseInfo),
     /// A packet of the peer protocol other than entries.
     Peer(peer::Packet),
 }
@@ -61,18 +63,15 @@ pub fn encode_request(request: &Request, build: &Build) -> Bytes {
             let log = &subscribe.log;
             let epochs = log.epochs.iter();
             WireKind::Subscribe(WireSubscribe {
-                cluster_id: subscribe.cluster_id.0.clone(),
-                name: subscribe.name.clone(),
                 base: Some(log.base.into()),
                 epochs: epochs.map(|(e, i)| Position::new(*e, *i).into()).collect(),
                 last: Some(log.last.into()),
                 commit: subscribe.commit.0,
                 probe: subscribe.probe,
-                interface: build.interface.clone(),
-                features: build.capabilities.features.clone(),
-                level_max: build.capabilities.level_max,
+                ..introduction(&subscribe.cluster_id, &subscribe.name, build)
             })
         }
+        Request::Base { cluster_id, name } => WireKind::Base(introduction(cluster_id, name, build)),
         Request::Ping { sent_at, commit } => WireKind::Ping(WirePing {
             sent_at_us: sent_at.0,
             commit: commit.0,
@@ -82,6 +81,28 @@ pub fn encode_request(request: &Request, build: &Build) -> Bytes {
             epoch: epoch.0,
         }),
     })
+}
+
+fn introduction(cluster_id: &ClusterId, name: &str, build: &Build) -> WireSubscribe {
+    WireSubscribe {
+        cluster_id: cluster_id.0.clone(),
+        name: name.to_owned(),
+        interface: build.interface.clone(),
+        features: build.capabilities.features.clone(),
+        level_max: build.capabilities.level_max,
+        ..WireSubscribe::default()
+    }
+}
+
+/// Encodes [`Packet::BaseInfo`].
+#[must_use]
+pub fn encode_base_info(info: BaseInfo) -> Bytes {
+    finish(WireKind::BaseInfo(WireBaseInfo {
+        position: Some(info.position.into()),
+        history: info.history.0,
+        mark: info.mark,
+        unix_ms: info.unix_ms,
+    }))
 }
 
 /// Encodes a reply.
@@ -156,6 +177,21 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
     let request = |request| Ok(Packet::Request(request, None));
     Ok(Packet::Reply(match kind {
         WireKind::Subscribe(subscribe) => return decode_subscribe(subscribe),
+        WireKind::Base(base) => {
+            let cluster_id = ClusterId(printable(&base.cluster_id));
+            let name = printable(&base.name);
+            let request = Request::Base { cluster_id, name };
+            return Ok(Packet::Request(request, Some(decode_build(&base))));
+        }
+        WireKind::BaseInfo(info) => {
+            let position = info.position.map(Into::into);
+            return Ok(Packet::BaseInfo(BaseInfo {
+                position: position.ok_or_else(|| invalid("the base's position is missing"))?,
+                history: Epoch(info.history),
+                mark: info.mark,
+                unix_ms: info.unix_ms,
+            }));
+        }
         WireKind::Ping(ping) => {
             let (sent_at, commit) = (Micros(ping.sent_at_us), Index(ping.commit));
             return request(Request::Ping { sent_at, commit });
@@ -197,6 +233,7 @@ fn invalid(what: impl Into<String>) -> WireError {
 }
 
 fn decode_subscribe(wire: WireSubscribe) -> Result<Packet, WireError> {
+    let build = decode_build(&wire);
     let (Some(base), Some(last)) = (wire.base, wire.last) else {
         return Err(invalid("subscribe.base or subscribe.last is missing"));
     };
@@ -218,14 +255,17 @@ fn decode_subscribe(wire: WireSubscribe) -> Result<Packet, WireError> {
         commit: Index(wire.commit),
         probe: wire.probe,
     };
-    let build = Build {
+    Ok(Packet::Request(Request::Subscribe(subscribe), Some(build)))
+}
+
+fn decode_build(wire: &WireSubscribe) -> Build {
+    Build {
         interface: printable(&wire.interface),
         capabilities: Capabilities {
-            features: wire.features,
+            features: wire.features.clone(),
             level_max: wire.level_max,
         },
-    };
-    Ok(Packet::Request(Request::Subscribe(subscribe), Some(build)))
+    }
 }
 
 fn decode_state(state: Option<WireState>) -> Result<SourceState, WireError> {

@@ -1,11 +1,8 @@
 //! What a node's build supports, as listed in its reports and handshakes.
 
 use standby_control::features;
+use standby_interface::LEVEL_MAX;
 use standby_store::volume::FIRST_LEVEL;
-
-/// The highest format level that this build can read. Raise it with every new entry kind, command
-/// or snapshot part, and write those only once [`super::Shared::level`] has reached it.
-pub const LEVEL_MAX: u32 = 1;
 
 /// A node's optional features and its highest format level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +32,7 @@ impl Capabilities {
             features::RESUMABLE_SNAPSHOT,
             features::ZEO,
             features::FEED,
+            features::ARCHIVE,
         ];
         Self {
             features: features.map(str::to_owned).into(),

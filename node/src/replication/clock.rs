@@ -2,7 +2,7 @@
 //! `CLOCK_MONOTONIC` it advances while the host is suspended (`clock_gettime(2)`), so a read lease
 //! has expired on resume (V5).
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 use standby_core::Micros;
@@ -30,6 +30,13 @@ fn since_boot() -> Duration {
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);
     Duration::new(seconds, nanos)
+}
+
+/// The wall clock, in milliseconds since 1970. It only dates entries and backups.
+#[must_use]
+pub fn unix_ms() -> u64 {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Clock {

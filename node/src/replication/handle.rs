@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::TryFutureExt as _;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
 use standby_interface::{
-    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    LevelFuture, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
+    StatusInfo,
 };
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
@@ -239,6 +240,14 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
 
     fn role(&self) -> watch::Receiver<RoleInfo> {
         self.role.clone()
+    }
+
+    fn level(&self) -> u32 {
+        self.shared.level()
+    }
+
+    fn require_level(&self, level: u32) -> LevelFuture<'_> {
+        Box::pin(super::level::require(&self.shared, &self.driver, level))
     }
 
     fn status(&self) -> StatusInfo {

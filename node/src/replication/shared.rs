@@ -137,6 +137,10 @@ pub struct Shared {
     pub capabilities: Capabilities,
     /// The format level that is durable on the volume.
     level: watch::Sender<u32>,
+    /// The format level that each waiting client call needs.
+    pub(super) wanted_levels: Mutex<Vec<u32>>,
+    /// The node has no operator and no peers.
+    pub standalone: bool,
     /// The state lacks old revisions that a fast recovery skipped.
     pub has_holes: AtomicBool,
     /// The current restore's connection has closed.
@@ -186,6 +190,8 @@ impl Shared {
             ordered: OrderedQueue::default(),
             capabilities: Capabilities::own(),
             level: watch::Sender::new(FIRST_LEVEL),
+            wanted_levels: Mutex::default(),
+            standalone: false,
             has_holes: AtomicBool::new(false),
             restore_interrupted: AtomicBool::new(false),
             resyncs_resume: AtomicBool::new(false),

@@ -90,7 +90,7 @@ pub(super) fn start<I: Interface>(
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
     let mut shared = shared(&replica, &state, &volume, flags)?;
-    shared.memory.limit = config.memory_limit;
+    (shared.memory.limit, shared.standalone) = (config.memory_limit, config.standalone);
     let shared = Arc::new(shared);
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)

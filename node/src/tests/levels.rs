@@ -1,13 +1,13 @@
-//! Format levels between nodes. Only level 1 exists, so the builds here claim a higher maximum.
+//! Format levels between nodes.
 
 use standby_core::replica::LinkState;
 
 use super::cluster::{Cluster, HEALED_MS};
 use crate::replication::{Capabilities, Command, Notification};
 
-fn newer_build() -> Capabilities {
+fn older_build() -> Capabilities {
     Capabilities {
-        level_max: 2,
+        level_max: 1,
         ..Capabilities::own()
     }
 }
@@ -15,7 +15,7 @@ fn newer_build() -> Capabilities {
 /// A primary and a standby that support level 2, and a replica of the given build.
 fn cluster_with(seed: u64, replica: Capabilities) -> Cluster {
     let mut cluster = Cluster::new(seed, 3, 1..=3);
-    for (at, build) in [newer_build(), newer_build(), replica]
+    for (at, build) in [Capabilities::own(), Capabilities::own(), replica]
         .into_iter()
         .enumerate()
     {
@@ -45,7 +45,7 @@ fn raise_on_primary(cluster: &mut Cluster) {
 
 #[test]
 fn follower_stores_the_level_before_it_takes_later_entries() {
-    let mut cluster = cluster_with(500, newer_build());
+    let mut cluster = cluster_with(500, Capabilities::own());
     cluster.set_hanging(2, true);
     raise_on_primary(&mut cluster);
     cluster.write_all(0, 5);
@@ -67,7 +67,7 @@ fn follower_stores_the_level_before_it_takes_later_entries() {
 
 #[test]
 fn follower_below_the_level_gets_nothing_until_it_is_upgraded() {
-    for (seed, build) in [(501, Capabilities::own()), (502, Capabilities::default())] {
+    for (seed, build) in [(501, older_build()), (502, Capabilities::default())] {
         let mut cluster = cluster_with(seed, build);
         raise_on_primary(&mut cluster);
         cluster.write_all(0, 5);
@@ -79,7 +79,7 @@ fn follower_below_the_level_gets_nothing_until_it_is_upgraded() {
         let peers = cluster.status(0).expect("the node is running").peers;
         assert_eq!(peers.len(), 1, "only the standby: {peers:?}");
         cluster.kill(2);
-        cluster.install(2, newer_build());
+        cluster.install(2, Capabilities::own());
         cluster.start(2);
         cluster.until("the replica", HEALED_MS, |now| commands(now, 2) == 10);
         assert_eq!(level(&cluster, 2), Some(2));

@@ -26,6 +26,14 @@ pub struct Subscribe {
 pub enum Request {
     /// Sent first, and again after a snapshot is installed.
     Subscribe(Subscribe),
+    /// Sent first by an archiver, for a snapshot of everything committed. Needs the feature
+    /// `archive`.
+    Base {
+        /// The cluster that the archive belongs to.
+        cluster_id: ClusterId,
+        /// The archiver's name.
+        name: String,
+    },
     /// Requests a heartbeat.
     Ping {
         /// The subscriber's clock, which the heartbeat echoes.
@@ -40,6 +48,19 @@ pub enum Request {
         /// The epoch of the forced promotion.
         epoch: Epoch,
     },
+}
+
+/// Describes the snapshot that answers [`Request::Base`], before its first chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BaseInfo {
+    /// The snapshot's position.
+    pub position: Position,
+    /// The epoch of the latest forced promotion before it; zero if there was none.
+    pub history: Epoch,
+    /// etcd's revision, or ZEO's last transaction ID.
+    pub mark: u64,
+    /// The source's wall clock after it opened the snapshot.
+    pub unix_ms: u64,
 }
 
 /// How current a source is.

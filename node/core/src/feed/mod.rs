@@ -18,7 +18,7 @@ use crate::replica::SessionId;
 
 pub(crate) use freshness::Freshness;
 pub(crate) use links::{Links, Phase};
-pub use message::{Failure, FailureKind, Reply, Request, SourceState, Subscribe};
+pub use message::{BaseInfo, Failure, FailureKind, Reply, Request, SourceState, Subscribe};
 pub use publisher::{Action, Offer, Publisher};
 
 /// Where a source is, relative to its subscriber.

@@ -26,6 +26,15 @@ pub struct Offer {
     pub unusable: Option<String>,
 }
 
+impl Offer {
+    /// The history of this node's state at `position`, from an offer that was made afterwards.
+    /// `None` while a view has committed nothing yet, because it may begin a new history.
+    #[must_use]
+    pub fn history_at(&self, position: Position) -> Option<Epoch> {
+        (self.state.view.is_some() && position.epoch >= self.history).then_some(self.history)
+    }
+}
+
 /// A publisher's action for the I/O layer. Actions must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "moved once, then destructured")]
@@ -74,6 +83,7 @@ impl Publisher {
     pub fn receive(&mut self, now: Micros, request: Request, offer: &Offer) -> Vec<Action> {
         let ping = match request {
             Request::Subscribe(Subscribe { cluster_id, .. })
+            | Request::Base { cluster_id, .. }
             | Request::Announce { cluster_id, .. }
                 if cluster_id != offer.cluster_id =>
             {
@@ -82,6 +92,10 @@ impl Publisher {
                 return refuse(FailureKind::OtherCluster, detail);
             }
             Request::Announce { epoch, .. } => return Self::on_announce(epoch, offer),
+            Request::Base { .. } => {
+                self.subscribed = true;
+                return Self::on_base(offer);
+            }
             Request::Subscribe(subscribe) => {
                 self.subscribed = true;
                 self.waiting = Some((subscribe, now));
@@ -99,6 +113,16 @@ impl Publisher {
             actions.push(Action::Send(Reply::Heartbeat { echo, state }));
         }
         actions
+    }
+
+    fn on_base(offer: &Offer) -> Vec<Action> {
+        let restoring = offer.restoring.then_some("it is resyncing");
+        match offer.unusable.as_deref().or(restoring) {
+            Some(why) => refuse(FailureKind::Unreachable, format!("it cannot serve: {why}")),
+            None => vec![Action::Snapshot {
+                at_least: offer.state.commit,
+            }],
+        }
     }
 
     fn on_announce(epoch: Epoch, offer: &Offer) -> Vec<Action> {

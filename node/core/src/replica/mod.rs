@@ -11,6 +11,7 @@ mod handshake;
 mod mutant;
 mod offer;
 mod primary;
+mod proposals;
 mod reads;
 mod refusals;
 mod restore;
@@ -20,8 +21,6 @@ mod subscriber;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-
-use bytes::Bytes;
 
 use crate::entry::{Entry, Position};
 use crate::feed::{self, Freshness};
@@ -258,6 +257,8 @@ pub struct Replica {
     /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
     freshness: Freshness,
+    /// The epoch of this run's last clock entry, and when it was appended.
+    last_clock: Option<(Epoch, Micros)>,
     role: Role,
     outputs: Vec<Output>,
     /// The rule that a mutation test breaks on purpose.
@@ -301,6 +302,7 @@ impl Replica {
             refusal_set_at: now,
             conflict: None,
             freshness: Freshness::default(),
+            last_clock: None,
             role: Role::Idle,
             outputs: Vec::new(),
             #[cfg(feature = "mutants")]
@@ -339,27 +341,6 @@ impl Replica {
             Input::Tick => {}
         }
         self.tick();
-    }
-
-    /// Appends commands to a primary's log and returns the index of the first. They commit later,
-    /// in order.
-    pub fn propose(&mut self, now: Micros, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
-        self.now = self.now.max(now);
-        if !self.accepts_proposals() {
-            return Err(NotAccepting);
-        }
-        let epoch = self.epoch();
-        let first = self.log.last().index.next();
-        let mut entries = Vec::with_capacity(payloads.len());
-        for payload in payloads {
-            let position = Position::new(epoch, self.log.last().index.next());
-            self.log.append(position);
-            entries.push(Entry::data(position, payload));
-        }
-        self.outputs.push(Output::Append(entries));
-        self.extend_limits();
-        self.tick();
-        Ok(first)
     }
 
     /// Takes the outputs produced since the last call, in order.

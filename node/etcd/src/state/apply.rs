@@ -120,6 +120,7 @@ impl EtcdState {
                 self.begin_history(entry, group)?;
                 Outcome::Opened
             }
+            EntryKind::Clock => Outcome::Opened,
             EntryKind::Data => {
                 let command = command::decode(entry.payload.clone())
                     .map_err(|error| undecodable(position, error.to_string()))?;

@@ -58,7 +58,7 @@ pub use view::ReadView;
 /// revision.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// An epoch was opened.
+    /// An epoch was opened, or the entry was a clock entry.
     Opened,
     /// The result of a put.
     Put(Result<PutResponse, EtcdError>),

@@ -97,6 +97,7 @@ async fn report_lists_capabilities_and_lag() {
         features::RESUMABLE_SNAPSHOT,
         features::ZEO,
         features::FEED,
+        features::ARCHIVE,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));

@@ -30,6 +30,18 @@ pub(super) struct WireSubscribe {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireBaseInfo {
+    #[prost(message, optional, tag = "1")]
+    pub position: Option<WirePosition>,
+    #[prost(uint64, tag = "2")]
+    pub history: u64,
+    #[prost(uint64, tag = "3")]
+    pub mark: u64,
+    #[prost(uint64, tag = "4")]
+    pub unix_ms: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WirePing {
     #[prost(uint64, tag = "1")]
     pub sent_at_us: u64,
@@ -85,7 +97,10 @@ pub(super) struct WireRefusal {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WirePacket {
-    #[prost(oneof = "WireKind", tags = "64, 65, 66, 67, 68, 69, 70, 71, 72")]
+    #[prost(
+        oneof = "WireKind",
+        tags = "64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74"
+    )]
     pub kind: Option<WireKind>,
 }
 
@@ -109,4 +124,9 @@ pub(super) enum WireKind {
     Announced(()),
     #[prost(message, tag = "72")]
     CursorWanted(()),
+    /// Without a log.
+    #[prost(message, tag = "73")]
+    Base(WireSubscribe),
+    #[prost(message, tag = "74")]
+    BaseInfo(WireBaseInfo),
 }

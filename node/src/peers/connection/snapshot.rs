@@ -2,7 +2,7 @@
 //! chunks.
 
 use bytes::Bytes;
-use standby_core::Index;
+use standby_core::{Index, Position};
 use standby_interface::{MachineError, SnapshotChunk, SnapshotSource};
 use tokio::sync::{mpsc, oneshot};
 
@@ -32,7 +32,8 @@ pub(crate) enum Snapshot {
 
 /// The next step of a snapshot.
 pub(crate) enum Progress {
-    Opened,
+    /// The snapshot's position and mark.
+    Opened(Position, Option<u64>),
     /// An encoded chunk to send.
     Chunk(Bytes),
     /// The encoded end of the snapshot.
@@ -67,8 +68,9 @@ impl Snapshot {
             Self::AwaitingCursor { .. } => std::future::pending().await,
             Self::Opening(opening) => {
                 let source = opening.await.map_err(|_| "cannot open a snapshot")?;
+                let opened = Progress::Opened(source.position(), source.mark());
                 *self = Self::read(source, true);
-                Ok(Progress::Opened)
+                Ok(opened)
             }
             Self::Reading { chunk, first } => {
                 let (chunk, source) = chunk.await.map_err(|_| "reading a snapshot panicked")?;

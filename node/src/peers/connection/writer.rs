@@ -231,7 +231,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
 
     async fn send_snapshot(&mut self, progress: Progress) -> Result<(), CloseReason> {
         let encoded = match progress {
-            Progress::Opened => return Ok(()),
+            Progress::Opened(..) => return Ok(()),
             Progress::Chunk(chunk) => chunk,
             Progress::End(end) => {
                 self.snapshot = None;

@@ -15,12 +15,20 @@ pub(super) struct Outgoing(Vec<Weak<Slot>>);
 
 impl Outgoing {
     /// Wraps `source`, so that [`Outgoing::revoke_all`] can close it.
-    pub(super) fn track(&mut self, source: Box<dyn SnapshotSource>) -> Box<dyn SnapshotSource> {
+    pub(super) fn track(
+        &mut self,
+        source: Box<dyn SnapshotSource>,
+        mark: u64,
+    ) -> Box<dyn SnapshotSource> {
         let position = source.position();
         let slot = Arc::new(Mutex::new(Some(source)));
         self.0.retain(|slot| slot.strong_count() > 0);
         self.0.push(Arc::downgrade(&slot));
-        Box::new(Revocable { position, slot })
+        Box::new(Revocable {
+            position,
+            mark,
+            slot,
+        })
     }
 
     /// Closes every snapshot, after the chunk that it is reading.
@@ -33,12 +41,17 @@ impl Outgoing {
 
 struct Revocable {
     position: Position,
+    mark: u64,
     slot: Arc<Slot>,
 }
 
 impl SnapshotSource for Revocable {
     fn position(&self) -> Position {
         self.position
+    }
+
+    fn mark(&self) -> Option<u64> {
+        Some(self.mark)
     }
 
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError> {

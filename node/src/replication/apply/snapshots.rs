@@ -64,7 +64,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 }
             };
             // The follower may have disconnected.
-            let _ = reply.send(snapshots.outgoing.track(source));
+            let _ = reply.send(snapshots.outgoing.track(source, self.machine.mark()));
         }
     }
 

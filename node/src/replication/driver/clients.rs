@@ -3,14 +3,15 @@
 
 use std::sync::atomic::Ordering;
 
-use standby_core::replica::ReadTicket;
-use standby_core::{Epoch, Micros};
-use standby_interface::ReplicationError;
+use bytes::Bytes;
+use standby_core::replica::{NotAccepting, ReadTicket};
+use standby_core::{Epoch, Index, Micros};
+use standby_interface::{LEVEL_2, ReplicationError};
 use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::limits::{BATCHES_IN_FLIGHT_MAX, PRUNE_EVERY_MS};
-use crate::replication::Proposal;
+use crate::replication::{Proposal, unix_ms};
 
 impl<O: Send + 'static> Driver<O> {
     /// Proposes the queued commands, unless enough batches are in flight. In that case they
@@ -30,6 +31,13 @@ impl<O: Send + 'static> Driver<O> {
         replica.accepts_proposals() && !replica.is_being_replaced()
     }
 
+    /// Appends commands, dated if the format level allows it. Returns the index of the first.
+    pub(super) fn append_commands(&mut self, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
+        let date = (self.parts.shared.level() >= LEVEL_2).then(unix_ms);
+        let now = self.parts.clock.now();
+        self.parts.replica.propose_at(now, date, payloads)
+    }
+
     fn propose_all(&mut self) {
         let mut proposals = self.parts.proposals.take();
         // A client that timed out will retry, so its command would be written twice.
@@ -44,9 +52,8 @@ impl<O: Send + 'static> Driver<O> {
         if !self.pending.has_capacity(disk_bytes) {
             return refuse(proposals, &ReplicationError::Overloaded);
         }
-        let now = self.parts.clock.now();
         let payloads = proposals.iter().map(|(payload, _)| payload.clone());
-        match self.parts.replica.propose(now, payloads.collect()) {
+        match self.append_commands(payloads.collect()) {
             Ok(first) => {
                 let mut index = first;
                 for (payload, reply) in proposals {

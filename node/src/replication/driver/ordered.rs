@@ -75,7 +75,7 @@ impl<O: Send + 'static> Driver<O> {
         if commands.is_empty() {
             return None;
         }
-        let proposed = self.parts.replica.propose(self.parts.clock.now(), commands);
+        let proposed = self.append_commands(commands);
         proposed.expect("the queue holds commands only while the replica accepts them");
         let last = self.parts.replica.log().last().index;
         self.in_flight.push_back(last);

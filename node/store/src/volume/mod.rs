@@ -7,11 +7,13 @@
 mod checksummed;
 mod feed;
 mod identity;
+mod restore;
 mod slots;
 mod state;
 
 pub use feed::{Committed, FeedSettings, Site, StoredFeed};
 pub use identity::Identity;
+pub use restore::Restore;
 pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
 
 use std::fmt;

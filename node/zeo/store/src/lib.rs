@@ -9,6 +9,7 @@
 
 mod command;
 mod decode;
+mod digest;
 mod error;
 mod files;
 mod frame;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_core::{Entry, Position};
-use standby_interface::{MachineError, SnapshotChunk, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 use standby_store::engine::Engine;
 
 use crate::error::StoreError;
@@ -202,6 +202,21 @@ impl StateMachine for ZeoState {
         let records: u64 = view.files().values().map(|file| file.info.len).sum();
         drop(view);
         records + self.store.shared.index.0.disk_bytes()
+    }
+
+    fn mark(&self) -> u64 {
+        self.store.shared.view.read().summary.last.0
+    }
+
+    fn digest(&mut self) -> Result<u64, MachineError> {
+        self.checked(crate::digest::digest(&self.store))
+    }
+
+    fn rebase(&mut self, rebase: Rebase) -> Result<(), MachineError> {
+        let rebased = self.store.writer.lock().rebase(rebase);
+        self.checked(rebased.and_then(|()| self.store.checkpoint()))?;
+        self.applied = rebase.position;
+        Ok(())
     }
 }
 

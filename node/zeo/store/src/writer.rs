@@ -7,7 +7,8 @@ mod stages;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use standby_core::{Entry, EntryKind, NewHistory};
+use standby_core::{Entry, EntryKind, Epoch, NewHistory};
+use standby_interface::Rebase;
 use standby_zeo_protocol::{Oid, Tid};
 
 pub(crate) use appender::Appender;
@@ -96,8 +97,10 @@ impl Writer {
         budget: &mut u64,
         commits: &mut Vec<Committed>,
     ) -> Result<bool> {
-        if entry.kind == EntryKind::Open {
-            return self.open_epoch(&entry.payload).map(|()| true);
+        match entry.kind {
+            EntryKind::Open => return self.open_epoch(&entry.payload).map(|()| true),
+            EntryKind::Clock => return Ok(true),
+            EntryKind::Data => {}
         }
         match Command::decode(entry.payload.clone())? {
             Command::BeginTerm => self.drop_stages(),
@@ -132,12 +135,30 @@ impl Writer {
             .ok_or_else(|| StoreError::damaged("an epoch entry has an unknown payload"))?;
         let summary = &mut self.meta.summary;
         if history.epoch > summary.history {
-            (summary.history, summary.new_history) = (history.epoch, true);
-            let skipped = history.beyond.saturating_mul(OID_BLOCK);
-            let next = summary.next_oid.0.saturating_add(skipped).min(OID_JUMP_MAX);
-            self.raise_next_oid(Oid(next));
+            summary.history = history.epoch;
+            self.begin_history(history.beyond);
         }
         Ok(())
+    }
+
+    /// Skips the oids that `lost_entries` may have reserved, and makes the next primary write the
+    /// transaction that drops the clients' caches.
+    fn begin_history(&mut self, lost_entries: u64) {
+        let summary = &mut self.meta.summary;
+        summary.new_history = true;
+        let skipped = lost_entries.saturating_mul(OID_BLOCK);
+        let next = summary.next_oid.0.saturating_add(skipped).min(OID_JUMP_MAX);
+        self.raise_next_oid(Oid(next));
+    }
+
+    /// Makes a restored state the start of a new cluster.
+    pub fn rebase(&mut self, rebase: Rebase) -> Result<()> {
+        (self.meta.applied, self.meta.summary.history) = (rebase.position, Epoch(0));
+        self.drop_stages();
+        if let Some(jump) = rebase.jump {
+            self.begin_history(jump.entries);
+        }
+        self.publish()
     }
 
     fn raise_next_oid(&mut self, at_least: Oid) {

@@ -161,3 +161,20 @@ fn follower_silence_is_reported_with_its_phi() {
     let (silent, phi) = phi_after(1_400);
     assert!(silent == 1_500 && phi > 8_000, "lost: {phi}");
 }
+
+#[test]
+fn a_clock_entry_shares_the_append_of_a_command_at_most_every_100_ms() {
+    let mut node = serving_primary();
+    let start = node.now;
+    for (after_ms, first, is_dated) in [(0, 4, true), (99, 5, false), (100, 7, true)] {
+        let now = start.plus(Micros::from_millis(after_ms));
+        let payloads = vec![Bytes::from("w")];
+        let proposed = node.replica.propose_at(now, Some(after_ms), payloads);
+        assert_eq!(proposed, Ok(Index(first)));
+        let clock = is_dated.then(|| Entry::clock(at(2, first - 1), after_ms));
+        assert!(clock.iter().all(|it| it.unix_ms() == Some(after_ms)));
+        let command = Entry::data(at(2, first), Bytes::from("w"));
+        let expected = Output::Append(clock.into_iter().chain([command]).collect());
+        assert_eq!(node.replica.drain()[0], expected);
+    }
+}

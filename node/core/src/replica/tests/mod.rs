@@ -11,6 +11,8 @@ mod restart;
 mod step_down;
 mod views;
 
+use bytes::Bytes;
+
 use super::*;
 use crate::entry::{Entry, NewHistory};
 use crate::ids::VolumeId;

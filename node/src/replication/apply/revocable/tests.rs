@@ -18,9 +18,12 @@ impl SnapshotSource for Endless {
 #[test]
 fn a_revoked_snapshot_releases_its_files_and_fails_instead_of_ending() {
     let (files, mut outgoing) = (Arc::new(()), Outgoing::default());
-    let mut snapshot = outgoing.track(Box::new(Endless {
-        _files: Arc::clone(&files),
-    }));
+    let mut snapshot = outgoing.track(
+        Box::new(Endless {
+            _files: Arc::clone(&files),
+        }),
+        0,
+    );
     assert!(matches!(snapshot.next_chunk(), Ok(Some(_))));
     outgoing.revoke_all();
     assert_eq!(Arc::strong_count(&files), 1);

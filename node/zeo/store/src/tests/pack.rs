@@ -6,7 +6,7 @@ use standby_interface::StateMachine;
 use standby_zeo_protocol::{Oid, Tid};
 
 use super::model::{Model, blob, delete, iterated, put};
-use super::node::Node;
+use super::node::{Node, tiny};
 use crate::FileName;
 use crate::limits::{CHECKPOINT_QUIET_MS, MAINTENANCE_MIN_FREE_BYTES};
 
@@ -35,6 +35,24 @@ fn check_packed(model: &Model, node: &Node) {
     assert_eq!(blobs, [FileName::Blob(Oid(1), Tid(120))]);
     let info = node.reader().info();
     assert_eq!((info.objects, info.compacting), (2, false));
+}
+
+#[test]
+fn the_digest_depends_on_the_data_and_not_on_compaction_or_resyncs() {
+    let mut model = packed();
+    let (mut replayed, mut resynced) = (Node::with(&model), Node::new(tiny()));
+    let digest = replayed.state.digest().unwrap();
+    resynced.resync(&replayed, usize::MAX).unwrap();
+    assert_eq!(resynced.state.digest().unwrap(), digest);
+    replayed.compact();
+    assert_eq!(replayed.state.digest().unwrap(), digest);
+
+    let mut other = packed();
+    let tid = model.commit(&[put(0, "a")]);
+    other.commit(&[put(0, "b")]);
+    let (mut one, mut other) = (Node::with(&model), Node::with(&other));
+    assert_eq!((one.state.mark(), other.state.mark()), (tid.0, tid.0));
+    assert_ne!(one.state.digest().unwrap(), other.state.digest().unwrap());
 }
 
 #[test]

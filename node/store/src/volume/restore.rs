@@ -1,0 +1,52 @@
+//! Records that the volume's state comes from a backup, and whether all of it has arrived.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use super::checksummed::{self, Record};
+use super::{Volume, VolumeError};
+
+const RESTORE_FILE: &str = "restore";
+
+/// The contents of the restore file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Restore {
+    /// The state may be partial, so no node may start.
+    Unfinished,
+    /// The state is whole and durable.
+    Finished {
+        /// The format level that the state may use.
+        level: u32,
+        /// The cluster whose archive was restored; `None` for an imported snapshot.
+        source: Option<String>,
+    },
+}
+
+impl Record for Restore {
+    const MAGIC: &'static str = "standby-restore";
+    const VERSIONS: RangeInclusive<u32> = 1..=1;
+
+    fn version(&self) -> u32 {
+        1
+    }
+}
+
+impl Volume {
+    /// Returns the restore file's contents; `None` if no restore ever began.
+    ///
+    /// # Errors
+    /// [`VolumeError::Damaged`] or [`VolumeError::Version`] if the file cannot be read.
+    pub fn load_restore(&self) -> Result<Option<Restore>, VolumeError> {
+        checksummed::read(self.dir(), RESTORE_FILE)
+    }
+
+    /// Atomically and durably replaces the restore file.
+    ///
+    /// # Errors
+    /// [`VolumeError::Io`].
+    pub fn store_restore(&mut self, restore: &Restore) -> Result<(), VolumeError> {
+        checksummed::write(self.dir(), RESTORE_FILE, restore)
+    }
+}
