@@ -174,9 +174,9 @@ spec:
               rule: '!has(self.consent) || self.consent.epoch == self.epoch'
             - message: a recovered view must first be recorded with no synchronous node and not alone (V10)
               rule: '!has(self.consent) || self.consent.kind != ''recovery'' || !(self.alone || self.synchronous.size() > 0)'
-            - message: the first view must have epoch 1, no synchronous node, and only the primary in complete; to recover a lost view, set consent.kind to recovery (V10)
+            - message: the first view must have epoch 1, no synchronous node, and only the primary in complete; a view from a backup must name its run, and to recover a lost view, set consent.kind to recovery (V10)
               optionalOldSelf: true
-              rule: oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)
+              rule: oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch > 1 && self.run != '') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)
             - message: 'a recorded view is immutable: use the next epoch'
               rule: self.epoch != oldSelf.epoch || self == oldSelf
             - fieldPath: .epoch

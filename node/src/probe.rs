@@ -220,6 +220,10 @@ async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
             "read-only copy that has no data yet",
         ),
         Role::Primary => (StatusCode::OK, "primary"),
+        Role::Follower if info.primary_alive && probes.shared.applied().0 == 0 => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "follower that has no data yet",
+        ),
         Role::Follower if info.primary_alive => (StatusCode::OK, "follower"),
         Role::Follower => (
             StatusCode::SERVICE_UNAVAILABLE,

@@ -2,7 +2,7 @@
 //! server outage must not get the operator restarted.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
@@ -14,6 +14,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -21,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::limits::{
-    HTTP_ACCEPT_RETRY_MS, HTTP_CONNECTION_MS, HTTP_CONNECTIONS_MAX, HTTP_HEADER_MS, ms,
+    HTTP_ACCEPT_RETRY_MS, HTTP_BACKLOG, HTTP_CONNECTION_MS, HTTP_CONNECTIONS_MAX, HTTP_HEADER_MS,
+    ms,
 };
 use crate::metrics::Metrics;
 
@@ -64,11 +66,31 @@ pub async fn serve(
     metrics: Arc<Metrics>,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let listener = TcpListener::bind(listen).await?;
+    let listener = bind(listen).await?;
     let accepting = accept(listener, router(readiness, metrics));
     // Requests in flight finish on their own, within their timeout.
     stop.run_until_cancelled(accepting).await;
     Ok(())
+}
+
+/// Binds `address`. The wildcard of either family stands for both, if the kernel has IPv6, because
+/// the kubelet probes whichever address the pod has first.
+async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let both = || {
+        let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
+        socket.set_only_v6(false)?;
+        socket.set_reuse_address(true)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port())).into())?;
+        socket.listen(HTTP_BACKLOG)?;
+        TcpListener::from_std(socket.into())
+    };
+    if address.ip().is_unspecified()
+        && let Ok(listener) = both()
+    {
+        return Ok(listener);
+    }
+    TcpListener::bind(address).await
 }
 
 /// Accepts a bounded number of concurrent connections; the rest wait in the kernel's backlog.

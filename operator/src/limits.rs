@@ -65,6 +65,12 @@ pub const REAPPLY_BACKOFF_DIVISOR: u64 = 10;
 pub const REAPPLY_DRIFT_MIN_MS: u64 = 5_000;
 /// Interval between writes of a status in which only log indexes have changed.
 pub const STATUS_INTERVAL_MS: u64 = 10_000;
+/// The same while a node resyncs. Each write also logs the progress.
+pub const STATUS_INTERVAL_RESYNC_MS: u64 = 3_000;
+/// Minimum time between attempts to adopt the same objects.
+pub const ADOPT_RETRY_MS: u64 = 60_000;
+/// How long a host may take to set up a pod before its volume's node affinity is looked up.
+pub const SANDBOX_LOOKUP_AFTER_MS: u64 = 60_000;
 
 /// Delay before an Event is sent, so that it does not compete with a failover step that blocks writes.
 pub const EVENT_DELAY_MS: u64 = 500;
@@ -104,3 +110,5 @@ pub const fn duration(span: Micros) -> Duration {
 pub const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
+/// HTTP connections that the kernel queues until they are accepted.
+pub const HTTP_BACKLOG: i32 = 128;

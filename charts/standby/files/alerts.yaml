@@ -44,7 +44,7 @@ groups:
       - alert: StandbyClusterCannotFailOver
         expr: |
           max by (cluster_namespace, cluster_name) (
-            standby_operator_cluster_condition{condition="Safe", status="False"})
+            standby_operator_cluster_condition{condition="Safe", status="False", reason!="SingleHost"})
           and on (cluster_namespace, cluster_name)
             standby_operator_cluster_condition{condition="Available", status="True"}
           and on (cluster_namespace, cluster_name)
@@ -54,6 +54,16 @@ groups:
         annotations:
           summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} cannot fail over."
           description: Writes work, but no node could take over from the primary without losing some.
+      # A replica on another host takes over as standby after ten minutes.
+      - alert: StandbyClusterOnOneHost
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="Safe", reason="SingleHost"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} depends on one host."
+          description: One host holds every copy that has all acknowledged writes.
       - alert: StandbyClusterNotReady
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{

@@ -141,6 +141,25 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbyClusterCannotFailOver", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
+  - name: copies on one host have an alert of their own, which waits for the operator
+    interval: 1m
+    input_series:
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Safe", status="False", reason="SingleHost"}'
+        values: 1x20
+      - series: 'standby_operator_cluster_condition{cluster_name="bad", condition="Available", status="True"}'
+        values: 1x20
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="bad", cluster_node="bad-1"}'
+        values: 1x20
+      - series: 'standby_operator_cluster_node_healthy{cluster_name="bad", cluster_node="bad-2"}'
+        values: 1x20
+    promql_expr_test:
+      - eval_time: 11m
+        expr: count by (alertname) (ALERTS{cluster_name="bad", alertstate="firing"})
+        exp_samples: []
+      - eval_time: 16m
+        expr: count by (alertname) (ALERTS{cluster_name="bad", alertstate="firing"})
+        exp_samples: [{labels: '{alertname="StandbyClusterOnOneHost"}', value: 1}]
+
   - name: not ready, and paused
     interval: 1m
     input_series:

@@ -4,7 +4,6 @@
 //! node loses its role.
 
 mod authority;
-mod concurrency;
 mod connections;
 mod dispatch;
 mod etcd;
@@ -16,7 +15,6 @@ mod ping_acks;
 mod preface;
 mod request_size;
 
-pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};

@@ -18,7 +18,7 @@ pub use interface::{
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;
-pub use port::{ListenAddress, Listener, Port, Stream};
+pub use port::{ListenAddress, Listener, Port, Stream, listen};
 pub use replication::{
     LEVEL_2, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication, ReplicationError,
     ReplicationFuture, Role, RoleInfo, StatusInfo,

@@ -3,11 +3,12 @@
 
 use std::fmt;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
 
@@ -93,7 +94,9 @@ impl Port {
         let (address, reservation) = match address {
             ListenAddress::Tcp(address) => {
                 let socket = bind(*address)?;
-                (ListenAddress::Tcp(socket.local_addr()?), Some(socket))
+                let mut bound = *address;
+                bound.set_port(socket.local_addr()?.port());
+                (ListenAddress::Tcp(bound), Some(socket))
             }
             ListenAddress::Unix(path) => {
                 remove_stale_socket(path)?;
@@ -115,9 +118,7 @@ impl Port {
     /// Starts listening. The previous listener must have been dropped.
     pub fn listen(&self) -> io::Result<Listener> {
         let listener = match &self.address {
-            ListenAddress::Tcp(address) => bind(*address)
-                .and_then(|socket| socket.listen(BACKLOG))
-                .map(Listener::Tcp),
+            ListenAddress::Tcp(address) => listen(*address).map(Listener::Tcp),
             ListenAddress::Unix(path) => remove_stale_socket(path)
                 .and_then(|()| UnixListener::bind(path))
                 .map(Listener::Unix),
@@ -138,10 +139,29 @@ impl Drop for Port {
     }
 }
 
+/// Listens on `address`. As in etcd, the wildcard of either family stands for both, if the kernel
+/// has IPv6. A pod then needs no knowledge of its addresses.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    bind(address)?.listen(BACKLOG)
+}
+
 fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+    if address.ip().is_unspecified()
+        && let Ok(socket) = bind_exactly((Ipv6Addr::UNSPECIFIED, address.port()).into())
+    {
+        return Ok(socket);
+    }
+    bind_exactly(address)
+}
+
+fn bind_exactly(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+        SocketAddr::V6(_) => {
+            let socket = TcpSocket::new_v6()?;
+            SockRef::from(&socket).set_only_v6(false)?;
+            socket
+        }
     };
     // Linux lets such sockets share an address as long as at most one of them listens.
     socket.set_reuseaddr(true)?;

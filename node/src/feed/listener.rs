@@ -10,7 +10,7 @@ use standby_core::feed::limits::DIAL_TIMEOUT;
 use standby_core::feed::{Failure, FailureKind};
 use standby_store::volume::FeedSettings;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -42,7 +42,7 @@ pub(super) async fn run<O: Send + 'static>(context: Arc<FeedContext<O>>) {
 async fn listen<O: Send + 'static>(context: &Arc<FeedContext<O>>) {
     let address = context.address;
     let listener = loop {
-        match TcpListener::bind(address).await {
+        match standby_interface::listen(address) {
             Ok(listener) => break listener,
             // The cluster's own replication must not depend on this port.
             Err(error) => warn(context, &format!("cannot listen on {address}: {error}")),

@@ -39,13 +39,14 @@ impl Ports {
         if !config.standalone {
             if !config.never_promote {
                 // A socket is tied to the runtime that creates it.
-                let opened = driver_thread.spawn(bind("--peer-listen", config.peer_listen));
+                let address = config.peer_listen;
+                let opened = driver_thread.spawn(async move { bind("--peer-listen", address) });
                 peer = Some(opened.await??);
             }
-            control = Some(bind("--control-listen", config.control_listen).await?);
+            control = Some(bind("--control-listen", config.control_listen)?);
         }
         if let Some(address) = config.probe_address() {
-            probe = Some(bind("--probe-listen", address).await?);
+            probe = Some(bind("--probe-listen", address)?);
         }
         Ok(Self {
             client,
@@ -61,8 +62,8 @@ fn reserve(flag: &str, address: &ListenAddress) -> anyhow::Result<Port> {
     Port::reserve(address).with_context(|| format!("cannot listen on {flag} {address}"))
 }
 
-async fn bind(flag: &'static str, address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {
-    let bound = TcpListener::bind(address).await;
+fn bind(flag: &'static str, address: std::net::SocketAddr) -> anyhow::Result<TcpListener> {
+    let bound = standby_interface::listen(address);
     bound.with_context(|| format!("cannot listen on {flag} {address}"))
 }
 

@@ -31,6 +31,8 @@ pub const ANNOTATION_CLUSTER_ID: &str = "standby.dev/cluster-id";
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
 /// Pod annotation: the volume whose node affinity the pod carries.
 pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
+/// Pod annotation: the pod had no owner, as after a restore, and the operator adopted it.
+pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
 /// CA Secret annotation: the administrator sets it to `true` to rotate the CA.

@@ -139,7 +139,7 @@ pub struct NodeStatus {
     /// Replication lag: number of entries behind the primary's commit index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
-    /// Whether the node is reachable and working.
+    /// Whether the node is reachable and working, and is not resyncing.
     pub healthy: bool,
     /// Why the node is or is not healthy.
     #[schemars(length(max = 1024))]
@@ -305,6 +305,11 @@ pub struct FailoverStatus {
     /// Milliseconds from the first notice until writes resumed. Unset while in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_ms: Option<i64>,
+    /// Milliseconds without a writable primary, estimated from the standby's last contact with the
+    /// old one. Unlike totalMs, it includes the time before an operator noticed. Unset while in
+    /// progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unavailable_ms: Option<i64>,
 }
 
 /// When each step of a failover completed, in milliseconds after the problem was first noticed.

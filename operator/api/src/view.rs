@@ -67,10 +67,11 @@ use standby_core::{ClusterId, Epoch, NodeId, View, ViewError};
         .message("consent.epoch must equal epoch"),
     validation = Rule::new("!has(self.consent) || self.consent.kind != 'recovery' || !(self.alone || self.synchronous.size() > 0)")
         .message("a recovered view must first be recorded with no synchronous node and not alone (V10)"),
-    validation = Rule::new("oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)")
+    validation = Rule::new("oldSelf.hasValue() || (has(self.consent) && self.consent.kind == 'recovery') || (self.epoch > 1 && self.run != '') || (self.epoch == 1 && !self.alone && self.synchronous.size() == 0 && self.complete.size() == 1)")
         .optional_old_self(true)
         .message("the first view must have epoch 1, no synchronous node, and only the primary in \
-             complete; to recover a lost view, set consent.kind to recovery (V10)"),
+             complete; a view from a backup must name its run, and to recover a lost view, set \
+             consent.kind to recovery (V10)"),
     validation = Rule::new("self.epoch != oldSelf.epoch || self == oldSelf")
         .message("a recorded view is immutable: use the next epoch"),
     validation = Rule::new("self.epoch == oldSelf.epoch || self.epoch == oldSelf.epoch + 1 || (self.epoch > oldSelf.epoch && has(self.consent) && self.consent.kind == 'recovery')")
@@ -343,6 +344,9 @@ pub fn check_change(
     let Some(old) = old else {
         return match kind {
             Some(ConsentKind::Recovery) => Ok(()),
+            // A backup tool recreates a recorded view. The operator treats it like any view that
+            // may be stale (V10).
+            _ if new.epoch > 1 && !new.run.is_empty() => Ok(()),
             _ => Ok(next.check_first()?),
         };
     };

@@ -282,8 +282,17 @@ fn forced_promotion_cannot_skip_epochs() {
 }
 
 #[test]
+fn recorded_view_can_be_recreated_from_a_backup() {
+    assert_eq!(check_change(None, &base()), Ok(()));
+    assert_eq!(validate_cel(None, &base()), Ok(()));
+    let never_recorded = StandbyViewSpec { epoch: 1, ..base() };
+    assert_both_reject(None, &never_recorded, "the first view must have epoch 1");
+}
+
+#[test]
 fn recovering_a_lost_view_needs_approval() {
     let mut new = promoted(NODES[0]);
+    new.run.clear();
     new.epoch = 41;
     assert_both_reject(None, &new, "the first view must have epoch 1");
     let approved = new.with_consent(consent(ConsentKind::Recovery, 41));

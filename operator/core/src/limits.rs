@@ -35,6 +35,13 @@ pub const CAUGHT_UP_LAG_ENTRIES_MAX: u64 = 10_000;
 /// The same limit in bytes, since entries can be large. A 1 Gbit/s link carries this much well
 /// within [`PENDING_STANDBY_STALL_MS`].
 pub const CAUGHT_UP_LAG_BYTES_MAX: u64 = 64 << 20;
+/// Requeue interval while a node resyncs, since its progress wakes nothing.
+pub const RESYNC_POLL_MS: u64 = 500;
+/// How long a resync must last before it gets Events. Most restarts need less.
+pub const RESYNC_REPORTED_AFTER_MS: u64 = 1_000;
+/// How long the API server must refuse an object before the cluster is stalled. In a new namespace,
+/// quotas and pods are refused for a moment.
+pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
 /// The format level that every build supports, and at which every cluster starts.
 pub const LEVEL_FIRST: u32 = 1;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a

@@ -1,5 +1,9 @@
 //! The status that users see in each situation.
 
+mod outage;
+mod refusals;
+mod resync;
+
 use jiff::Timestamp;
 use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
@@ -57,6 +61,41 @@ fn exhausted_quota_makes_the_cluster_unavailable() {
     let phase = status.phase.as_deref();
     assert_eq!(phase, Some("Writes are refused: out of space"));
     assert!(status.nodes[0].reason.contains("quota"));
+}
+
+#[test]
+fn full_memory_is_named_with_its_limit() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.report_of(1).quota_reached = true;
+    observation.report_of(1).memory_full = Some(256 << 20);
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    let expected = ["Ready=False MemoryFull", "Available=False MemoryFull"];
+    assert_eq!(conditions(&status)[..2], expected);
+    let message = &status.conditions[1].message;
+    assert!(message.contains("memory limit of 256 MiB"), "{message}");
+    assert!(status.nodes[0].reason.contains("memory"));
+}
+
+#[test]
+fn complete_copies_on_one_host_are_ready_but_not_safe() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.pod_of(3).host = Some("host-1".into());
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(conditions(&status)[2], "Safe=True CanFailOver");
+
+    observation.pod_of(2).host = Some("host-1".into());
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(
+        conditions(&status),
+        [
+            "Ready=True ClusterIsReady",
+            "Available=True AcceptsWrites",
+            "Safe=False SingleHost",
+            "Reconciling=False Steady",
+            "Stalled=False Progressing",
+        ]
+    );
+    assert!(status.conditions[2].message.contains("host host-1"));
 }
 
 #[test]

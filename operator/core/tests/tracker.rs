@@ -87,6 +87,7 @@ fn failovers_on_suspicion_are_restored_from_the_status() {
         time: MicroTime(time.parse().expect("valid timestamp")),
         steps: FailoverSteps::default(),
         total_ms: None,
+        unavailable_ms: None,
     };
     let mut tracker = Tracker::default();
     let rows = [

@@ -71,9 +71,13 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
         let text = format!("a replica cluster is never promoted automatically. {why}");
         return Verdict::new(Failover::Off, text);
     }
-    // An invalid spec does not block failover: the operator keeps using the last valid one.
-    let is_invalid = reason(status, names::CONDITION_STALLED) == Some(ConditionReason::Invalid);
-    if true_condition(status, names::CONDITION_STALLED).is_some() && !is_invalid {
+    // An invalid spec does not block failover: the operator keeps using the last valid one. Nor
+    // does a refused object, as a rule.
+    let is_unrelated = matches!(
+        reason(status, names::CONDITION_STALLED),
+        Some(ConditionReason::Invalid | ConditionReason::ObjectRefused)
+    );
+    if true_condition(status, names::CONDITION_STALLED).is_some() && !is_unrelated {
         return stalled(status, &why);
     }
     match reason(status, names::CONDITION_RECONCILING) {
@@ -98,6 +102,10 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
         return Verdict::new(Failover::Suspected, why);
     }
     match condition(status, names::CONDITION_SAFE) {
+        Some(safe) if safe.reason == ConditionReason::SingleHost.as_str() => Verdict::new(
+            Failover::NotNeeded,
+            format!("the primary has not failed. {}", sentence(&safe.message)),
+        ),
         Some(safe) if safe.status != "True" => Verdict::new(
             Failover::Impossible,
             format!(

@@ -72,3 +72,13 @@ async fn concurrent_connections_are_limited() {
     let waited = started.elapsed();
     assert!(waited >= ms(HTTP_HEADER_MS), "served after {waited:?}");
 }
+
+#[tokio::test]
+async fn wildcard_address_accepts_both_families() {
+    let wildcard = SocketAddr::from(([0, 0, 0, 0], 0));
+    let listener = bind(wildcard).await.expect("bind a port");
+    let port = listener.local_addr().expect("valid address").port();
+    for host in ["127.0.0.1", "::1"] {
+        TcpStream::connect((host, port)).await.expect(host);
+    }
+}

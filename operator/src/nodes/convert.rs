@@ -62,6 +62,8 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         disk_free_bytes: report.disk_free_bytes,
         disk_full: report.disk_full,
         quota_reached: report.quota_reached,
+        memory_full: report.memory_full.then_some(report.memory_limit_bytes),
+        received_bytes: report.received_bytes,
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
         version: report.version,

@@ -1305,6 +1305,10 @@ spec:
                       description: Milliseconds from the first notice until writes resumed. Unset while in progress.
                       format: int64
                       type: integer
+                    unavailableMs:
+                      description: Milliseconds without a writable primary, estimated from the standby's last contact with the old one. Unlike totalMs, it includes the time before an operator noticed. Unset while in progress.
+                      format: int64
+                      type: integer
                   required:
                   - epoch
                   - fault
@@ -1354,7 +1358,7 @@ spec:
                       description: Whether the node lacks old revisions that a fast recovery skipped. It has all current data, but nodes with a full history are preferred as standby and primary.
                       type: boolean
                     healthy:
-                      description: Whether the node is reachable and working.
+                      description: Whether the node is reachable and working, and is not resyncing.
                       type: boolean
                     host:
                       description: The Kubernetes Node that the pod runs on.

@@ -58,8 +58,7 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     }
 }
 
-const BY_OPERATOR: &str = "the operator manages members; to add or remove nodes, set spec.instances \
-    of the StandbyCluster, for example with `kubectl scale sbc/NAME --replicas=3`";
+const BY_OPERATOR: &str = "the operator manages members; edit the StandbyCluster";
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Cluster for ClusterService<R> {

@@ -9,7 +9,6 @@ use parking_lot::RwLock;
 use standby_core::Position;
 use standby_store::engine::{Engine, EngineSnapshot};
 
-use super::alarms::Alarms;
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
 use super::record_cache::RecordCache;
@@ -36,7 +35,6 @@ pub(crate) struct Sweep {
 pub(crate) struct Core {
     pub index: KeyIndex,
     pub leases: Leases,
-    pub alarms: Alarms,
     pub cache: RecordCache,
     /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
@@ -58,7 +56,6 @@ impl Core {
         Self {
             index: KeyIndex::default(),
             leases: Leases::default(),
-            alarms: Alarms::default(),
             cache: RecordCache::default(),
             readable: FIRST_REVISION,
             applied: Position::START,

@@ -47,3 +47,16 @@ async fn unix_port_replaces_only_a_stale_socket() {
     assert!(Port::reserve(&address).is_err());
     assert!(path.exists());
 }
+
+#[tokio::test]
+async fn wildcard_of_either_family_accepts_both() {
+    for wildcard in ["0.0.0.0", "[::]"] {
+        let port = Port::reserve(&address(&format!("{wildcard}:0"))).expect("a free port");
+        let _listener = port.listen().expect("the port is reserved");
+        let bound = port.address().to_string();
+        let number = bound.strip_prefix(wildcard).expect("the address is kept");
+        for host in ["127.0.0.1", "[::1]"] {
+            std::net::TcpStream::connect(format!("{host}{number}")).expect(host);
+        }
+    }
+}

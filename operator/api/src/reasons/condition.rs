@@ -127,11 +127,18 @@ pub enum ConditionReason {
     /// `Stalled`: replication between sites needs manual intervention; the condition `Replicating`
     /// or `SitesConnected` has the cause.
     SiteLinkBroken,
+    /// `Available`: the keys fill their share of the primary's memory limit.
+    MemoryFull,
+    /// `Safe`: one host holds every complete copy. `Ready` does not repeat this reason.
+    SingleHost,
+    /// `Ready`, `Available`, `Stalled`, `GroupsInSync`: the API server refuses one of the cluster's
+    /// objects.
+    ObjectRefused,
 }
 
 impl ConditionReason {
     /// The reasons that are not phases.
-    const SPECIFIC: [Self; 25] = [
+    const SPECIFIC: [Self; 28] = [
         Self::ClusterIsReady,
         Self::NodesNotHealthy,
         Self::Paused,
@@ -157,6 +164,9 @@ impl ConditionReason {
         Self::InterfaceMismatch,
         Self::ServesReads,
         Self::SiteLinkBroken,
+        Self::MemoryFull,
+        Self::SingleHost,
+        Self::ObjectRefused,
     ];
 
     /// Every reason, including one for each [`Phase`].
@@ -203,6 +213,9 @@ impl ConditionReason {
             Self::InterfaceMismatch => "InterfaceMismatch",
             Self::ServesReads => "ServesReads",
             Self::SiteLinkBroken => "SiteLinkBroken",
+            Self::MemoryFull => "MemoryFull",
+            Self::SingleHost => "SingleHost",
+            Self::ObjectRefused => "ObjectRefused",
         }
     }
 }

@@ -17,6 +17,10 @@ string_enum! {
         FirstView = "FirstView",
         /// A node became the synchronous standby.
         Synchronous = "Synchronous",
+        /// A node is receiving a snapshot or a long log.
+        Resyncing = "Resyncing",
+        /// A node has finished its resync.
+        CaughtUp = "CaughtUp",
         /// A switchover started or completed.
         Switchover = "Switchover",
         /// A standby was promoted after the primary failed.
@@ -111,6 +115,8 @@ impl EventReason {
             Self::PodDeleted => &[Normal, Warning],
             Self::FirstView
             | Self::Synchronous
+            | Self::Resyncing
+            | Self::CaughtUp
             | Self::Switchover
             | Self::PvcCreated
             | Self::PodCreated

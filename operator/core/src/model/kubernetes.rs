@@ -1,6 +1,7 @@
 //! Pods, PVCs and hosts as the API server reports them.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use jiff::Timestamp;
 use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
@@ -36,11 +37,14 @@ impl Container {
 
 /// The state of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct PodFacts {
     /// The pod's UID.
     pub uid: String,
     /// The pod's IP address.
     pub ip: Option<String>,
+    /// The pod's address of the other family, if it has both.
+    pub secondary_ip: Option<String>,
     /// The host that the pod is scheduled on.
     pub host: Option<String>,
     /// The zone of that host.
@@ -72,12 +76,26 @@ pub struct PodFacts {
     pub waiting_reason: String,
     /// The volume whose node affinity was copied into the pod.
     pub pinned_volume: Option<String>,
+    /// The pod has or had no owner, as after a restore by a backup tool.
+    pub adopted: bool,
 }
 
 impl PodFacts {
+    /// The pod's valid addresses, at most one of each family.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let both = self.ip.iter().chain(&self.secondary_ip);
+        both.filter_map(|text| text.parse().ok())
+    }
+
     /// Whether Kubernetes reports the pod or its current container as terminated.
     pub(crate) fn is_terminated(&self) -> bool {
         self.finished || self.container.exited
+    }
+
+    /// Whether a backup tool may still be filling the volume through this pod. Such tools hold the
+    /// node back with an init container, and a replacement would start on a partial volume.
+    pub(crate) fn may_be_restoring(&self) -> bool {
+        self.adopted && !self.finished && !self.container.has_started()
     }
 
     /// Whether the scheduler has tried to place the pod and found no host.

@@ -162,6 +162,11 @@ pub struct NodeReport {
     pub disk_full: bool,
     /// The node rejects writes because the database has reached its quota.
     pub quota_reached: bool,
+    /// The node's memory limit in bytes, if the state fills its share of it. The node then rejects
+    /// writes, and also sets `quota_reached`.
+    pub memory_full: Option<u64>,
+    /// The bytes that this run has received from primaries. Zero if the node does not report it.
+    pub received_bytes: u64,
     /// The version of the node binary.
     pub version: String,
     /// What the node's build supports.
@@ -250,6 +255,7 @@ impl NodeReport {
         // The first applied entry is significant: it makes the node eligible for the read Services.
         report.applied = report.applied.min(Index(1));
         report.disk_free_bytes = 0;
+        report.received_bytes = 0;
         report.feed.clear_progress();
         report.link = report.link.map(|link| PrimaryLink {
             state: link.state,

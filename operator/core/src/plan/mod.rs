@@ -10,6 +10,7 @@ mod output;
 mod planner;
 mod pods;
 mod requests;
+mod resyncs;
 mod rollout;
 mod site;
 mod stuck_pods;
@@ -50,6 +51,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.plan_pods_and_volumes();
     // This step filters the actions planned above.
     planner.protect_pods_holding_deleted_pvcs();
+    planner.report_resyncs();
     planner.plan_groups();
     planner.plan_sites();
     planner.withhold_actions_if_paused();

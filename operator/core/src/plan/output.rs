@@ -1,5 +1,6 @@
 //! The result of planning.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use standby_api::reasons::{EventReason, Phase};
@@ -33,6 +34,8 @@ pub struct Plan {
     pub deferred: Vec<Deferred>,
     /// For each node, whether it could be promoted now.
     pub candidates: Vec<CandidateVerdict>,
+    /// The progress of each node that is resyncing, as a phrase that follows its name.
+    pub resyncs: BTreeMap<String, String>,
     /// The outcome of each user request.
     pub requests: Vec<RequestVerdict>,
     /// What the administrator can do, if manual intervention is needed.
@@ -58,6 +61,7 @@ impl Plan {
             events: Vec::new(),
             deferred: Vec::new(),
             candidates: Vec::new(),
+            resyncs: BTreeMap::new(),
             requests: Vec::new(),
             options: Vec::new(),
             rollout: RolloutStep::Done,

@@ -118,7 +118,7 @@ impl Planner<'_> {
     ) -> bool {
         let why = if pod.finished {
             POD_FINISHED
-        } else if has_stale_volume_affinity(pod, pvc) {
+        } else if has_stale_volume_affinity(pod, pvc) && !pod.may_be_restoring() {
             "it is unschedulable, and was created for another volume or before it had one"
         } else {
             return false;

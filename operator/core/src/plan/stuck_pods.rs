@@ -25,21 +25,37 @@ impl Planner<'_> {
         }
     }
 
-    /// Warns about a pod whose ready host does not set it up. If the host was reinstalled under its
-    /// old name, the volume that Kubernetes is waiting for is gone. But a network or driver failure
-    /// looks the same, so nothing is deleted.
+    /// Warns about a pod whose ready host does not set it up. The volume may be gone or attached
+    /// elsewhere, but a network or driver failure looks the same, so nothing is deleted.
     pub(super) fn warn_pod_stuck_starting(&mut self, name: &str, pod: &PodFacts) {
         if let (Some(host), Some(since)) = (&pod.host, pod.sandbox_pending_since)
             && self.wait_since(since, limits::POD_STUCK_MS)
         {
+            let advice = volume_advice(self.ctx.observation, name);
             let message = format!(
                 "{name} does not start on host {host}, which is ready: see `kubectl describe pod \
-                 {name}`; if the host was reinstalled and the volume is gone, delete the PVC \
-                 {name}"
+                 {name}`; {advice}"
             );
             self.plan.emit(EventReason::PodStuckStarting, message);
         }
     }
+}
+
+/// What may be wrong with the volume of a pod that does not start.
+fn volume_advice(observation: &Observation, name: &str) -> String {
+    let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
+    if pvc.is_some_and(|pvc| pvc.topology_known && pvc.bound_to_host.is_none()) {
+        return "after a Multi-Attach error, the volume waits to be detached from its previous \
+                host, which takes 6 minutes or more; if that host is off, taint it with \
+                node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+            .to_owned();
+    }
+    if observation.view().is_some_and(|view| view.needs(name)) {
+        return format!(
+            "keep the PVC {name}: the view lists it as having every acknowledged write"
+        );
+    }
+    format!("if the host was reinstalled and the volume is gone, delete the PVC {name}")
 }
 
 /// Since when and how the pod has been broken in a way that a new pod might fix.

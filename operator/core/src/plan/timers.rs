@@ -4,7 +4,7 @@ use standby_api::reasons::{Fault, Phase};
 use standby_core::{Micros, View};
 
 use crate::assess::{Situation, failover};
-use crate::model::Observation;
+use crate::model::{LinkState, NodeReport, Observation};
 use crate::rules::rollout::{self, RolloutStep};
 use crate::rules::{Context, sync_standby};
 use crate::tracker::{BlockedRollout, Failover, Tracker};
@@ -47,7 +47,7 @@ pub(super) fn update(
         timer.update(holds, view.epoch, now);
     }
     track_blocked_rollout(tracker, observation, now);
-    track_failover(tracker, situation, view, now);
+    track_failover(tracker, observation, situation, view, now);
 }
 
 fn track_blocked_rollout(tracker: &mut Tracker, observation: &Observation, now: Micros) {
@@ -60,7 +60,13 @@ fn track_blocked_rollout(tracker: &mut Tracker, observation: &Observation, now: 
     }
 }
 
-fn track_failover(tracker: &mut Tracker, situation: &Situation, view: &View, now: Micros) {
+fn track_failover(
+    tracker: &mut Tracker,
+    observation: &Observation,
+    situation: &Situation,
+    view: &View,
+    now: Micros,
+) {
     let (Phase::FailingOver | Phase::SwitchingOver, Some(target)) =
         (situation.phase, &situation.next_primary)
     else {
@@ -70,17 +76,42 @@ fn track_failover(tracker: &mut Tracker, situation: &Situation, view: &View, now
         Some(failure) => (failure.fault, failure.why.clone()),
         None => (Fault::Switchover, situation.why.clone()),
     };
+    let timers = &tracker.timers;
+    let noticed = timers.primary_disrupted.started_at().unwrap_or(now);
+    let detected = timers.primary_failed.started_at().unwrap_or(now);
+    let outage = match situation.failure {
+        Some(_) => reported_outage(observation, view, now).unwrap_or(now.since(noticed)),
+        None => timers.stepped_down.elapsed(now),
+    };
     tracker.failover_decided(Failover {
         from: view.epoch,
         reason,
         why,
         old: view.primary.name.clone(),
         new: target.name.clone(),
-        noticed: tracker.timers.primary_disrupted.started_at().unwrap_or(now),
-        detected: tracker.timers.primary_failed.started_at().unwrap_or(now),
+        noticed,
+        detected,
+        outage_before: outage.since(now.since(detected)),
         recorded: None,
         promoted: None,
         published: None,
         synchronous: None,
     });
+}
+
+/// How long no write can have been acknowledged in `view`, according to the nodes' own clocks.
+fn reported_outage(observation: &Observation, view: &View, now: Micros) -> Option<Micros> {
+    let reported = |report: &NodeReport| {
+        let at_standby = report.link.map(|link| match link.state {
+            LinkState::Silent | LinkState::Refused => link.silent.plus(link.commits_stuck),
+            LinkState::Up | LinkState::NotPrimary | LinkState::Unknown => link.commits_stuck,
+        });
+        let at_primary = report.stall.as_ref().map(|stall| stall.waiting);
+        let span = at_standby.max(at_primary).filter(|span| span.0 > 0)?;
+        Some(span.plus(now.since(report.at)))
+    };
+    let nodes = view.synchronous.iter().chain([&view.primary]);
+    nodes
+        .filter_map(|node| reported(observation.live(node)?))
+        .max()
 }

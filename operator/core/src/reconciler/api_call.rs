@@ -1,5 +1,7 @@
 //! The urgency and the failures of Kubernetes API calls.
 
+use standby_api::reasons::EventReason;
+
 use crate::model::Event;
 
 /// Why an API call is urgent.
@@ -20,6 +22,14 @@ pub struct ApiFailure {
     pub message: String,
     /// The Event to emit if this failure blocks writes.
     pub event: Option<Event>,
+}
+
+impl ApiFailure {
+    /// The API server's response, if it would refuse a retry too.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let event = self.event.as_ref()?;
+        (event.reason == EventReason::ObjectRefused).then(|| event.message.clone())
+    }
 }
 
 /// What is known about the outcome of a failed API call.

@@ -9,8 +9,9 @@ use super::limits::FAILOVER_RETRY_MAX_MS;
 use super::retry::Retry;
 use super::round::Round;
 use crate::health::may_read;
-use crate::model::{Action, Observation, role_in};
+use crate::model::{Action, Observation, PodFacts, role_in};
 use crate::resources::endpoint_slice::{self, Family, Target};
+use crate::tracker::Impact;
 
 /// The contents of the read-write slice.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,18 +23,17 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// The endpoint that a plan asks for, or `None` if it leaves the slice alone.
-    pub(super) fn from_round(Round { observation, plan }: &Round) -> Option<Self> {
+    /// The endpoint that a plan asks for in one family, or `None` if it leaves the slice alone.
+    pub(super) fn from_round(Round { observation, plan }: &Round, family: Family) -> Option<Self> {
         let mut actions = plan.actions.iter();
-        let primary = actions.find_map(|planned| match &planned.action {
-            Action::PublishEndpoint { node, .. } => Some(endpoint_target(observation, node)),
-            Action::WithdrawEndpoint => Some(None),
+        let targets = actions.find_map(|planned| match &planned.action {
+            Action::PublishEndpoint { node, .. } => Some(endpoint_targets(observation, node)),
+            Action::WithdrawEndpoint => Some(Vec::new()),
             _ => None,
         })?;
-        let family = match &primary {
-            Some(target) => endpoint_slice::family(target.address),
-            None => address_family(observation),
-        };
+        let primary = targets
+            .into_iter()
+            .find(|target| endpoint_slice::family(target.address) == family);
         // Readability does not affect this slice, so a change in it must not cause a write.
         let primary = primary.map(|target| Target {
             readable: true,
@@ -43,28 +43,40 @@ impl Endpoint {
     }
 }
 
-/// A node as an endpoint, or `None` if its pod has no valid IP address.
+/// A node as an endpoint, once for each address of its pod.
 #[must_use]
-pub fn endpoint_target(observation: &Observation, name: &str) -> Option<Target> {
-    let pod = observation.any_node(name)?.pod.as_ref()?;
-    Some(Target {
+pub fn endpoint_targets(observation: &Observation, name: &str) -> Vec<Target> {
+    let Some(pod) = observation.any_node(name).and_then(|it| it.pod.as_ref()) else {
+        return Vec::new();
+    };
+    let target = |address| Target {
         pod: name.to_owned(),
-        address: pod.ip.as_ref()?.parse().ok()?,
+        address,
         host: pod.host.clone(),
         zone: pod.zone.clone(),
         role: role_in(observation.view(), name),
         readable: may_read(observation, name),
-    })
+    };
+    pod.addresses().map(target).collect()
 }
 
-/// The address family of the cluster's pods.
+/// The families in which each Service has a slice: those of the pods, and those of existing slices,
+/// which must not keep the address of a deleted pod. IPv4 if there are neither.
 #[must_use]
-pub fn address_family(observation: &Observation) -> Family {
-    observation
-        .all_nodes()
-        .find_map(|(name, _)| endpoint_target(observation, name))
-        .map(|target| endpoint_slice::family(target.address))
-        .unwrap_or_default()
+pub fn address_families(observation: &Observation, cached: &CachedSlices) -> Vec<Family> {
+    let is_used = |family: &Family| {
+        let pods = observation
+            .all_nodes()
+            .filter_map(|(_, it)| it.pod.as_ref());
+        let mut addresses = pods.flat_map(PodFacts::addresses);
+        cached.version(*family).is_some()
+            || addresses.any(|address| endpoint_slice::family(address) == *family)
+    };
+    let mut families: Vec<Family> = Family::ALL.into_iter().filter(is_used).collect();
+    if families.is_empty() {
+        families.push(Family::default());
+    }
+    families
 }
 
 /// A write of the read-write slice.
@@ -92,6 +104,15 @@ pub struct CachedSlices {
     pub reapply_interval: Micros,
 }
 
+impl CachedSlices {
+    fn version(&self, family: Family) -> Option<&String> {
+        match family {
+            Family::V4 => self.v4.as_ref(),
+            Family::V6 => self.v6.as_ref(),
+        }
+    }
+}
+
 /// What to do about the endpoint that a plan asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Publication {
@@ -102,12 +123,16 @@ pub(super) enum Publication {
     Overwritten,
 }
 
-/// Keeps the read-write slice up to date, with at most one write in flight.
+/// Keeps the read-write slice of one family up to date, with at most one write in flight.
 #[derive(Debug)]
 pub(super) struct EndpointPublisher {
     /// What the slice is known to contain, and when it was written.
     published: Option<(Endpoint, Micros)>,
     in_flight: Option<Endpoint>,
+    /// The last endpoint that this operator wrote. Unlike `published`, it outlasts failed writes.
+    accepted: Option<Endpoint>,
+    /// What it means for clients if the last write is refused.
+    impact: Impact,
     retry: Retry,
     last_write: LastWrite,
     /// The last seen value of [`CachedSlices::lists`].
@@ -119,6 +144,8 @@ impl Default for EndpointPublisher {
         Self {
             published: None,
             in_flight: None,
+            accepted: None,
+            impact: Impact::default(),
             retry: Retry::up_to(FAILOVER_RETRY_MAX_MS),
             last_write: LastWrite::default(),
             lists: 0,
@@ -136,7 +163,7 @@ impl EndpointPublisher {
     pub(super) fn publish(
         &mut self,
         endpoint: Endpoint,
-        cached: CachedSlices,
+        cached: &CachedSlices,
         had_failover: bool,
         now: Micros,
     ) -> Publication {
@@ -147,11 +174,9 @@ impl EndpointPublisher {
         if self.in_flight.is_some() {
             return Publication::Skip;
         }
-        let cached_version = match endpoint.family {
-            Family::V4 => cached.v4,
-            Family::V6 => cached.v6,
-        };
-        if self.last_write.is_overwritten(cached_version) {
+        let cached_version = cached.version(endpoint.family);
+        if self.last_write.is_overwritten(cached_version.cloned()) {
+            self.accepted = None;
             self.invalidate();
             return Publication::Overwritten;
         }
@@ -167,6 +192,12 @@ impl EndpointPublisher {
         } else {
             Urgency::Failover
         };
+        self.impact = match (&self.accepted, cached_version) {
+            (Some(accepted), Some(_)) if *accepted == endpoint => Impact::Indirect,
+            // The previous leader's slice may still be right.
+            (None, Some(_)) => Impact::Clients,
+            _ => Impact::Writes,
+        };
         self.in_flight = Some(endpoint.clone());
         Publication::Write(EndpointWrite {
             endpoint,
@@ -179,9 +210,19 @@ impl EndpointPublisher {
     pub(super) fn on_written(&mut self, version: Option<String>, now: Micros) -> Option<&str> {
         self.retry.succeeded();
         self.last_write = LastWrite::new(version);
+        self.accepted.clone_from(&self.in_flight);
         self.published = self.in_flight.take().map(|endpoint| (endpoint, now));
         let (endpoint, _) = self.published.as_ref()?;
         endpoint.primary.as_ref().map(|target| target.pod.as_str())
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    /// What it means for clients that the last write was refused.
+    pub(super) fn impact(&self) -> Impact {
+        self.impact
     }
 
     /// Fails the write in flight.

@@ -14,6 +14,7 @@ use super::record::ViewWrite;
 use super::round::Round;
 use super::view_freshness::ViewHints;
 use crate::model::{Event, Observation, PlannedAction};
+use crate::resources::endpoint_slice::Family;
 use crate::tracker::Failover;
 
 /// What a driver reports to the reconciler.
@@ -39,8 +40,9 @@ pub enum Input {
         /// Time until work that the driver itself deferred becomes due.
         deferred: Option<Micros>,
     },
-    /// The result of [`Effect::PublishEndpoint`]: the slice's new `resourceVersion`. Delivered between passes.
-    EndpointWritten(Result<Option<String>, ApiFailure>),
+    /// The result of [`Effect::PublishEndpoint`]: the slice's family and new `resourceVersion`. Delivered
+    /// between passes.
+    EndpointWritten(Family, Result<Option<String>, ApiFailure>),
 }
 
 /// What the reconciler asks a driver to do.
@@ -50,7 +52,7 @@ pub enum Effect {
     Planned(Arc<Round>),
     /// Update the commands of every node's stream.
     CommandNodes(NodeCommands),
-    /// Write the read-write slice concurrently with the pass, then report [`Input::EndpointWritten`].
+    /// Write a read-write slice concurrently with the pass, then report [`Input::EndpointWritten`].
     PublishEndpoint(EndpointWrite),
     /// Emit a Kubernetes Event.
     Emit(Event),

@@ -36,7 +36,9 @@ use standby_core::{Backoff, Epoch, Micros};
 pub use self::api_call::{ApiFailure, FailureKind, Urgency};
 pub use self::api_timeout::ApiTimeout;
 pub use self::background::BackgroundWork;
-pub use self::endpoint::{CachedSlices, Endpoint, EndpointWrite, address_family, endpoint_target};
+pub use self::endpoint::{
+    CachedSlices, Endpoint, EndpointWrite, address_families, endpoint_targets,
+};
 pub use self::feed::{FeedConfig, Source};
 pub use self::messages::{Effect, Input, Report, Requeue, Step};
 pub use self::node_commands::{Commands, NodeCommands};
@@ -51,9 +53,10 @@ use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
 use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
+use crate::resources::endpoint_slice::Family;
 use crate::resources::view::merge_losses;
 use crate::status::status;
-use crate::tracker::Tracker;
+use crate::tracker::{Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
 #[derive(Debug)]
@@ -80,7 +83,7 @@ pub struct Reconciler {
     /// Delay after failed passes.
     backoff: Backoff,
 
-    endpoint: EndpointPublisher,
+    endpoints: BTreeMap<Family, EndpointPublisher>,
     background: BackgroundWork,
     events: EventFilter,
     /// The old primary's last epoch in the failover that was reported last, so that each is
@@ -105,7 +108,7 @@ impl Default for Reconciler {
             rounds: 0,
             write_failed: false,
             backoff: Backoff::from_millis(limits::RETRY_MIN_MS, limits::FAILOVER_RETRY_MAX_MS),
-            endpoint: EndpointPublisher::default(),
+            endpoints: BTreeMap::new(),
             background: BackgroundWork::default(),
             events: EventFilter::default(),
             reported_failover: None,
@@ -144,8 +147,14 @@ impl Reconciler {
         self.tracker = Tracker::default();
         self.recorded = Recorded::Unknown;
         self.record = ViewRecord::default();
-        self.endpoint.invalidate();
+        self.invalidate_endpoints();
         self.events = EventFilter::default();
+    }
+
+    /// Makes the next plan write the read-write slices again.
+    fn invalidate_endpoints(&mut self) {
+        let publishers = self.endpoints.values_mut();
+        publishers.for_each(EndpointPublisher::invalidate);
     }
 
     /// Completes the driver's facts into the observation that [`Effect::Observe`] asks for.
@@ -226,6 +235,11 @@ impl Reconciler {
     /// Lets the simulator's mutation tests corrupt the tracker.
     pub fn tracker_mut(&mut self) -> &mut Tracker {
         &mut self.tracker
+    }
+
+    /// The writes that the API server refuses. The driver reports those of background work.
+    pub fn refusals(&mut self) -> &mut Refusals {
+        &mut self.tracker.refusals
     }
 
     /// The state of background work. The driver reports to it when a batch starts and finishes.

@@ -8,7 +8,7 @@ use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View, ViewChange};
 
 use super::api_call::{ApiFailure, FailureKind, Urgency};
-use super::endpoint::{CachedSlices, Endpoint, Publication};
+use super::endpoint::{CachedSlices, Endpoint, Publication, address_families};
 use super::messages::{Effect, Input, Report, Requeue, Step};
 use super::node_commands::NodeCommands;
 use super::record::{self, RecordError};
@@ -17,6 +17,8 @@ use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
 use crate::model::{Event, Moment, Observation, Recorded, Stream};
 use crate::plan::{Plan, plan};
+use crate::resources::endpoint_slice::Family;
+use crate::tracker::{Impact, Writer};
 
 /// The input that a pass is waiting for.
 #[derive(Debug)]
@@ -58,12 +60,14 @@ impl Reconciler {
         match (mem::replace(&mut self.stage, Stage::Idle), input) {
             (Stage::Idle, Input::Start(hints)) => self.start(hints, now),
             (Stage::Idle, Input::StartFailed(error)) => self.abort(error),
-            (Stage::Idle, Input::EndpointWritten(result)) => self.on_endpoint_written(result, now),
+            (Stage::Idle, Input::EndpointWritten(family, result)) => {
+                self.on_endpoint_written(family, result, now);
+            }
             (Stage::Refreshing { started }, Input::ViewRead { result, watermark }) => {
                 self.on_refreshed(result, watermark.as_ref(), started, moment);
             }
             (Stage::Observing, Input::Observed(observation, slices)) => {
-                self.on_observed(*observation, slices, now);
+                self.on_observed(*observation, &slices, now);
             }
             (Stage::ReadingForWrite(round), Input::ViewRead { result, .. }) => match result {
                 Ok(object) => self.write_view(round, object.map(|object| *object), now),
@@ -173,19 +177,21 @@ impl Reconciler {
         let planned = round.plan.view_to_record();
         if planned.is_some_and(|(_, precondition)| precondition.is_recovery()) {
             // The read-write slice was restored along with the view.
-            self.endpoint.invalidate();
+            self.invalidate_endpoints();
         }
         self.emit_plan_events(&round.plan);
     }
 
-    fn on_observed(&mut self, observation: Observation, slices: CachedSlices, now: Micros) {
+    fn on_observed(&mut self, observation: Observation, slices: &CachedSlices, now: Micros) {
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
         let commands = NodeCommands::from_round(&round);
         self.effects.extend(commands.map(Effect::CommandNodes));
-        self.publish_endpoint(&round, slices, now);
+        for family in address_families(&round.observation, slices) {
+            self.publish_endpoint(&round, family, slices, now);
+        }
 
         let may_write = !self.write_failed && self.rounds <= limits::VIEW_WRITES_PER_PASS_MAX;
         if !may_write || round.plan.view_to_record().is_none() {
@@ -198,12 +204,19 @@ impl Reconciler {
         }
     }
 
-    fn publish_endpoint(&mut self, round: &Round, slices: CachedSlices, now: Micros) {
-        let Some(endpoint) = Endpoint::from_round(round) else {
+    fn publish_endpoint(
+        &mut self,
+        round: &Round,
+        family: Family,
+        slices: &CachedSlices,
+        now: Micros,
+    ) {
+        let Some(endpoint) = Endpoint::from_round(round, family) else {
             return;
         };
         let had_failover = self.tracker.failover.is_some();
-        match self.endpoint.publish(endpoint, slices, had_failover, now) {
+        let publisher = self.endpoints.entry(family).or_default();
+        match publisher.publish(endpoint, slices, had_failover, now) {
             Publication::Skip => {}
             Publication::Write(write) => self.effects.push(Effect::PublishEndpoint(write)),
             Publication::Overwritten => {
@@ -215,15 +228,29 @@ impl Reconciler {
         }
     }
 
-    fn on_endpoint_written(&mut self, result: Result<Option<String>, ApiFailure>, now: Micros) {
+    fn on_endpoint_written(
+        &mut self,
+        family: Family,
+        result: Result<Option<String>, ApiFailure>,
+        now: Micros,
+    ) {
+        let writer = Writer::ReadWriteSlice(family);
+        let mut all = self.endpoints.iter();
+        let is_last = !all.any(|(other, publisher)| *other != family && publisher.is_writing());
+        let publisher = self.endpoints.entry(family).or_default();
         match result {
             Ok(version) => {
-                if let Some(primary) = self.endpoint.on_written(version, now) {
+                self.tracker.refusals.clear(writer);
+                if let Some(primary) = publisher.on_written(version, now).filter(|_| is_last) {
                     self.tracker.endpoint_published(primary, now);
                 }
             }
             Err(failure) => {
-                self.endpoint.on_failed(failure.kind, now);
+                publisher.on_failed(failure.kind, now);
+                if let Some(message) = failure.refusal() {
+                    let refusals = &mut self.tracker.refusals;
+                    refusals.refused(writer, publisher.impact(), message, now);
+                }
                 // Another operator may have recorded a newer view. Read it before writing the slice again.
                 if failure.kind == FailureKind::Conflict {
                     self.recorded = Recorded::Unknown;
@@ -294,6 +321,10 @@ impl Reconciler {
     fn on_write_failed(&mut self, failure: ViewFailure, now: Micros) {
         self.mark_write_failed(&failure);
         if let ViewFailure::Api(failure) = failure {
+            if let Some(message) = failure.refusal() {
+                let refusals = &mut self.tracker.refusals;
+                refusals.refused(Writer::View, Impact::Indirect, message, now);
+            }
             self.emit_all(&failure.event);
         }
         self.observe(now);
@@ -308,6 +339,9 @@ impl Reconciler {
 
     /// Continues after the last round of a pass.
     fn finish(&mut self, round: Arc<Round>, now: Micros) {
+        if !self.write_failed {
+            self.tracker.refusals.clear(Writer::View);
+        }
         self.report_completed_failover();
         self.emit_plan_events(&round.plan);
         if self.tracker.failover_has_priority(round.plan.phase, now) {
@@ -326,9 +360,10 @@ impl Reconciler {
             return self.back_off();
         }
         self.backoff.reset();
+        let publishers = self.endpoints.values_mut();
         let retries = [
             deferred,
-            self.endpoint.retry_in(now),
+            publishers.filter_map(|it| it.retry_in(now)).min(),
             self.background.retry_in(now),
         ];
         let retries = retries.into_iter().flatten();

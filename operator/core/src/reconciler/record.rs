@@ -180,6 +180,7 @@ pub fn prepare_write(
 }
 
 /// Merges `desired` into `current`. Keeping the `resourceVersion` makes the write a compare-and-swap.
+/// The owners stay too: changing them needs further permissions, on which no failover may depend.
 fn update(mut current: StandbyView, desired: StandbyView) -> StandbyView {
     current.spec = desired.spec;
     let metadata = &mut current.metadata;
@@ -187,8 +188,6 @@ fn update(mut current: StandbyView, desired: StandbyView) -> StandbyView {
         let annotations = metadata.annotations.get_or_insert_default();
         annotations.insert(key, value);
     }
-    // Adopt a view that was orphaned by an earlier cluster with this name.
-    metadata.owner_references = desired.metadata.owner_references;
     let finalizers = metadata.finalizers.get_or_insert_default();
     for finalizer in desired.metadata.finalizers.into_iter().flatten() {
         if !finalizers.contains(&finalizer) {

@@ -4,7 +4,7 @@ use standby_api::site::SiteRole;
 use standby_api::{NodeRole, StandbyClusterStatus};
 
 use super::Reconciler;
-use super::endpoint::endpoint_target;
+use super::endpoint::endpoint_targets;
 use super::round::Round;
 use crate::model::{FEATURE_FEED, LinkState, NodeFacts, Observation, Recorded, role_in};
 use crate::resources::endpoint_slice::Target;
@@ -54,12 +54,16 @@ pub fn read_targets(Round { observation, plan }: &Round) -> Vec<Target> {
     else {
         let names = observation.nodes.keys();
         return names
-            .filter_map(|name| endpoint_target(observation, name))
+            .flat_map(|name| endpoint_targets(observation, name))
+            .map(|target| Target {
+                readable: target.readable && !plan.resyncs.contains_key(&target.pod),
+                ..target
+            })
             .collect();
     };
     let serving = own.members.iter().filter(|member| member.serving);
     serving
-        .filter_map(|member| endpoint_target(observation, &member.name))
+        .flat_map(|member| endpoint_targets(observation, &member.name))
         .map(|target| Target {
             readable: true,
             ..target
@@ -85,7 +89,7 @@ pub fn feed_targets(observation: &Observation) -> Vec<Target> {
     ranked
         .iter()
         .filter(|(_, rank)| Some(*rank) == best)
-        .filter_map(|(name, _)| endpoint_target(observation, name))
+        .flat_map(|(name, _)| endpoint_targets(observation, name))
         .collect()
 }
 

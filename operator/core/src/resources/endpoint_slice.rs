@@ -21,7 +21,12 @@ pub enum Family {
     V6,
 }
 
-/// A node that a Service could route to.
+impl Family {
+    /// Both families.
+    pub const ALL: [Self; 2] = [Self::V4, Self::V6];
+}
+
+/// One address of a node that a Service could route to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// The pod's name.

@@ -15,8 +15,8 @@ use crate::spec::validate::ValidatedCluster;
 pub struct GroupObjects {
     /// `NAME-GROUP-ro`.
     pub service: Service,
-    /// The endpoints of `service`.
-    pub slice: EndpointSlice,
+    /// The endpoints of `service`, one slice for each address family.
+    pub slices: Vec<EndpointSlice>,
     /// `Candidate` groups have none: a pod that two budgets select cannot be evicted.
     pub budget: Option<PodDisruptionBudget>,
     /// `Candidate` groups have none: the cluster's policy covers them.
@@ -27,13 +27,14 @@ pub struct GroupObjects {
 #[must_use]
 pub fn group_objects(
     group: &ValidatedCluster,
-    family: Family,
+    families: &[Family],
     serving: &[Target],
     min_available: Option<usize>,
 ) -> GroupObjects {
+    let slice = |family: &Family| endpoint_slice::group(group, *family, serving);
     GroupObjects {
         service: service::service(group, Access::ReadOnly),
-        slice: endpoint_slice::group(group, family, serving),
+        slices: families.iter().map(slice).collect(),
         budget: min_available.map(|pods| pdb::pod_disruption_budget(group, pods)),
         policy: network_policy::network_policy(group).filter(|_| group.never_promoted),
     }

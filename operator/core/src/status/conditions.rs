@@ -8,13 +8,14 @@ use standby_core::Micros;
 
 use super::fields::truncate_text;
 use super::inputs::Inputs;
-use super::site;
+use super::{refusals, site};
 use crate::health::compatibility::mismatches;
 use crate::health::disk;
 use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
 use crate::model::{Observation, PhaseExt};
 use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
+use crate::tracker::Impact;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Status {
@@ -70,17 +71,21 @@ pub(super) fn conditions(
         observation, plan, ..
     } = inputs;
     let available = available(observation, plan);
+    let available = with_refusal(available, refusals::with_impact(inputs, Impact::Writes));
     let safe = safe(observation, plan);
     let ready = match plan.own_group().filter(|_| plan.phase == Phase::Replica) {
         Some(own) => replica_ready(own, healthy),
         None => ready(observation, &available, &safe, healthy),
     };
+    let ready = ready_with_refusals(inputs, ready);
     let mismatch = mismatches(observation).next();
     let mismatch = mismatch.map(|(name, found)| (found.reasons().0, found.describe(name)));
     let stalled = with_problem(stalled(inputs), mismatch);
     let link = site_link(inputs).map(|(_, link)| link);
     let link = link.filter(|link| link.reason.needs_intervention());
     let stalled = with_problem(stalled, link.map(|it| (Reason::SiteLinkBroken, it.message)));
+    let refusal = refusals::stalling(inputs).map(|it| (Reason::ObjectRefused, it.to_owned()));
+    let stalled = with_problem(stalled, refusal);
     let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [
@@ -171,6 +176,12 @@ pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)
     let (reason, problem, advice) = if primary.disk_full {
         let problem = format!("the disk of {name} is full");
         (Reason::DiskFull, problem, profile.disk_full_advice)
+    } else if let Some(limit) = primary.memory_full {
+        let mib = limit >> 20;
+        let problem =
+            format!("the keys on {name} fill their share of its memory limit of {mib} MiB");
+        let advice = "raise spec.resources.limits.memory, or delete unneeded keys, then compact";
+        (Reason::MemoryFull, problem, Some(advice))
     } else if primary.quota_reached {
         let problem = format!("the database on {name} has reached its quota");
         (Reason::QuotaReached, problem, profile.quota_advice)
@@ -242,7 +253,7 @@ fn available(observation: &Observation, plan: &Plan) -> State {
     Status::True.because(Reason::AcceptsWrites, format!("{name} accepts writes"))
 }
 
-/// `Safe`: losing the primary now would lose no acknowledged write.
+/// `Safe`: losing the primary or its host now would lose no acknowledged write.
 fn safe(observation: &Observation, plan: &Plan) -> State {
     let Some(view) = observation.view() else {
         return Status::False.because_of_phase(plan);
@@ -276,15 +287,16 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         return Status::False.because(Reason::SynchronousNodeFailed, &plan.why);
     }
     let shares_host = |name: &&str| observation.colocation(primary, name).same_host;
-    let caveat = if successors.iter().all(shares_host) {
-        "; but it shares the host of the primary"
-    } else {
-        ""
-    };
-    let message = format!(
-        "{} has every acknowledged write{caveat}",
-        successors.join(", ")
-    );
+    let names = successors.join(", ");
+    if let Some(host) = observation.pod(primary).and_then(|pod| pod.host.as_ref())
+        && successors.iter().all(shares_host)
+    {
+        let message = format!(
+            "{names} could take over from {primary}, but host {host} holds every complete copy"
+        );
+        return Status::False.because(Reason::SingleHost, message);
+    }
+    let message = format!("{names} has every acknowledged write");
     Status::True.because(Reason::CanFailOver, message)
 }
 
@@ -294,8 +306,8 @@ fn ready(observation: &Observation, available: &State, safe: &State, healthy: us
     if !available.is_true() {
         return available.clone();
     }
-    // A single-node cluster can never be safe.
-    if wanted > 1 && !safe.is_true() {
+    // A single-node cluster can never be safe, and neither can a trial on one host.
+    if wanted > 1 && !safe.is_true() && safe.reason != Reason::SingleHost {
         return Status::False.because(safe.reason, &safe.message);
     }
     let message = format!("{healthy} of {wanted} nodes are healthy");
@@ -320,6 +332,29 @@ fn replica_ready(own: &GroupPlan, serving: usize) -> State {
             Status::False.because(Reason::NodesNotHealthy, message)
         }
         None => Status::True.because(Reason::ServesReads, message),
+    }
+}
+
+/// A working cluster is of no use to clients that lack a refused object.
+fn with_refusal(state: State, refusal: Option<&str>) -> State {
+    match refusal {
+        Some(message) if state.is_true() => Status::False.because(Reason::ObjectRefused, message),
+        _ => state,
+    }
+}
+
+/// Makes `Ready` name a refusal that clients notice, or that may be why nodes are missing.
+fn ready_with_refusals(inputs: Inputs<'_>, ready: State) -> State {
+    let lacks_nodes = matches!(
+        ready.reason,
+        Reason::NodesNotHealthy | Reason::Phase(Phase::AwaitingNodes | Phase::Starting)
+    );
+    match refusals::of_nodes(inputs) {
+        Some(refusal) if lacks_nodes => {
+            let message = format!("{refusal}; {}", ready.message);
+            Status::False.because(Reason::ObjectRefused, message)
+        }
+        _ => with_refusal(ready, refusals::with_impact(inputs, Impact::Clients)),
     }
 }
 
@@ -364,8 +399,8 @@ fn stalled(inputs: Inputs<'_>) -> State {
     Status::False.because(Reason::Progressing, "no manual intervention is needed")
 }
 
-/// An invalid spec, or a node that does not suit the cluster, stalls it regardless of its phase. If
-/// it is stalled already, that reason comes first.
+/// An invalid spec, a refused object or an unsuitable node stalls the cluster regardless of its
+/// phase. If it is stalled already, that reason comes first.
 fn with_problem(stalled: State, problem: Option<(Reason, String)>) -> State {
     match problem {
         None => stalled,

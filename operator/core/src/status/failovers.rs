@@ -53,5 +53,8 @@ fn row(failover: &Failover, moment: Moment) -> FailoverStatus {
             synchronous_again_ms: failover.synchronous.map(offset_ms),
         },
         total_ms: failover.synchronous.map(offset_ms),
+        unavailable_ms: failover
+            .unavailable()
+            .map(|span| saturating_i64(span.as_millis())),
     }
 }

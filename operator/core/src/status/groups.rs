@@ -1,13 +1,14 @@
 //! `status.replicaGroups` and the `GroupsInSync` condition.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::reasons::GroupReason;
+use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
 
 use super::conditions::build_condition;
 use super::fields::{saturating_i32, saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::plan::{GroupPlan, Member};
+use crate::tracker::Writer;
 
 /// The groups that have a row, once each: a name can be both in the spec and being removed.
 fn listed(inputs: Inputs<'_>) -> Vec<&GroupPlan> {
@@ -72,6 +73,17 @@ fn node_row(inputs: Inputs<'_>, member: &Member) -> GroupNodeStatus {
 pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let groups = listed(inputs);
     let worst = groups.iter().map(|group| group.state).max()?;
+    let kind = names::CONDITION_GROUPS_IN_SYNC;
+    if let Some(refusal) = inputs.tracker.refusals.get(Writer::Groups) {
+        let reason = ConditionReason::ObjectRefused.as_str();
+        return Some(build_condition(
+            inputs,
+            kind,
+            "False",
+            reason,
+            &refusal.message,
+        ));
+    }
     let problems: Vec<String> = groups
         .iter()
         .filter(|group| group.state != GroupReason::InSync)
@@ -82,7 +94,6 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     } else {
         ("False", problems.join("; "))
     };
-    let kind = names::CONDITION_GROUPS_IN_SYNC;
     let reason = worst.as_str();
     Some(build_condition(inputs, kind, status, reason, &message))
 }

@@ -5,8 +5,9 @@ use standby_api::reasons::Phase;
 use super::conditions::out_of_space;
 use super::fields::truncate;
 use super::inputs::Inputs;
-use super::site;
+use super::{refusals, site};
 use crate::health::compatibility::mismatches;
+use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
 
 /// The length limit of the summary, in characters.
@@ -18,6 +19,9 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
     if plan.withheld.is_some() {
         return "Paused".into();
     }
+    if refusals::stalling(inputs).is_some() && !plan.phase.is_stalled() {
+        return "Waiting for user action: the API server refuses an object".into();
+    }
     let progress = rollout_progress(&plan.rollout);
     let summary = match plan.phase {
         Phase::Healthy if out_of_space(inputs.observation).is_some() => {
@@ -26,6 +30,9 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Healthy => match (&progress, unhealthy) {
             (Some(progress), _) => progress,
             (None, []) => "Cluster in healthy state",
+            (None, [name]) if plan.resyncs.contains_key(*name) => {
+                &format!("{name} {}", plan.resyncs[*name])
+            }
             (None, _) => &format!("Waiting for {}", unhealthy.join(", ")),
         },
         Phase::Alone => "Degraded: a single copy acknowledges writes",

@@ -13,6 +13,7 @@ mod headline;
 mod inputs;
 mod nodes;
 mod normalize;
+mod refusals;
 mod requests;
 mod site;
 

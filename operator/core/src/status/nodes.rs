@@ -8,7 +8,7 @@ use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
-use crate::model::{LinkState, NodeFacts, NodeRole, Observation, Stream, role_in};
+use crate::model::{LinkState, NodeFacts, NodeRole, Stream, role_in};
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
     inputs
@@ -29,7 +29,7 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .candidates
         .iter()
         .find(|verdict| verdict.name == name);
-    let (healthy, reason) = match check_health(observation, name, facts) {
+    let (healthy, reason) = match check_health(inputs, name, facts) {
         Ok(activity) if observation.has_holes(name) => {
             (true, format!("{activity}; its history has holes"))
         }
@@ -67,11 +67,8 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
-fn check_health(
-    observation: &Observation,
-    name: &str,
-    facts: &NodeFacts,
-) -> Result<&'static str, String> {
+fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'static str, String> {
+    let observation = inputs.observation;
     let pod = facts.pod.as_ref().ok_or("it has no pod")?;
     if let Some(mismatch) = Mismatch::of(observation, facts) {
         return Err(mismatch.describe(name));
@@ -105,7 +102,16 @@ fn check_health(
     if disk::is_hung(observation, report) {
         return Err("its disk is hung".into());
     }
+    let link = report.link.map(|link| link.state);
+    if let Some(progress) = inputs.plan.resyncs.get(name)
+        && (link == Some(LinkState::Up) || is_resyncing(observation, name))
+    {
+        return Err(format!("it {progress}"));
+    }
     let problem = match report.role {
+        NodeRole::Primary if report.memory_full.is_some() => {
+            "it refuses writes: its keys fill its memory"
+        }
         NodeRole::Primary if report.quota_reached => {
             "it refuses writes: its database has reached its quota"
         }
@@ -115,8 +121,7 @@ fn check_health(
         NodeRole::Restarted => "it restarted and waits for a new view",
         NodeRole::Unassigned if observation.view().is_none() => "it waits for the first view",
         NodeRole::Unassigned => "it has not adopted a view",
-        NodeRole::Follower if is_resyncing(observation, name) => "it is resyncing from a snapshot",
-        NodeRole::Follower => match report.link.map(|link| link.state) {
+        NodeRole::Follower => match link {
             Some(LinkState::Up) => return Ok("it follows the primary"),
             Some(LinkState::Refused) => "the primary refuses its connection",
             Some(LinkState::NotPrimary) => "the node it follows is not primary",

@@ -20,6 +20,9 @@ pub struct Failover {
     pub noticed: Micros,
     /// When the old primary was declared failed.
     pub detected: Micros,
+    /// How long writes had been impossible at `detected`. That may have begun before this operator
+    /// led, or even ran.
+    pub outage_before: Micros,
     /// When the new view was recorded.
     pub recorded: Option<Micros>,
     /// When the promoted node first reported itself as primary.
@@ -28,4 +31,13 @@ pub struct Failover {
     pub published: Option<Micros>,
     /// When writes resumed: the new primary was serving in a view that can acknowledge.
     pub synchronous: Option<Micros>,
+}
+
+impl Failover {
+    /// The time without a writable primary, once writes have resumed.
+    #[must_use]
+    pub fn unavailable(&self) -> Option<Micros> {
+        let since_detection = self.synchronous?.since(self.detected);
+        Some(self.outage_before.plus(since_detection))
+    }
 }

@@ -5,7 +5,9 @@ mod blocked_rollout;
 mod committed;
 mod failover;
 mod read_leases;
+mod refusals;
 mod replicas;
+mod resyncs;
 mod timers;
 
 use std::collections::BTreeMap;
@@ -18,7 +20,10 @@ pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::read_leases::ReadLeases;
+pub(crate) use self::refusals::Refusal;
+pub use self::refusals::{Impact, Refusals, Writer};
 use self::replicas::Replicas;
+use self::resyncs::Resyncs;
 pub(crate) use self::timers::Timer;
 use self::timers::Timers;
 use crate::health::connectivity::peer_alive;
@@ -60,6 +65,8 @@ pub struct Tracker {
     /// The nodes that refused a primary for lacking committed entries (V11). An entry outlives the
     /// node's pod.
     pub refusing: BTreeMap<String, RefusingVolume>,
+    /// The writes that the API server refuses.
+    pub refusals: Refusals,
     /// The highest view ever known to be recorded. If an older one is recorded now, the API
     /// server's store was restored (V10).
     highest_view: Option<View>,
@@ -72,6 +79,7 @@ pub struct Tracker {
     pub(crate) committed: Committed,
     pub(crate) read_leases: ReadLeases,
     pub(crate) replicas: Replicas,
+    pub(crate) resyncs: Resyncs,
     pub(crate) timers: Timers,
 }
 
@@ -80,6 +88,7 @@ impl Tracker {
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
         self.replicas.observe(observation, now);
+        self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {
             return;
         };

@@ -1,7 +1,7 @@
 //! Nodes that are far behind the primary, by entries or by bytes.
 
 use standby_api::names;
-use standby_api::reasons::Phase;
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 use standby_operator_core::limits::{CAUGHT_UP_LAG_BYTES_MAX, POD_STUCK_MS};
 use standby_operator_core::model::{Action, Observation, Peer};
@@ -94,7 +94,8 @@ fn no_timeout_disturbs_a_node_that_catches_up_for_a_day() {
                 plan.actions.iter().all(|it| is_routine(&it.action)),
                 "{plan}"
             );
-            assert!(plan.events.is_empty(), "{plan}");
+            let mut reasons = plan.events.iter().map(|event| event.reason);
+            assert!(reasons.all(|it| it == EventReason::Resyncing), "{plan}");
         }
     }
 }

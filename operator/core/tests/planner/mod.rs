@@ -12,6 +12,7 @@ mod partition;
 mod phases;
 mod placement;
 mod refusals;
+mod restored;
 mod rolled_back;
 mod safety;
 mod scale_down;

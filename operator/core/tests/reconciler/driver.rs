@@ -9,6 +9,7 @@ use standby_operator_core::reconciler::{
     ApiFailure, CachedSlices, Effect, FailureKind, Input, Reconciler, SpecContext, ViewHints,
     ViewWrite,
 };
+use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::Settings;
 
 use crate::support::{healthy_view, observed};
@@ -84,7 +85,7 @@ impl Driver {
         let mut driver = Self::new();
         driver.start();
         driver.view_read(&healthy_view(), "41");
-        driver.send(Input::EndpointWritten(Ok(Some("7".into()))));
+        driver.send(Input::EndpointWritten(Family::V4, Ok(Some("7".into()))));
         driver.slices.v4 = Some("7".into());
         driver.advance(10_000);
         driver

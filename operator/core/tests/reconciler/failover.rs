@@ -7,6 +7,7 @@ use standby_operator_core::reconciler::limits::{
     BACKGROUND_DEFERRED_POLL_MS, VIEW_WRITES_PER_PASS_MAX,
 };
 use standby_operator_core::reconciler::{Effect, FailureKind, Input, Report, Requeue, Urgency};
+use standby_operator_core::resources::endpoint_slice::Family;
 
 use super::driver::{Driver, failure};
 use crate::support::{ObservationExt, healthy_view, id};
@@ -88,7 +89,7 @@ fn background_work_waits_until_the_endpoint_is_published() {
     assert!(driver.offered.is_none());
     assert!(driver.requeue_ms() <= BACKGROUND_DEFERRED_POLL_MS);
 
-    driver.send(Input::EndpointWritten(Ok(Some("8".into()))));
+    driver.send(Input::EndpointWritten(Family::V4, Ok(Some("8".into()))));
     driver.start();
     assert!(driver.offered.is_some());
 }
@@ -179,7 +180,7 @@ fn only_a_conflict_on_the_slice_invalidates_the_view() {
         let mut driver = Driver::new();
         driver.start();
         driver.view_read(&healthy_view(), "41");
-        driver.send(Input::EndpointWritten(Err(failure(kind))));
+        driver.send(Input::EndpointWritten(Family::V4, Err(failure(kind))));
         driver.start();
         assert_eq!(reads(&driver, Urgency::Failover), rereads, "{kind:?}");
     }

@@ -6,4 +6,5 @@ mod failover;
 mod groups;
 mod level;
 mod refused;
+mod slices;
 mod spec;

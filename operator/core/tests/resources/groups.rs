@@ -44,12 +44,12 @@ fn objects_of_a_group_match_their_snapshot() {
         role: NodeRole::Replica,
         readable: true,
     };
-    let objects = group_objects(&cluster.groups[0], Family::V4, &[target], Some(2));
+    let objects = group_objects(&cluster.groups[0], &[Family::V4], &[target], Some(2));
     let documents = [
         yaml(&pod::pod(&cluster, "db-eu-1", None)),
         yaml(&pvc::volume_claim(&cluster, "db-eu-1")),
         yaml(&objects.service),
-        yaml(&objects.slice),
+        yaml(&objects.slices[0]),
         yaml(&objects.budget),
         yaml(&objects.policy),
         yaml(&network_policy::network_policy(&cluster)),
@@ -86,7 +86,7 @@ fn candidate_group_shares_the_selectors_of_the_cluster() {
         assert_eq!(labels[&key], value);
     }
     assert_eq!(
-        group_objects(&cluster.groups[1], Family::V4, &[], None).policy,
+        group_objects(&cluster.groups[1], &[Family::V4], &[], None).policy,
         None
     );
 }
@@ -105,8 +105,8 @@ fn zeo_group_has_its_own_recovery_and_the_read_only_port() {
     let cluster = valid(&spec);
     assert!(yaml(&pod::pod(&cluster, "db-eu-1", None)).contains("--zeo-recovery=fast"));
     assert!(yaml(&pod::pod(&cluster, "db-1", None)).contains("--zeo-recovery=full"));
-    let objects = group_objects(&cluster.groups[0], Family::V4, &[], None);
-    let port = objects.slice.ports.expect("ports")[0].port;
+    let objects = group_objects(&cluster.groups[0], &[Family::V4], &[], None);
+    let port = objects.slices[0].ports.as_ref().expect("ports")[0].port;
     assert_eq!(port, cluster.profile().read_only_port.map(i32::from));
 }
 

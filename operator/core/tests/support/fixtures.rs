@@ -110,6 +110,8 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         disk_free_bytes: 1 << 29,
         disk_full: false,
         quota_reached: false,
+        memory_full: None,
+        received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,
         has_holes: false,

@@ -279,6 +279,7 @@ fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
             ms(failover.steps.promoted_ms),
             ms(failover.steps.synchronous_again_ms),
             ms(failover.total_ms),
+            ms(failover.unavailable_ms),
         ]
     });
     let columns = [
@@ -293,6 +294,7 @@ fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
         "PROMOTED",
         "SYNCHRONOUS",
         "TOTAL",
+        "UNAVAILABLE",
     ];
     Some(table(&columns, rows))
 }

@@ -237,6 +237,8 @@ impl Operator {
             disk_free_bytes: 8 << 30,
             disk_full: false,
             quota_reached: false,
+            memory_full: None,
+            received_bytes: 0,
             capabilities: Capabilities::default(),
             level: 0,
             has_holes: false,

@@ -56,11 +56,8 @@ fn cluster(available: bool) -> ClusterFacts {
     }
 }
 
-/// Converts a replica's status to the report that operators receive.
-fn report(world: &World, at: usize, status: Status) -> NodeReport {
-    let instance = &world.instances[at];
-    let run = instance.process.as_ref().map_or(0, |process| process.run);
-    let convert_peer = |peer: &replica::PeerStatus| Peer {
+fn convert_peer(peer: &replica::PeerStatus) -> Peer {
+    Peer {
         node: peer.node.clone(),
         connected: peer.session.is_some(),
         durable: peer.durable,
@@ -70,7 +67,13 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
         lag_bytes: 0,
-    };
+    }
+}
+
+/// Converts a replica's status to the report that operators receive.
+fn report(world: &World, at: usize, status: Status) -> NodeReport {
+    let instance = &world.instances[at];
+    let run = instance.process.as_ref().map_or(0, |process| process.run);
     let refusal = status.refusal.map(|refusal| refusal.to_string());
     NodeReport {
         at: world.now,
@@ -118,6 +121,8 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         disk_free_bytes: 1 << 29,
         disk_full: false,
         quota_reached: false,
+        memory_full: None,
+        received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,
         has_holes: false,

@@ -16,6 +16,7 @@ use standby_operator_core::reconciler::{
     ApiFailure, CachedSlices, Effect, Input, Reconciler, Report, Requeue, Round, SpecContext,
     ViewHints,
 };
+use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::Settings;
 use standby_operator_core::status::status;
 
@@ -190,7 +191,7 @@ impl<W: Workload> World<W> {
 
     fn on_done(&mut self, which: usize, done: Done, now: Micros) {
         match done {
-            Done::Endpoint(result) => self.drive(which, Input::EndpointWritten(result)),
+            Done::Endpoint(result) => self.drive(which, Input::EndpointWritten(Family::V4, result)),
             Done::Batch(executed) => {
                 if let Some(actor) = self.actor(which) {
                     let background = actor.reconciler.background();

@@ -94,6 +94,7 @@ impl<W: Workload> World<W> {
                 ip: pod
                     .ip
                     .map(|ip| Ipv4Addr::from_bits(POD_NETWORK + ip).to_string()),
+                secondary_ip: None,
                 host: pod.host.map(|host| format!("h{host}")),
                 zone: pod.host.map(zone),
                 finished: pod.finished,
@@ -115,6 +116,7 @@ impl<W: Workload> World<W> {
                 created_at: None,
                 waiting_reason: unplaced.to_owned(),
                 pinned_volume: volume,
+                adopted: false,
                 uid: pod.uid.clone(),
             });
         }

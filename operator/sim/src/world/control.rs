@@ -195,6 +195,8 @@ impl<W: Workload> World<W> {
             disk_free_bytes: if full { 0 } else { 1 << 29 },
             disk_full: full,
             quota_reached: false,
+            memory_full: None,
+            received_bytes: 0,
             capabilities: Capabilities {
                 features: features.map(|name| (*name).to_owned()).collect(),
                 level_max: 0,

@@ -11,18 +11,24 @@ use standby_api::StandbyClusterStatus;
 use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
-use standby_operator_core::reconciler::Round;
+use standby_operator_core::plan::Plan;
 use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
+use standby_operator_core::reconciler::{Round, address_families};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::status::differs;
+use standby_operator_core::tracker::Writer;
+use tracing::info;
 
 use super::apply_schedule::ApplySchedule;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done};
 use crate::controller::apply::endpoints::{self, Slices};
-use crate::controller::observe::class_of;
-use crate::limits::{REAPPLY_PER_CLUSTER_MS, STATUS_INTERVAL_MS};
+use crate::controller::observe::{self, Orphan, class_of};
+use crate::limits::{
+    ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
+    STATUS_INTERVAL_RESYNC_MS,
+};
 
 /// What background work last wrote, so that unchanged objects are not written again.
 #[derive(Default)]
@@ -33,12 +39,28 @@ pub(super) struct Written {
     slices: Option<Vec<EndpointSlice>>,
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
+    /// The objects whose adoption was last attempted, and when.
+    adoption: Option<(Vec<Orphan>, Micros)>,
 }
 
 impl Written {
-    fn status_is_due(&self, status: &StandbyClusterStatus, now: Micros) -> bool {
+    /// `orphans`, unless adopting all of them was attempted recently.
+    fn adoptions_due(&self, orphans: Vec<Orphan>, now: Micros) -> Vec<Orphan> {
+        let is_repeat = self.adoption.as_ref().is_some_and(|(attempted, at)| {
+            now.since(*at) < Micros::from_millis(ADOPT_RETRY_MS)
+                && orphans.iter().all(|orphan| attempted.contains(orphan))
+        });
+        if is_repeat { Vec::new() } else { orphans }
+    }
+
+    fn status_is_due(&self, status: &StandbyClusterStatus, plan: &Plan, now: Micros) -> bool {
+        let interval_ms = if plan.resyncs.is_empty() {
+            STATUS_INTERVAL_MS
+        } else {
+            STATUS_INTERVAL_RESYNC_MS
+        };
         self.status.as_ref().is_none_or(|(written, at)| {
-            let is_old = now.since(*at) >= Micros::from_millis(STATUS_INTERVAL_MS);
+            let is_old = now.since(*at) >= Micros::from_millis(interval_ms);
             differs(written, status) || (written != status && is_old)
         })
     }
@@ -59,6 +81,11 @@ impl Actor {
         let work = self.collect_work(round, actions);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
+            if work.status.is_some() {
+                for (node, progress) in &round.plan.resyncs {
+                    info!(node, "{node} {progress}");
+                }
+            }
             let (context, key) = (self.context.clone(), self.key.clone());
             self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
         }
@@ -75,12 +102,16 @@ impl Actor {
         for event in &done.events {
             self.emit_once(event);
         }
+        self.record_outcomes(done.outcomes);
         let now = self.context.clock.now();
         let background = self.reconciler.background();
         background.finish(done.failed.is_none(), done.actions, now);
         self.volumes.extend(done.volumes);
 
         let written = &mut self.written;
+        if !done.orphans.is_empty() {
+            written.adoption = Some((done.orphans, now));
+        }
         if done.renewed {
             written.renewed_at = Some(now);
         }
@@ -122,6 +153,9 @@ impl Actor {
         let Round { observation, plan } = round;
         let (cluster, moment) = (self.cluster(), self.context.clock.moment());
         let (now, interval) = (moment.now, self.reapply_interval());
+        if actions.is_empty() {
+            self.reconciler.refusals().clear(Writer::Actions);
+        }
         let status = self.reconciler.update_status(round, moment);
         let groups = &self.context.metrics.groups;
         groups.record(&self.key, &status.replica_groups);
@@ -135,7 +169,10 @@ impl Actor {
             .renewed_at
             .is_none_or(|at| now.since(at) >= interval);
         let known_slices = written.slices.as_deref().filter(|_| !objects_due);
-        let slices = Slices::to_write(endpoints::read_slices(&cluster, round), known_slices);
+        let families = address_families(observation, &self.cached_slices());
+        let slices = endpoints::read_slices(&cluster, round, &families);
+        let slices = Slices::to_write(slices, known_slices);
+        let orphans = may_apply.then(|| observe::orphans(&self.context, &self.key, &cluster));
         let budget = Budget(plan.min_available);
         let budget_due = objects_due || written.budget != Some(budget);
         Work {
@@ -146,9 +183,10 @@ impl Actor {
             objects: (may_apply && objects_due).then(|| pods_with_certificates(observation)),
             slices: (may_apply && !slices.changed.is_empty()).then_some(slices),
             budget: (may_apply && budget_due).then_some(budget),
+            orphans: written.adoptions_due(orphans.unwrap_or_default(), now),
             volumes: self.volumes_to_look_up(observation),
             classes: self.classes_to_look_up(observation, may_apply && objects_due),
-            status: written.status_is_due(&status, now).then_some(status),
+            status: written.status_is_due(&status, plan, now).then_some(status),
         }
     }
 
@@ -180,8 +218,10 @@ impl Actor {
     }
 
     /// Volumes whose node affinity is unknown but now matters, because their host is down or cordoned or their pod
-    /// is unscheduled.
+    /// is unscheduled or does not start.
     fn volumes_to_look_up(&self, observation: &Observation) -> Vec<String> {
+        let now = self.context.clock.now();
+        let is_long = |since| now.since(since) >= Micros::from_millis(SANDBOX_LOOKUP_AFTER_MS);
         let may_move = |_: &str, facts: &NodeFacts| {
             let pod = facts.pod.as_ref();
             let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
@@ -189,6 +229,9 @@ impl Actor {
             is_down(facts.host)
                 || is_down(volume_host)
                 || pod.is_some_and(|pod| pod.cordoned || pod.host.is_none())
+                || pod
+                    .and_then(|pod| pod.sandbox_pending_since)
+                    .is_some_and(is_long)
         };
         self.pvcs_where(observation, may_move)
             .iter()

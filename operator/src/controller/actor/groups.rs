@@ -7,12 +7,16 @@ use std::sync::Arc;
 use standby_api::reasons::Phase;
 use standby_core::Micros;
 use standby_operator_core::model::{Event, PlannedAction};
-use standby_operator_core::reconciler::{BackgroundWork, Round, address_family, endpoint_target};
+use standby_operator_core::reconciler::{
+    BackgroundWork, Round, address_families, endpoint_targets,
+};
 use standby_operator_core::resources::group::{GroupObjects, group_objects};
 use standby_operator_core::spec::groups::prefix;
 use standby_operator_core::spec::validate::ValidatedCluster;
+use standby_operator_core::tracker::{Impact, Writer};
 
 use super::events::intervention_event;
+use super::refusals::Outcomes;
 use super::{Actor, Done, telemetry};
 use crate::context::Context;
 use crate::controller::apply::{StepError, actions, groups};
@@ -52,6 +56,7 @@ pub(super) struct GroupsDone {
     removed_any: bool,
     failed: bool,
     events: Vec<Event>,
+    outcomes: Outcomes,
 }
 
 impl GroupsDone {
@@ -59,6 +64,10 @@ impl GroupsDone {
         let Err(error) = result else { return true };
         telemetry::step_failed(&context.metrics, "groups", &error);
         self.events.extend(intervention_event(&error));
+        if self.outcomes.0.is_empty() {
+            self.outcomes
+                .record(Writer::Groups, Impact::Indirect, Some(&error));
+        }
         self.failed = true;
         false
     }
@@ -85,6 +94,9 @@ impl Actor {
             (writes, self.group_removals(&cluster, round, now))
         };
         let is_empty = writes.is_empty() && actions.is_empty() && removals.is_empty();
+        if is_empty {
+            self.reconciler.refusals().clear(Writer::Groups);
+        }
         if !is_empty && self.groups.batches.try_start(now) {
             let context = self.context.clone();
             let batch = Batch {
@@ -102,6 +114,7 @@ impl Actor {
         for event in &done.events {
             self.emit_once(event);
         }
+        self.record_outcomes(done.outcomes);
         let (work, now) = (&mut self.groups, self.context.clock.now());
         work.batches.finish(!done.failed, done.actions, now);
         if done.removed_any {
@@ -125,10 +138,10 @@ impl Actor {
             let planned = plan.groups.iter().find(|planned| planned.name == name)?;
             let members = planned.members.iter().filter(|member| member.serving);
             let serving: Vec<_> = members
-                .filter_map(|member| endpoint_target(observation, &member.name))
+                .flat_map(|member| endpoint_targets(observation, &member.name))
                 .collect();
-            let family = address_family(observation);
-            let wanted = group_objects(group, family, &serving, planned.min_available);
+            let families = address_families(observation, &self.cached_slices());
+            let wanted = group_objects(group, &families, &serving, planned.min_available);
             // Without permission to list Services, even the cluster's own seem to be missing.
             let has_drifted = caches.served_interface(&self.key).is_some()
                 && caches.service_matches(&wanted.service) != Some(true);
@@ -199,6 +212,9 @@ async fn run(context: &Context, batch: Batch) -> GroupsDone {
     for prefix in &batch.removals {
         let result = groups::remove(context, &batch.cluster, prefix).await;
         done.removed_any |= done.check(context, result);
+    }
+    if !done.failed {
+        done.outcomes.record(Writer::Groups, Impact::Indirect, None);
     }
     done
 }

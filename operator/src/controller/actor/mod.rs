@@ -6,6 +6,7 @@ mod background;
 mod events;
 mod groups;
 mod pass;
+mod refusals;
 mod streams;
 mod telemetry;
 mod work;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use standby_core::Micros;
 use standby_operator_core::reconciler::limits::{RETRY_MAX_MS, RETRY_MIN_MS};
 use standby_operator_core::reconciler::{Input, Reconciler, Requeue};
+use standby_operator_core::resources::endpoint_slice::Family;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span};
@@ -50,8 +52,8 @@ pub struct Actor {
 
 /// The result of a task that the actor spawned.
 enum Done {
-    /// A write of the read-write slice, with the new `resourceVersion`.
-    Endpoint(Result<Option<String>, ApiError>),
+    /// A write of a read-write slice, with the new `resourceVersion`.
+    Endpoint(Family, Result<Option<String>, ApiError>),
     /// A batch of background work.
     Work(Box<WorkDone>),
     /// A batch of background work for replica groups.
@@ -145,8 +147,8 @@ impl Actor {
 
     fn on_done(&mut self, done: Done) {
         match done {
-            Done::Endpoint(result) => {
-                let input = Input::EndpointWritten(result.map_err(events::api_failure));
+            Done::Endpoint(family, result) => {
+                let input = Input::EndpointWritten(family, result.map_err(events::api_failure));
                 for effect in self.reconciler.handle(input, self.context.clock.moment()) {
                     self.execute_now(effect);
                 }

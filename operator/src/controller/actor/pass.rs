@@ -161,7 +161,7 @@ impl Actor {
         self.reconciler.observation(facts, nodes, wall)
     }
 
-    fn cached_slices(&self) -> CachedSlices {
+    pub(super) fn cached_slices(&self) -> CachedSlices {
         let caches = &self.context.caches;
         CachedSlices {
             lists: caches.slice_lists(),
@@ -177,7 +177,7 @@ impl Actor {
             let (endpoint, policy) = (&write.endpoint, policy(write.urgency));
             let written =
                 endpoints::read_write(&context, &cluster, endpoint, write.version, policy);
-            Done::Endpoint(written.await)
+            Done::Endpoint(endpoint.family, written.await)
         });
     }
 }

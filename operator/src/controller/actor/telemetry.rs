@@ -44,6 +44,7 @@ fn failover_completed(metrics: &Metrics, failover: &Failover) {
     metrics.record_step("synchronous", elapsed_ms(failover.synchronous));
     info!(
         from = %failover.old, to = %failover.new, fault = %failover.reason,
-        total_ms = elapsed_ms(failover.synchronous), "writes have resumed"
+        total_ms = elapsed_ms(failover.synchronous),
+        unavailable_ms = failover.unavailable().map(Micros::as_millis), "writes have resumed"
     );
 }

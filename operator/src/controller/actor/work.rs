@@ -6,13 +6,15 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::spec::validate::ValidatedCluster;
+use standby_operator_core::tracker::{Impact, Writer};
 
 use super::events::intervention_event;
+use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::{Context, Key};
 use crate::controller::apply::endpoints::{self, Slices};
-use crate::controller::apply::{StepError, actions, pki, status};
-use crate::controller::observe::Volumes;
+use crate::controller::apply::{StepError, actions, adopt, pki, status};
+use crate::controller::observe::{Orphan, Volumes};
 use crate::nodes::tls::OperatorTls;
 
 /// The outcome of a batch of work.
@@ -36,6 +38,9 @@ pub(super) struct WorkDone {
     pub(super) failed: Option<&'static str>,
     /// Events for errors that need manual intervention.
     pub(super) events: Vec<Event>,
+    pub(super) outcomes: Outcomes,
+    /// The objects whose adoption was attempted.
+    pub(super) orphans: Vec<Orphan>,
 }
 
 impl WorkDone {
@@ -54,6 +59,18 @@ impl WorkDone {
                 None
             }
         }
+    }
+
+    /// Like [`Self::check`], and records the outcome for the status.
+    fn check_write<T>(
+        &mut self,
+        context: &Context,
+        (step, writer, impact): (&'static str, Writer, Impact),
+        result: Result<T, impl Into<StepError>>,
+    ) -> Option<T> {
+        let result: Result<T, StepError> = result.map_err(Into::into);
+        self.outcomes.record(writer, impact, result.as_ref().err());
+        self.check(context, step, result)
     }
 
     /// Counts and logs an error, and queues an Event if it needs manual intervention.
@@ -79,6 +96,8 @@ pub(super) struct Work {
     pub(super) objects: Option<Vec<String>>,
     pub(super) slices: Option<Slices>,
     pub(super) budget: Option<Budget>,
+    /// Objects to adopt.
+    pub(super) orphans: Vec<Orphan>,
     /// Volumes whose node affinity to look up.
     pub(super) volumes: Vec<String>,
     /// Storage classes to look up.
@@ -93,6 +112,7 @@ impl Work {
             && self.renewals.is_none()
             && self.slices.is_none()
             && self.budget.is_none()
+            && self.orphans.is_empty()
             && self.volumes.is_empty()
             && self.classes.is_empty()
             && self.status.is_none()
@@ -127,9 +147,13 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     if let Some(pods) = &work.objects {
         let outcome = actions::objects(context, &work.cluster, pods).await;
-        let Some(outcome) = done.check(context, "objects", outcome) else {
-            return;
+        let step = ("objects", Writer::Objects, Impact::Indirect);
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            failed => return drop(done.check_write(context, step, failed)),
         };
+        done.outcomes
+            .record(Writer::Objects, outcome.impact, outcome.failed.as_ref());
         // These objects have their own backoff, so that a persistent rejection does not delay pods.
         if let Some(error) = &outcome.failed {
             done.report(context, "objects", error);
@@ -142,7 +166,8 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     if let Some(budget) = work.budget {
         let written = actions::budget(context, &work.cluster, budget.0).await;
         let unanswered = written.as_ref().is_err_and(|error| !error.is_rejection());
-        done.budget = done.check(context, "budget", written).map(|()| budget);
+        let step = ("budget", Writer::Budget, Impact::Indirect);
+        done.budget = done.check_write(context, step, written).map(|()| budget);
         done.state_unknown |= done.budget.is_none();
         // Remove nothing until the budget is in place, or a drain could evict a second pod.
         if unanswered {
@@ -150,16 +175,30 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         }
     }
     let result = actions::actions(context, &work.cluster, &work.actions).await;
-    if done.check(context, "actions", result).is_some() {
+    let step = ("actions", Writer::Actions, Impact::Indirect);
+    if done.check_write(context, step, result).is_some() {
         done.actions.clone_from(&work.actions);
     }
     reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
         let written = endpoints::read(context, &slices.changed).await;
-        let written = done.check(context, "slices", written);
+        let step = ("slices", Writer::ReadSlices, Impact::Clients);
+        let written = done.check_write(context, step, written);
         done.slices = written.map(|()| slices.all.clone());
         done.state_unknown |= done.slices.is_none();
     }
+    // A refused adoption has its own retry interval, so that it delays nothing else.
+    for orphan in &work.orphans {
+        if let Err(error) = adopt::orphan(context, &work.cluster, orphan).await {
+            done.report(context, "adopt", &error.into());
+        }
+    }
+    done.orphans.clone_from(&work.orphans);
+    look_up(context, work, done).await;
+}
+
+/// Reads the volumes and storage classes that the planner needs to know.
+async fn look_up(context: &Context, work: &Work, done: &mut WorkDone) {
     for volume in &work.volumes {
         let affinity = actions::volume_affinity(context, volume).await;
         if let Some(affinity) = done.check(context, "volumes", affinity) {

@@ -19,6 +19,7 @@ use standby_operator_core::reconciler::ViewRecord;
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::resources::{meta, network_policy, pdb, pvc, service};
 use standby_operator_core::spec::validate::ValidatedCluster;
+use standby_operator_core::tracker::Impact;
 use tracing::{info, warn};
 
 use super::pki::ApplyOutcome;
@@ -40,14 +41,14 @@ pub async fn objects(
     let certificates = pki::ensure_all(context, cluster, pods).await;
     let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
     for access in Access::ALL {
-        outcome.check(
-            apply(
-                &context.client,
-                &service::service(cluster, access),
-                BACKGROUND,
-            )
-            .await,
-        );
+        let wanted = service::service(cluster, access);
+        let exists = context.caches.service_matches(&wanted).is_some();
+        let impact = match access {
+            _ if exists => Impact::Indirect,
+            Access::ReadWrite => Impact::Writes,
+            Access::ReadOnly | Access::Read => Impact::Clients,
+        };
+        outcome.check_needed(impact, apply(&context.client, &wanted, BACKGROUND).await);
     }
     outcome.check(feed::service(context, cluster).await);
     outcome.check(match network_policy::network_policy(cluster) {

@@ -2,10 +2,8 @@
 //! recorded, and the read slices as part of background work.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_operator_core::reconciler::{
-    Endpoint, Round, address_family, feed_targets, read_targets,
-};
-use standby_operator_core::resources::endpoint_slice;
+use standby_operator_core::reconciler::{Endpoint, Round, feed_targets, read_targets};
+use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
@@ -22,22 +20,41 @@ pub async fn read_write(
 ) -> Result<Option<String>, ApiError> {
     let mut slice = endpoint_slice::read_write(cluster, endpoint.family, endpoint.primary.as_ref());
     slice.metadata.resource_version = version;
-    let written = apply(&context.client, &slice, policy).await?;
+    let written = match apply(&context.client, &slice, policy).await {
+        // Adopting a restored slice may need permissions that the operator lacks, and no failover
+        // may depend on that.
+        Err(refusal) if refusal.is_forbidden() => {
+            slice.metadata.owner_references = None;
+            let unowned = apply(&context.client, &slice, policy).await;
+            unowned.map_err(|error| if error.is_forbidden() { refusal } else { error })?
+        }
+        written => written?,
+    };
     Ok(written.metadata.resource_version)
 }
 
-/// The slices of the read Services and of the feed's.
+/// The slices of the read Services and of the feed's, in each of `families`.
 #[must_use]
-pub fn read_slices(cluster: &ValidatedCluster, round: &Round) -> Vec<EndpointSlice> {
-    let (targets, family) = (read_targets(round), address_family(&round.observation));
+pub fn read_slices(
+    cluster: &ValidatedCluster,
+    round: &Round,
+    families: &[Family],
+) -> Vec<EndpointSlice> {
+    let targets = read_targets(round);
     let feed = cluster.sites.feed.as_ref();
-    let feed =
-        feed.map(|_| endpoint_slice::feed(cluster, family, &feed_targets(&round.observation)));
-    [Access::ReadOnly, Access::Read]
-        .into_iter()
-        .map(|access| endpoint_slice::read(cluster, access, family, &targets))
-        .chain(feed)
-        .collect()
+    let sources = feed.map(|_| feed_targets(&round.observation));
+    let mut slices = Vec::new();
+    for &family in families {
+        for access in [Access::ReadOnly, Access::Read] {
+            slices.push(endpoint_slice::read(cluster, access, family, &targets));
+        }
+        slices.extend(
+            sources
+                .iter()
+                .map(|it| endpoint_slice::feed(cluster, family, it)),
+        );
+    }
+    slices
 }
 
 /// The slices of the read Services.

@@ -46,8 +46,10 @@ pub async fn write(
     if written.is_none_or(|it| it.service != wanted.service) {
         apply_own(context, group, &wanted.service).await?;
     }
-    if written.is_none_or(|it| it.slice != wanted.slice) {
-        apply(&context.client, &wanted.slice, BACKGROUND).await?;
+    for slice in &wanted.slices {
+        if written.is_none_or(|it| !it.slices.contains(slice)) {
+            apply(&context.client, slice, BACKGROUND).await?;
+        }
     }
     let mut outcome = Ok(());
     if written.is_none_or(|it| it.budget != wanted.budget) {

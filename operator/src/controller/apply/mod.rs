@@ -3,6 +3,7 @@
 //! report.
 
 pub mod actions;
+pub mod adopt;
 pub mod endpoints;
 pub mod feed;
 pub mod finalizers;

@@ -13,9 +13,10 @@ use standby_operator_core::resources::pki::{
 };
 use standby_operator_core::resources::{ca_rotation, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
+use standby_operator_core::tracker::Impact;
 use tracing::info;
 
-use super::StepError;
+use super::{StepError, adopt};
 use crate::context::{Context, Key};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, TAKEOVER, apply, call_api};
 use crate::nodes::tls::OperatorTls;
@@ -26,8 +27,10 @@ use crate::nodes::tls::OperatorTls;
 pub struct ApplyOutcome {
     /// The operator's TLS identity, if it was issued or read.
     pub tls: Option<Arc<OperatorTls>>,
-    /// The first error.
+    /// The first of the errors with the highest impact.
     pub failed: Option<StepError>,
+    /// What `failed` means for clients.
+    pub impact: Impact,
     /// A certificate was issued.
     issued_any: bool,
     /// One of the requested pods has no certificate.
@@ -37,10 +40,21 @@ pub struct ApplyOutcome {
 impl ApplyOutcome {
     /// Returns the value of one result, keeping its error if it is the first.
     pub fn check<T>(&mut self, result: Result<T, impl Into<StepError>>) -> Option<T> {
+        self.check_needed(Impact::Indirect, result)
+    }
+
+    /// Like [`Self::check`], for an object that clients need.
+    pub fn check_needed<T>(
+        &mut self,
+        impact: Impact,
+        result: Result<T, impl Into<StepError>>,
+    ) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
-                self.failed.get_or_insert_with(|| error.into());
+                if self.failed.is_none() || impact > self.impact {
+                    (self.failed, self.impact) = (Some(error.into()), impact);
+                }
                 None
             }
         }
@@ -135,8 +149,11 @@ pub async fn ensure_all(
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     let all_current = !outcome.issued_any && outcome.failed.is_none();
-    if let Some(stored) = stored.filter(|_| all_current) {
-        outcome.check(rotate(context, cluster, &stored).await);
+    if let Some(stored) = &stored {
+        if all_current {
+            outcome.check(rotate(context, cluster, stored).await);
+        }
+        outcome.check(adopt::secrets(context, cluster, stored, pods).await);
     }
     if let Some(feed) = outcome.check(feed).flatten() {
         for site in cluster.sites.listed() {
@@ -229,7 +246,7 @@ async fn leaves(
     let name = secret::client_name(&cluster.name);
     let client = |issued: &Issued| secret::client(cluster, issued);
     let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
-    if let Some((_, issued)) = outcome.check(client) {
+    if let Some((_, issued)) = outcome.check_needed(Impact::Clients, client) {
         outcome.issued_any |= issued;
     }
     for pod in pods {

@@ -87,6 +87,8 @@ async fn second_view_is_written_without_another_read() {
     let (method, written) = serve(&mut server, 200, stored(&second_next, "43")).await;
     assert_eq!(method, Method::PUT);
     assert_eq!(written["metadata"]["resourceVersion"], "42");
+    let owners = &written["metadata"]["ownerReferences"];
+    assert_eq!(*owners, Value::Null, "a failover adopts nothing");
     run.await.expect("task finishes").expect("view is recorded");
 }
 
@@ -343,6 +345,23 @@ async fn endpoint_write_is_conditional_on_the_last_written_version() {
             .expect_err("the version is stale")
             .is_conflict()
     );
+}
+
+#[tokio::test]
+async fn endpoint_is_published_even_if_its_slice_may_not_be_adopted() {
+    let (context, mut server) = context();
+    let endpoint = Endpoint {
+        primary: None,
+        family: Family::default(),
+    };
+    let run = tokio::spawn(async move {
+        endpoints::read_write(&context, &cluster(), &endpoint, None, call::FAILOVER).await
+    });
+    let (_, owned) = serve(&mut server, 403, failure(403, "Forbidden")).await;
+    assert_eq!(owned["metadata"]["ownerReferences"][0]["uid"], "c0ffee");
+    let (_, unowned) = serve_echo(&mut server).await;
+    assert_eq!(unowned["metadata"]["ownerReferences"], Value::Null);
+    run.await.expect("task finishes").expect("it is published");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod hosts;
 mod name_owner;
+mod orphans;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -26,6 +27,7 @@ use crate::k8s::host::{cordons, host_ready};
 
 pub use hosts::mark_movable;
 pub use name_owner::name_conflict;
+pub use orphans::{Orphan, orphans};
 pub use volumes::Volumes;
 
 /// The host label that names its zone.
@@ -172,9 +174,6 @@ pub fn nodes(
         let mut pod = pod_facts(&object, seen, now);
         pod.sandbox_pending_since = sandbox_pending_since(&object, facts.host, seen, now);
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
-        // Treat an orphaned pod as outdated so that it is replaced. Otherwise it would outlive the
-        // cluster.
-        pod.built_from = pod.built_from.filter(|_| owner(&*object).is_some());
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
         pod.zone = host.and_then(|host| host.labels().get(LABEL_ZONE).cloned());
         facts.never_promoted = meta::is_never_promoted(object.labels());
@@ -283,6 +282,8 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         ip: status
             .and_then(|status| status.pod_ip.clone())
             .filter(|ip| !ip.is_empty()),
+        // The first entry repeats `podIP`.
+        secondary_ip: status.and_then(|status| Some(status.pod_ips.as_ref()?.get(1)?.ip.clone())),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         zone: None,
         finished: matches!(phase, "Failed" | "Succeeded"),
@@ -298,6 +299,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
         waiting_reason: waiting_reason(pod),
         pinned_volume: pod.annotations().get(names::ANNOTATION_VOLUME).cloned(),
+        adopted: owner(pod).is_none() || pod.annotations().contains_key(names::ANNOTATION_ADOPTED),
         uid,
     }
 }

@@ -65,6 +65,24 @@ fn pod(state: &serde_json::Value, last: &serde_json::Value) -> Pod {
 }
 
 #[test]
+fn dual_stack_pod_has_both_addresses_and_counts_as_adopted_once_it_lacked_an_owner() {
+    let facts = |metadata: serde_json::Value| {
+        let status = json!({"podIP": "fd00::1", "podIPs": [{"ip": "fd00::1"}, {"ip": "10.0.0.1"}]});
+        let pod = serde_json::from_value(json!({"metadata": metadata, "status": status}));
+        pod_facts(&pod.expect("a pod"), &mut FirstSeen::default(), Micros(0))
+    };
+    let owners = json!([{"apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "name": "db", "uid": "new"}]);
+    let owned = facts(json!({"ownerReferences": owners}));
+    assert_eq!(owned.ip.as_deref(), Some("fd00::1"));
+    assert_eq!(owned.secondary_ip.as_deref(), Some("10.0.0.1"));
+    assert!(!owned.adopted);
+    assert!(facts(json!({})).adopted);
+    let marked = json!({names::ANNOTATION_ADOPTED: "true"});
+    assert!(facts(json!({"ownerReferences": owners, "annotations": marked})).adopted);
+}
+
+#[test]
 fn container_in_crash_loop_backoff_has_exited() {
     let exited = json!({"terminated": {"exitCode": 137, "reason": "Error",
         "containerID": "containerd://one"}});

@@ -45,6 +45,7 @@ impl Prune for Pod {
         self.status = self.status.take().map(|status| PodStatus {
             phase: status.phase,
             pod_ip: status.pod_ip,
+            pod_ips: status.pod_ips.filter(|all| all.len() > 1).map(shrink),
             conditions: status.conditions.map(shrink),
             container_statuses: status.container_statuses.map(shrink),
             ..PodStatus::default()

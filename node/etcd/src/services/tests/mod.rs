@@ -1,6 +1,5 @@
 //! Tests of the services on a single node with fake replication.
 
-mod alarms;
 mod kv;
 mod lease;
 mod memory;

@@ -1,6 +1,5 @@
 //! Tests of the state machine, and their shared helpers.
 
-mod backup;
 mod concurrent;
 mod crash;
 mod data_loss;

@@ -18,7 +18,7 @@ fn cached(version: &str) -> CachedSlices {
 /// Asks for an empty slice and returns the write, if there is one.
 fn write(
     publisher: &mut EndpointPublisher,
-    cached: CachedSlices,
+    cached: &CachedSlices,
     now: Micros,
 ) -> Option<EndpointWrite> {
     let endpoint = Endpoint {
@@ -35,7 +35,7 @@ fn write(
 /// A publisher that has written version 7.
 fn published() -> EndpointPublisher {
     let mut publisher = EndpointPublisher::default();
-    let first = write(&mut publisher, cached("1"), NOW).expect("a write");
+    let first = write(&mut publisher, &cached("1"), NOW).expect("a write");
     assert_eq!((first.version, first.urgency), (None, Urgency::Takeover));
     publisher.on_written(Some("7".into()), NOW);
     publisher
@@ -43,20 +43,20 @@ fn published() -> EndpointPublisher {
 
 #[test]
 fn unchanged_endpoint_is_rewritten_only_after_the_interval_or_a_relist() {
-    assert_eq!(write(&mut published(), cached("7"), NOW), None);
-    assert!(write(&mut published(), cached("7"), REAPPLY).is_some());
+    assert_eq!(write(&mut published(), &cached("7"), NOW), None);
+    assert!(write(&mut published(), &cached("7"), REAPPLY).is_some());
     let relisted = CachedSlices {
         lists: 1,
         ..cached("7")
     };
-    assert!(write(&mut published(), relisted, NOW).is_some());
+    assert!(write(&mut published(), &relisted, NOW).is_some());
 }
 
 #[test]
 fn write_in_flight_blocks_another_and_is_not_mistaken_for_an_overwrite() {
     let mut publisher = published();
-    assert!(write(&mut publisher, cached("7"), REAPPLY).is_some());
-    assert_eq!(write(&mut publisher, cached("8"), REAPPLY), None);
+    assert!(write(&mut publisher, &cached("7"), REAPPLY).is_some());
+    assert_eq!(write(&mut publisher, &cached("8"), REAPPLY), None);
 }
 
 #[test]
@@ -68,9 +68,9 @@ fn version_is_kept_after_a_timeout_but_not_after_a_rejection() {
     ] {
         let mut publisher = published();
         publisher.on_failed(kind, NOW);
-        assert_eq!(write(&mut publisher, cached("7"), NOW), None);
+        assert_eq!(write(&mut publisher, &cached("7"), NOW), None);
         let remaining = publisher.retry_in(NOW).expect("the write is deferred");
-        let retry = write(&mut publisher, cached("7"), remaining).expect("a retry");
+        let retry = write(&mut publisher, &cached("7"), remaining).expect("a retry");
         assert_eq!(retry.version.as_deref(), expected, "{kind:?}");
     }
 }
@@ -109,4 +109,19 @@ fn deleted_slice_counts_as_overwritten() {
     assert!(slice.is_overwritten(None));
     assert_eq!(slice.version, None);
     assert!(!slice.is_overwritten(None));
+}
+
+#[test]
+fn refused_write_harms_clients_only_if_the_slice_may_be_wrong() {
+    let impact = |mut publisher: EndpointPublisher, cached: &CachedSlices| {
+        write(&mut publisher, cached, REAPPLY).expect("a write");
+        publisher.impact()
+    };
+    assert_eq!(impact(published(), &cached("7")), Impact::Indirect);
+    let new_leader = EndpointPublisher::default;
+    assert_eq!(impact(new_leader(), &cached("7")), Impact::Clients);
+    assert_eq!(
+        impact(new_leader(), &CachedSlices::default()),
+        Impact::Writes
+    );
 }

@@ -89,6 +89,9 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     let pod = facts.active_pod().filter(|_| facts.is_active())?;
     let pvc = facts.pvc.as_ref();
     let requested = observation.cluster.requests.restarts(name, &pod.uid);
+    if pod.may_be_restoring() && !requested {
+        return None;
+    }
     let outdated = is_outdated(observation, name);
     let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
     let cause = if requested {

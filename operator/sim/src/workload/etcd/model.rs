@@ -141,7 +141,6 @@ impl Model {
                 Change::default()
             }
             Command::Sweep(_) => Change::default(),
-            Command::Alarm(_) => return Err("no client activates alarms".to_owned()),
         })
     }
 

@@ -52,6 +52,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         objects: None,
         slices: None,
         budget: None,
+        orphans: Vec::new(),
         volumes: Vec::new(),
         classes: Vec::new(),
         status: None,
@@ -113,6 +114,45 @@ async fn rejected_service_does_not_block_other_objects() {
     );
     let emitted: Vec<_> = done.events.iter().map(|event| &event.message).collect();
     assert_eq!(emitted, ["cannot apply Service db-rw: Forbidden"]);
+}
+
+#[tokio::test]
+async fn refusal_of_an_object_is_rated_by_what_clients_lack() {
+    for (rejected, writer, expected) in [
+        ("/services/db-rw", Writer::Objects, Impact::Writes),
+        ("/services/db-ro", Writer::Objects, Impact::Clients),
+        ("/secrets/db-client-tls", Writer::Objects, Impact::Clients),
+        ("/networkpolicies/db", Writer::Objects, Impact::Indirect),
+        ("/pods/db-1", Writer::Actions, Impact::Indirect),
+    ] {
+        let (context, _) = storing_context(rejected);
+        let work = Work {
+            objects: Some(vec!["db-1".into()]),
+            ..work([create_pod("db-1")])
+        };
+        let outcomes = run(&context, &key(), work).await.outcomes.0;
+        let refused = outcomes
+            .iter()
+            .filter_map(|(by, it)| Some((*by, it.as_ref()?.0)));
+        assert_eq!(
+            refused.collect::<Vec<_>>(),
+            [(writer, expected)],
+            "{rejected}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn refused_adoption_is_reported_and_delays_nothing() {
+    let (context, _) = storing_context("/standbyviews/db");
+    let work = Work {
+        orphans: vec![Orphan::View { uid: "7".into() }],
+        ..work([])
+    };
+    let done = run(&context, &key(), work).await;
+    assert_eq!(done.failed, None);
+    let emitted: Vec<_> = done.events.iter().map(|event| &event.message).collect();
+    assert_eq!(emitted, ["cannot adopt StandbyView db: Forbidden"]);
 }
 
 #[tokio::test]

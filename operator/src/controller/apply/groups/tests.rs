@@ -37,7 +37,7 @@ fn group() -> (ValidatedCluster, GroupObjects) {
         never_promoted: true,
         ..cluster()
     };
-    let objects = group_objects(&group, Family::V4, &[], Some(2));
+    let objects = group_objects(&group, &[Family::V4], &[], Some(2));
     (group, objects)
 }
 
@@ -86,7 +86,7 @@ async fn foreign_service_is_left_alone_and_gets_no_endpoints() {
 async fn unchanged_objects_are_not_written_again() {
     let (context, store) = storing_context(&[]);
     let (group, before) = group();
-    let objects = group_objects(&group, Family::V4, &[], Some(1));
+    let objects = group_objects(&group, &[Family::V4], &[], Some(1));
     write(&context, &group, &objects, Some(&before))
         .await
         .unwrap();

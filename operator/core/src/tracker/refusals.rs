@@ -1,0 +1,84 @@
+//! The writes that the API server keeps refusing, for example because of a quota or a policy.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use standby_core::Micros;
+
+use crate::resources::endpoint_slice::Family;
+
+/// A step that writes Kubernetes objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Writer {
+    /// The view object.
+    View,
+    /// The read-write slice of one address family.
+    ReadWriteSlice(Family),
+    /// The plan's changes to pods and PVCs.
+    Actions,
+    /// Certificates, Services and the `NetworkPolicy`.
+    Objects,
+    /// The slices of the read Services.
+    ReadSlices,
+    /// The `PodDisruptionBudget`.
+    Budget,
+    /// Everything that belongs to replica groups, or to the nodes of a replica cluster.
+    Groups,
+}
+
+/// What a refusal means for clients, least first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// Nothing directly. A missing pod shows in its node's health.
+    #[default]
+    Indirect,
+    /// Some clients lack a Service, an endpoint or a certificate.
+    Clients,
+    /// No client can find the primary.
+    Writes,
+}
+
+/// A refusal that has not been followed by a successful write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub impact: Impact,
+    /// The operation and the API server's response.
+    pub message: String,
+    pub since: Micros,
+}
+
+/// The current refusal of each step.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Refusals(BTreeMap<Writer, Refusal>);
+
+impl Refusals {
+    /// Records that a step was refused in a way that a retry will not fix.
+    pub fn refused(&mut self, writer: Writer, impact: Impact, message: String, now: Micros) {
+        let since = self.get(writer).map_or(now, |known| known.since);
+        let refusal = Refusal {
+            impact,
+            message,
+            since,
+        };
+        self.0.insert(writer, refusal);
+    }
+
+    /// Records that a step succeeded or has nothing left to write.
+    pub fn clear(&mut self, writer: Writer) {
+        self.0.remove(&writer);
+    }
+
+    pub(crate) fn get(&self, writer: Writer) -> Option<&Refusal> {
+        self.0.get(&writer)
+    }
+
+    /// The refusal with the highest impact. Replica groups never affect their cluster (V12), so
+    /// theirs counts only `with_groups`.
+    pub(crate) fn worst(&self, with_groups: bool) -> Option<&Refusal> {
+        self.0
+            .iter()
+            .filter(|(writer, _)| with_groups || **writer != Writer::Groups)
+            .map(|(_, refusal)| refusal)
+            .min_by_key(|refusal| Reverse(refusal.impact))
+    }
+}

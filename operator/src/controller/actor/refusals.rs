@@ -1,0 +1,35 @@
+//! Passes the outcomes of background writes to the reconciler, so that the status names a refusal.
+
+use standby_operator_core::tracker::{Impact, Writer};
+
+use super::Actor;
+use super::events::intervention_event;
+use crate::controller::apply::StepError;
+
+/// The outcome of each step of a batch: `None` for success, or else the refusal. A step that failed
+/// for a transient reason is not listed, so its earlier outcome stands.
+#[derive(Debug, Default)]
+pub(super) struct Outcomes(pub(super) Vec<(Writer, Option<(Impact, String)>)>);
+
+impl Outcomes {
+    /// Records how a step ended. `impact` applies if it was refused.
+    pub(super) fn record(&mut self, writer: Writer, impact: Impact, error: Option<&StepError>) {
+        match error.map(intervention_event) {
+            None => self.0.push((writer, None)),
+            Some(Some(event)) => self.0.push((writer, Some((impact, event.message)))),
+            Some(None) => {}
+        }
+    }
+}
+
+impl Actor {
+    pub(super) fn record_outcomes(&mut self, outcomes: Outcomes) {
+        let (refusals, now) = (self.reconciler.refusals(), self.context.clock.now());
+        for (writer, outcome) in outcomes.0 {
+            match outcome {
+                Some((impact, message)) => refusals.refused(writer, impact, message, now),
+                None => refusals.clear(writer),
+            }
+        }
+    }
+}
