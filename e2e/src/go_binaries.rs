@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use sha2::{Digest, Sha256};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, ensure};
 use crate::paths::{cache_directory, repository};
 use crate::progress::Progress;
 
@@ -17,6 +17,7 @@ pub struct Module {
     pub directory: &'static str,
     /// The name in progress messages.
     pub title: &'static str,
+    /// Names and packages. A name that ends in `.test` is built from the package's tests.
     programs: &'static [(&'static str, &'static str)],
     /// Symlinks to the first program, which is a multi-call binary.
     links: &'static [&'static str],
@@ -73,6 +74,7 @@ pub const MODULES: &[Module] = &[
         programs: &[
             ("etcd", "go.etcd.io/etcd/server/v3"),
             ("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
+            ("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
         ],
         ..DEFAULTS
     },
@@ -142,6 +144,32 @@ pub const HISTORY_CHECKER: Module = Module {
     directory: "judge",
     title: "history checker",
     programs: &[("judge", ".")],
+    ..DEFAULTS
+};
+
+/// etcd's published tests, used by `conformance etcd`.
+const ETCD_TESTS: Module = Module {
+    directory: "etcdtests",
+    title: "etcd's tests",
+    programs: &[
+        ("common.test", "go.etcd.io/etcd/tests/v3/common"),
+        ("e2e.test", "go.etcd.io/etcd/tests/v3/e2e"),
+    ],
+    tags: "e2e",
+    ..DEFAULTS
+};
+
+/// The tests of Kubernetes' storage layer, used by `conformance etcd`.
+const KUBE_STORAGE_TESTS: Module = Module {
+    directory: "kubestorage",
+    title: "Kubernetes' storage tests",
+    programs: &[
+        ("kube-etcd3.test", "k8s.io/apiserver/pkg/storage/etcd3"),
+        (
+            "kube-factory.test",
+            "k8s.io/apiserver/pkg/storage/storagebackend/factory",
+        ),
+    ],
     ..DEFAULTS
 };
 
@@ -248,6 +276,32 @@ pub fn build_history_checker(progress: &Progress) -> Result<Programs> {
     })
 }
 
+/// Builds etcd's tools and tests, and optionally Kubernetes' storage tests, unless they are cached.
+pub fn build_conformance(kubernetes: bool, progress: &Progress) -> Result<Programs> {
+    let go = go_version()?;
+    let mut programs = build_some(&["etcd"], progress)?;
+    for module in std::iter::once(&ETCD_TESTS).chain(kubernetes.then_some(&KUBE_STORAGE_TESTS)) {
+        programs.directories.push(module.build(&go, "", progress)?);
+    }
+    Ok(programs)
+}
+
+/// The directory with the certificates of etcd's tests, in Go's module cache.
+pub fn etcd_fixtures() -> Result<PathBuf> {
+    let mut command = ETCD_TESTS.go();
+    // Unlike `go list -m`, this downloads the module if the module cache was cleaned.
+    command.args(["list", "-find", "-f", "{{.Module.Dir}}"]);
+    let output = command.arg(ETCD_TESTS.programs[1].1).output();
+    let output = output.map_err(|source| Error::Start {
+        program: "go list".into(),
+        source,
+    })?;
+    ensure(output.status.success(), || {
+        format!("go list: {}", String::from_utf8_lossy(&output.stderr))
+    })?;
+    Ok(Path::new(String::from_utf8_lossy(&output.stdout).trim()).join("fixtures"))
+}
+
 /// Finds the programs in the cache without building any.
 pub fn find_all() -> Result<Programs> {
     let go = go_version()?;
@@ -282,19 +336,8 @@ impl Module {
 
     /// The cache directory for exactly these sources, flags and compiler version.
     fn target(&self, go: &str) -> Result<PathBuf> {
-        let source = self.source();
-        let mut names = std::fs::read_dir(&source)
-            .map_err(Error::file("read", &source))?
-            .map(|entry| entry.map(|entry| entry.file_name()))
-            .collect::<std::io::Result<Vec<_>>>()
-            .map_err(Error::file("read", &source))?;
-        names.sort();
         let mut hash = Sha256::new();
-        for name in names {
-            let path = source.join(&name);
-            hash.update(name.as_encoded_bytes());
-            hash.update(std::fs::read(&path).map_err(Error::file("read", &path))?);
-        }
+        hash_files(&self.source(), &mut hash)?;
         for text in [
             self.tags,
             self.ldflags,
@@ -376,15 +419,12 @@ impl Module {
         );
         bar.set_message("compiling");
         let mut command = self.go();
-        command.args([
-            "build",
-            "-v",
-            "-trimpath",
-            "-tags",
-            self.tags,
-            "-ldflags",
-            self.ldflags,
-        ]);
+        if Path::new(name).extension().is_some_and(|it| it == "test") {
+            command.args(["test", "-c", "-vet=off"]);
+        } else {
+            command.args(["build", "-v"]);
+        }
+        command.args(["-trimpath", "-tags", self.tags, "-ldflags", self.ldflags]);
         command.arg("-o").arg(output).arg(package);
         let mut child = command
             .stdin(Stdio::null())
@@ -423,6 +463,25 @@ impl Module {
             stderr: errors,
         })
     }
+}
+
+fn hash_files(directory: &Path, hash: &mut Sha256) -> Result<()> {
+    let mut names = std::fs::read_dir(directory)
+        .map_err(Error::file("read", directory))?
+        .map(|entry| entry.map(|entry| entry.file_name()))
+        .collect::<std::io::Result<Vec<_>>>()
+        .map_err(Error::file("read", directory))?;
+    names.sort();
+    for name in names {
+        let path = directory.join(&name);
+        hash.update(name.as_encoded_bytes());
+        if path.is_dir() {
+            hash_files(&path, hash)?;
+        } else {
+            hash.update(std::fs::read(&path).map_err(Error::file("read", &path))?);
+        }
+    }
+    Ok(())
 }
 
 /// Formats bytes as lowercase hexadecimal.

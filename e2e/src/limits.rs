@@ -52,6 +52,8 @@ pub const READ_PAGE_KEYS: i64 = 2_000;
 pub const LOG_TAIL_LINES: usize = 60;
 /// The default timeout of one e2e test.
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(5);
+/// Timeout of one published etcd or Kubernetes test. The longest allows itself 200 s.
+pub const CONFORMANCE_TEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout of one `soak` round. Each of its faults may take up to [`CLUSTER_READY_TIMEOUT`] to
 /// heal.
 pub const SOAK_ROUND_TIMEOUT: Duration = Duration::from_mins(15);

@@ -21,6 +21,14 @@ const BUILD_PACKAGES: &[(&str, &str)] = &[
     ),
 ];
 
+/// Files needed by etcd's published tests, each with its Debian package.
+const CONFORMANCE_PACKAGES: &[(&str, &str)] = &[
+    ("bash", "bash"),
+    ("curl", "curl"),
+    ("ip", "iproute2"),
+    ("unshare", "util-linux"),
+];
+
 /// Files needed by the local Kubernetes, each with its Debian package.
 const CLUSTER_PACKAGES: &[(&str, &str)] = &[
     ("bash", "bash"),
@@ -66,6 +74,9 @@ pub enum Needs {
 pub fn prepare(needs: Needs) -> Result<()> {
     check_prerequisites(needs)?;
     let mut required = BUILD_PACKAGES.to_vec();
+    if needs >= Needs::Go {
+        required.extend(CONFORMANCE_PACKAGES);
+    }
     if needs == Needs::Cluster {
         required.extend(CLUSTER_PACKAGES);
     }

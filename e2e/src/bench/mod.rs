@@ -91,7 +91,7 @@ pub fn parse_output_path(text: &str) -> std::result::Result<PathBuf, String> {
 }
 
 /// Parses the path of a file that must exist.
-fn existing_file(text: &str) -> std::result::Result<PathBuf, String> {
+pub(crate) fn existing_file(text: &str) -> std::result::Result<PathBuf, String> {
     std::fs::canonicalize(text).map_err(|error| error.to_string())
 }
 

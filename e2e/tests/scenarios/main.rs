@@ -50,6 +50,9 @@ scenarios! {
     delete: Core,
     zeo_failover: Core,
 
+    hosted_api_server: AllFailures.etcd_only(),
+    patroni: AllFailures.etcd_only().timeout(patroni::TIMEOUT),
+
     zeo_checker: AllFailures.without_operator(),
     zeo_bad_resources: AllFailures,
     zeo_readers: AllFailures,

@@ -66,6 +66,7 @@ pub fn frees_space(command: &Command) -> bool {
         Command::DeleteRange(_)
         | Command::Compact(_)
         | Command::RevokeLease(_)
+        | Command::Alarm(_)
         | Command::Sweep(_) => true,
         Command::Txn(txn) => !has_puts(txn),
         Command::Put(_) | Command::GrantLease(_) => false,

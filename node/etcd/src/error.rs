@@ -29,6 +29,8 @@ pub enum EtcdError {
     FutureRevision,
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
+    #[error("etcdserver: corrupt cluster")]
+    Corrupt,
     #[error("etcdserver: requested lease not found")]
     LeaseNotFound,
     #[error("etcdserver: lease already exists")]
@@ -95,6 +97,7 @@ impl EtcdError {
             Self::NoSpace | Self::TooManyRequests | Self::ResponseTooLarge => {
                 Code::ResourceExhausted
             }
+            Self::Corrupt => Code::DataLoss,
             Self::LeaseNotFound => Code::NotFound,
             Self::LeaseExists
             | Self::AuthNotEnabled

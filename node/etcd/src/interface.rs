@@ -2,9 +2,12 @@
 
 mod clients;
 mod compaction;
+mod import;
 mod options;
 mod quota;
+mod retention;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use standby_interface::{
 };
 use standby_store::engine::FjallOptions;
 
-use crate::limits::FORWARD_BEFORE_EXIT_MS;
+use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
 use crate::server::{ALPN_PROTOCOLS, EtcdServer, Forwarder, ServerOptions};
 use crate::services::node::{MonotonicClock, Node, NodeParts};
@@ -25,6 +28,7 @@ use clients::Clients;
 use compaction::compact;
 pub use options::{EtcdOptions, Quota};
 use quota::watch_quota;
+pub use retention::{CompactionMode, CompactionOptions};
 
 /// The node's replication handle.
 type Log = Arc<dyn Replication<Outcome>>;
@@ -62,6 +66,20 @@ impl Interface for Etcd {
             forwarder: Forwarder::default(),
         };
         Ok((etcd, state))
+    }
+
+    fn import(
+        &self,
+        state: &mut EtcdState,
+        file: &Path,
+        check_hash: bool,
+    ) -> Result<(), MachineError> {
+        let quota = self.options.quota_backend_bytes;
+        let quota_bytes = quota.map(|quota| match quota.bytes(state.disk_capacity()) {
+            0 => DEFAULT_QUOTA_BYTES,
+            bytes => bytes,
+        });
+        import::import(state, file, check_hash, quota_bytes)
     }
 
     fn serve(

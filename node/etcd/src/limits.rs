@@ -107,6 +107,30 @@ pub const RANGE_STREAM_FIRST_KEYS: i64 = 10;
 /// Messages buffered per streamed range.
 pub const RANGE_STREAM_QUEUE: usize = 2;
 
+// Snapshots in etcd's format, hashes, alarms, locks and elections.
+
+/// Maximum number of concurrent calls that read the whole state: snapshots and hashes.
+pub const FULL_READS_MAX: usize = 4;
+/// How long a further such call waits for one of them to end.
+pub const FULL_READ_WAIT_MS: u64 = 30_000;
+/// A state up to this size is read without flushing the engine's memtables first.
+pub const IMAGE_SHORT_READ_BYTES: u64 = 4 << 20;
+/// Size of a message of a snapshot. This is etcd's.
+pub const SNAPSHOT_BLOB_BYTES: usize = 32 << 10;
+/// Messages of a snapshot that are buffered at each of its two stages.
+pub const SNAPSHOT_BLOBS_READY: usize = 8;
+/// A snapshot ends if its client reads nothing for this long, because it pins disk space.
+pub const SNAPSHOT_STALL_MS: u64 = 60_000;
+/// The highest revision or version that an imported file may have. Later writes cannot overflow.
+pub const IMPORT_REVISION_MAX: i64 = 1 << 62;
+/// Maximum number of activated alarms. This affects how logged entries apply, so it must never
+/// change.
+pub const ALARMS_MAX: usize = 1_024;
+/// TTL of the lease for a lock or campaign that names none. This is etcd's.
+pub const QUEUE_LEASE_TTL_S: i64 = 60;
+/// A waiter for a lock or election checks the index this often, in addition to its watch.
+pub const QUEUE_RECHECK_MS: u64 = 10_000;
+
 // Watch.
 
 /// Capacity of a watch stream's queue. Beyond it the stream's watchers become unsynced and read
@@ -225,6 +249,10 @@ pub const COMPACTION_CHECK_MS: u64 = 5_000;
 pub const COMPACTION_BACKOFF_CHECKS_MAX: u32 = 720;
 /// Minimum configurable history retention.
 pub const COMPACTION_RETENTION_MIN_MS: u64 = 60_000;
+/// Minimum of `--auto-compaction-retention` as a duration.
+pub const COMPACTION_PERIOD_MIN_MS: u64 = 1_000;
+/// Interval between compactions by number of revisions. This is etcd's.
+pub const COMPACTION_REVISIONS_INTERVAL_MS: u64 = 300_000;
 /// Delays after losing the primary role at which client connections are closed. The first lets
 /// hosts pick up the Service's new endpoint (about 20 ms). The others catch clients that
 /// reconnected too early: a second endpoint change within a second can take up to a second to reach

@@ -1,6 +1,9 @@
 //! Generated protobuf messages and gRPC services.
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
+/// The encoded `FileDescriptorSet` of all modules here.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
 /// Keys and events.
 pub mod mvccpb {
     tonic::include_proto!("mvccpb");
@@ -14,6 +17,16 @@ pub mod authpb {
 /// The six services and their messages.
 pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
+}
+
+/// The Lock service.
+pub mod v3lockpb {
+    tonic::include_proto!("v3lockpb");
+}
+
+/// The Election service.
+pub mod v3electionpb {
+    tonic::include_proto!("v3electionpb");
 }
 
 /// Log commands.

@@ -4,6 +4,7 @@
 //! node loses its role.
 
 mod authority;
+mod concurrency;
 mod connections;
 mod dispatch;
 mod etcd;
@@ -15,6 +16,7 @@ mod ping_acks;
 mod preface;
 mod request_size;
 
+pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use etcd::{EtcdServer, ServerOptions};

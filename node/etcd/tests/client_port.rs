@@ -335,7 +335,7 @@ async fn half_closed_watch_stream_still_receives_events() {
 }
 
 #[tokio::test]
-async fn alarms_can_be_listed_but_not_raised_manually() {
+async fn a_full_disk_is_listed_as_an_alarm() {
     let server = LocalServer::start().await;
     let mut client = MaintenanceClient::new(connect(&server).await);
     let request_for = |action: AlarmAction, alarm: AlarmType| AlarmRequest {
@@ -359,11 +359,4 @@ async fn alarms_can_be_listed_but_not_raised_manually() {
     let disarm = request_for(AlarmAction::Deactivate, AlarmType::Nospace);
     let disarmed = client.alarm(disarm).await.unwrap().into_inner();
     assert_eq!(disarmed.alarms, []);
-    let raise = request_for(AlarmAction::Activate, AlarmType::Nospace);
-    let status = client.alarm(raise).await.unwrap_err();
-    assert_eq!(status.code(), Code::Unimplemented);
-    assert!(
-        status.message().contains("cleared automatically"),
-        "{status}"
-    );
 }

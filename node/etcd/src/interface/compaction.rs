@@ -1,6 +1,6 @@
-//! Automatic history compaction on the primary: by age, as in etcd, and more aggressively near the
-//! quota. History younger than a tenth of the retention period is compacted only if writes are
-//! being refused.
+//! Automatic history compaction on the primary: by age or by number of revisions, as in etcd, and
+//! more aggressively near the quota. History younger than a tenth of the retention period is
+//! compacted only if writes are being refused.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,8 +8,11 @@ use std::time::Duration;
 use standby_interface::Role;
 
 use super::Log;
-use super::options::Retention;
-use crate::limits::{COMPACTION_BACKOFF_CHECKS_MAX, COMPACTION_CHECK_MS, COMPACTION_SAMPLES};
+use super::retention::Retention;
+use crate::limits::{
+    COMPACTION_BACKOFF_CHECKS_MAX, COMPACTION_CHECK_MS, COMPACTION_REVISIONS_INTERVAL_MS,
+    COMPACTION_SAMPLES,
+};
 use crate::services::node::Node;
 
 /// Periodic samples of the current revision, oldest first.
@@ -28,6 +31,15 @@ impl RevisionSamples {
     fn oldest(&self) -> Option<i64> {
         let first = self.0.front().copied();
         first.filter(|_| self.0.len() > COMPACTION_SAMPLES)
+    }
+
+    /// The newest revision whose history `retention` does not keep.
+    fn expired(&self, retention: Retention) -> Option<i64> {
+        match retention {
+            Retention::All | Retention::UntilNearQuota(_) => None,
+            Retention::Milliseconds(_) => self.oldest(),
+            Retention::Revisions(kept) => Some(self.0.back()? - kept).filter(|old| *old > 0),
+        }
     }
 
     /// The newest sample that is at least one interval old.
@@ -59,14 +71,14 @@ impl CompactionBackoff {
 /// Compacts according to `retention`. Every node samples revisions, so that a new primary can
 /// continue where the old one stopped.
 pub(super) async fn compact(node: Node<Log>, retention: Retention) {
-    let (retention_ms, by_time) = match retention {
+    let sample_interval_ms = match retention {
         Retention::All => return,
-        Retention::UntilNearQuota(ms) => (ms, false),
-        Retention::Milliseconds(ms) => (ms, true),
+        Retention::UntilNearQuota(ms) | Retention::Milliseconds(ms) => {
+            ms / COMPACTION_SAMPLES as u64
+        }
+        Retention::Revisions(_) => COMPACTION_REVISIONS_INTERVAL_MS,
     };
-    let mut sample_ticks = tokio::time::interval(Duration::from_millis(
-        retention_ms / COMPACTION_SAMPLES as u64,
-    ));
+    let mut sample_ticks = tokio::time::interval(Duration::from_millis(sample_interval_ms));
     sample_ticks.reset();
     let mut pressure_checks = tokio::time::interval(Duration::from_millis(COMPACTION_CHECK_MS));
     let mut samples = RevisionSamples::default();
@@ -76,7 +88,7 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
         let old = tokio::select! {
             _ = sample_ticks.tick() => {
                 samples.record(node.view().current_revision());
-                samples.oldest().filter(|_| by_time)
+                samples.expired(retention)
             }
             _ = pressure_checks.tick() => {
                 let view = node.view();

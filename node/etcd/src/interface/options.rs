@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use standby_interface::InterfaceOptions;
 use standby_interface::units::{parse_count, parse_milliseconds, parse_size};
 
+use super::retention::{CompactionOptions, Retention};
 use crate::limits::{
     COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, DEFAULT_QUOTA_BYTES,
     MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
@@ -31,6 +32,10 @@ pub struct EtcdOptions {
     /// --standalone.
     #[arg(long, env = "STANDBY_AUTO_COMPACTION_RETENTION_MS", value_name = "MS", value_parser = retention_ms)]
     pub auto_compaction_retention_ms: Option<u64>,
+
+    /// etcd's flags for the same purpose.
+    #[command(flatten)]
+    pub compaction: CompactionOptions,
 
     /// Interval between progress notifications, for watchers that request them: milliseconds or a
     /// duration such as 30s. Default: 5s.
@@ -66,6 +71,10 @@ impl EtcdOptions {
 
     /// How much history to keep.
     pub(super) fn retention(&self, standalone: bool) -> Retention {
+        // `check` has refused invalid flags.
+        if let Ok(Some(retention)) = self.compaction.retention() {
+            return retention;
+        }
         match self.auto_compaction_retention_ms {
             Some(0) => Retention::All,
             Some(retention_ms) => Retention::Milliseconds(retention_ms),
@@ -78,6 +87,14 @@ impl EtcdOptions {
 impl InterfaceOptions for EtcdOptions {
     fn client_port(&self) -> u16 {
         CLIENT_PORT
+    }
+
+    fn check(&self, _standalone: bool) -> Result<(), String> {
+        if self.compaction.retention()?.is_some() && self.auto_compaction_retention_ms.is_some() {
+            let both = "--auto-compaction-retention and --auto-compaction-retention-ms";
+            return Err(format!("{both} are alternatives; give only one"));
+        }
+        Ok(())
     }
 }
 
@@ -119,18 +136,6 @@ fn within(given: u64, range: RangeInclusive<usize>) -> Result<usize, String> {
 fn progress_interval_ms(text: &str) -> Result<u64, String> {
     let given = Some(parse_milliseconds(text)?).filter(|ms| *ms >= WATCH_PROGRESS_INTERVAL_MIN_MS);
     given.ok_or_else(|| format!("must be at least {WATCH_PROGRESS_INTERVAL_MIN_MS} ms"))
-}
-
-/// How much history to keep.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retention {
-    /// Keep everything until a client compacts.
-    All,
-    /// Keep everything until the state nears its quota; then keep at most about a fifth of this
-    /// many milliseconds.
-    UntilNearQuota(u64),
-    /// Keep this many milliseconds, or less when the state nears its quota.
-    Milliseconds(u64),
 }
 
 fn retention_ms(text: &str) -> Result<u64, String> {

@@ -49,6 +49,13 @@ const METHODS: &[(&str, &str)] = &[
     ("/etcdserverpb.Maintenance/Snapshot", SERVER_STREAM),
     ("/etcdserverpb.Maintenance/MoveLeader", UNARY),
     ("/etcdserverpb.Maintenance/Downgrade", UNARY),
+    ("/v3lockpb.Lock/Lock", UNARY),
+    ("/v3lockpb.Lock/Unlock", UNARY),
+    ("/v3electionpb.Election/Campaign", UNARY),
+    ("/v3electionpb.Election/Proclaim", UNARY),
+    ("/v3electionpb.Election/Leader", UNARY),
+    ("/v3electionpb.Election/Observe", SERVER_STREAM),
+    ("/v3electionpb.Election/Resign", UNARY),
 ];
 
 /// One method's series.

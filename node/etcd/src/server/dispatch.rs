@@ -13,6 +13,7 @@ use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
+use super::concurrency::ConcurrencyServices;
 use super::forward::Forwarder;
 use super::request_size::MessageLimits;
 use crate::http::HttpApi;
@@ -38,6 +39,8 @@ pub struct GrpcServices<K, W, L, M, C> {
     pub cluster: C,
     /// etcdserverpb.Auth
     pub auth: AuthService,
+    /// v3lockpb.Lock and v3electionpb.Election
+    pub concurrency: ConcurrencyServices,
     /// The limits on the messages of the KV service.
     pub limits: MessageLimits,
 }
@@ -54,6 +57,7 @@ struct Servers<K, W, L, M, C, H> {
     maintenance: MaintenanceServer<M>,
     cluster: ClusterServer<C>,
     auth: AuthService,
+    concurrency: ConcurrencyServices,
     limits: MessageLimits,
     health: HealthServer<H>,
     http: Arc<HttpApi>,
@@ -76,6 +80,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             maintenance,
             cluster,
             auth,
+            concurrency,
             limits,
         } = services;
         let servers = Servers {
@@ -87,6 +92,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             maintenance: MaintenanceServer::new(maintenance).max_encoding_message_size(usize::MAX),
             cluster: ClusterServer::new(cluster),
             auth,
+            concurrency,
             limits,
             health,
             http: Arc::new(http),
@@ -106,7 +112,8 @@ impl<K, W, L, M, C, H> Clone for Dispatch<K, W, L, M, C, H> {
     }
 }
 
-type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+pub(super) type ResponseFuture =
+    Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Incoming>>
     for Dispatch<K, W, L, M, C, H>
@@ -152,6 +159,8 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             Some("etcdserverpb.Lease") => servers.lease.clone().call(request),
             Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(request),
             Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),
+            Some("v3lockpb.Lock") => (servers.concurrency.lock)(request.map(Body::new)),
+            Some("v3electionpb.Election") => (servers.concurrency.election)(request.map(Body::new)),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
             Some("etcdserverpb.Auth") if AuthService::serves(path) => {
                 Box::pin(servers.auth.clone().call(request))
@@ -172,7 +181,13 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
 /// because request bodies are not parsed here. Watches stay local.
 fn belongs_to_primary(request: &Request<Incoming>) -> bool {
     let path = request.uri().path();
-    path.starts_with("/etcdserverpb.KV/") || path.starts_with("/etcdserverpb.Lease/")
+    let services = [
+        "/etcdserverpb.KV/",
+        "/etcdserverpb.Lease/",
+        "/v3lockpb.Lock/",
+        "/v3electionpb.Election/",
+    ];
+    services.iter().any(|service| path.starts_with(service))
 }
 
 fn is_grpc(request: &Request<Incoming>) -> bool {

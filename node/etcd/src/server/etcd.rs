@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
+use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
 use super::forward::Forwarder;
@@ -121,11 +122,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let kv = KvService::new(node.clone());
         let alarmed = node.clone();
         let alarms = Arc::new(move || {
-            if alarmed.is_out_of_space() {
-                vec!["NOSPACE"]
-            } else {
-                Vec::new()
-            }
+            let alarms = alarmed.alarms().into_iter();
+            alarms.map(|alarm| alarm.alarm().as_str_name()).collect()
         });
         let headers = node.clone();
         let header: HeaderSource = Arc::new(move || headers.header(0));
@@ -144,6 +142,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             cluster: ClusterService::new(node.clone()),
             kv: kv.clone(),
             auth: AuthService::new(node.clone()),
+            concurrency: ConcurrencyServices::new(node, &self.hub),
             limits: MessageLimits::new(node.limits(), node.view().memory().clone()),
         };
         crate::watch::register_metrics(&self.hub, &self.options.registry)?;

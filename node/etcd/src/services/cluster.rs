@@ -58,7 +58,8 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     }
 }
 
-const BY_OPERATOR: &str = "the operator manages members; edit the StandbyCluster";
+const BY_OPERATOR: &str = "the operator manages members; to add or remove nodes, set spec.instances \
+    of the StandbyCluster, for example with `kubectl scale sbc/NAME --replicas=3`";
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Cluster for ClusterService<R> {

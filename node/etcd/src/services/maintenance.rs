@@ -1,38 +1,43 @@
 //! The Maintenance service. Unsupported calls are rejected with a hint at the alternative.
 
-use std::pin::Pin;
+mod snapshot;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
 use standby_interface::{Replication, ReplicationError};
 use standby_store::engine::Reclaimed;
-use tokio::time::sleep;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::kv::KvService;
 use super::node::{Node, unsupported};
 use crate::error::EtcdError;
 use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use crate::limits::LEASE_TICK_MS;
-use crate::pb::etcdserverpb::alarm_request::AlarmAction;
+use crate::limits::{FULL_READ_WAIT_MS, FULL_READS_MAX, LEASE_TICK_MS};
+use crate::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::pb::etcdserverpb::maintenance_server::Maintenance;
 use crate::pb::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-    DowngradeInfo, DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest,
-    HashResponse, MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse,
-    StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeInfo,
+    DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
+    MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
-use crate::state::Outcome;
+use crate::state::{Export, Outcome, ReadView};
 
 /// etcdserverpb.Maintenance
 pub struct MaintenanceService<R> {
     node: Node<R>,
+    /// Limits the calls that read the whole state. Each takes a thread and pins the state's files.
+    full_reads: Arc<Semaphore>,
 }
 
 impl<R> Clone for MaintenanceService<R> {
     fn clone(&self) -> Self {
         Self {
             node: self.node.clone(),
+            full_reads: Arc::clone(&self.full_reads),
         }
     }
 }
@@ -40,23 +45,39 @@ impl<R> Clone for MaintenanceService<R> {
 impl<R: Replication<Outcome>> MaintenanceService<R> {
     /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
-        Self { node }
+        let full_reads = Arc::new(Semaphore::new(FULL_READS_MAX));
+        Self { node, full_reads }
+    }
+
+    /// Runs `read`, which takes the whole state, on a thread of its own. Also returns its permit.
+    async fn read_all<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&ReadView) -> Result<T, EtcdError> + Send + 'static,
+    ) -> Result<(T, OwnedSemaphorePermit), EtcdError> {
+        let limit = Duration::from_millis(FULL_READ_WAIT_MS);
+        let permit = timeout(limit, Arc::clone(&self.full_reads).acquire_owned()).await;
+        let Ok(Ok(permit)) = permit else {
+            return Err(EtcdError::TooManyRequests);
+        };
+        let view = self.node.view().clone();
+        // The thread holds the permit, because it outlives a canceled call.
+        let result = spawn_blocking(move || Ok((read(&view)?, permit))).await;
+        result.map_err(|_| EtcdError::Stopped)?
     }
 }
 
-impl<R: Replication<Outcome>> Node<R> {
-    /// Whether writes are rejected for lack of space. This is etcd's NOSPACE alarm, except that it
-    /// clears automatically.
-    pub fn is_out_of_space(&self) -> bool {
-        self.replication().status().disk_full || self.check_quota(1).is_err()
+/// An alarm as `Status` lists it, in the text format of protobuf.
+fn alarm_text(alarm: &AlarmMember) -> String {
+    let name = alarm.alarm().as_str_name();
+    match alarm.member_id {
+        0 => format!("alarm:{name} "),
+        id => format!("memberID:{id} alarm:{name} "),
     }
 }
-
-type Blobs = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
-    type SnapshotStream = Blobs;
+    type SnapshotStream = snapshot::Blobs;
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let role = self.node.role();
@@ -72,9 +93,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         if leader == 0 {
             errors.push(EtcdError::NoLeader.to_string());
         }
-        if self.node.is_out_of_space() {
-            errors.push(format!("memberID:{} alarm:NOSPACE ", header.member_id));
-        }
+        errors.extend(self.node.alarms().iter().map(alarm_text));
         let size = i64::try_from(view.disk_bytes()).unwrap_or(i64::MAX);
         let quota = self
             .node
@@ -97,34 +116,14 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         }))
     }
 
-    /// Lists this node's alarms. `etcdctl endpoint health` calls this.
+    /// `etcdctl endpoint health` lists the alarms, so every node answers that from its own state.
     async fn alarm(
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let request = request.into_inner();
-        // There is nothing to disarm, but etcd's NOSPACE recovery procedure does it, so it
-        // succeeds.
-        let is_query = match request.action() {
-            AlarmAction::Get => true,
-            AlarmAction::Deactivate => false,
-            AlarmAction::Activate => {
-                return Err(unsupported(
-                    "Alarm ACTIVATE",
-                    "NOSPACE is raised and cleared automatically",
-                ));
-            }
-        };
-        let header = self.node.current_header();
-        let wanted = is_query && matches!(request.alarm(), AlarmType::None | AlarmType::Nospace);
-        let alarms = (wanted && self.node.is_out_of_space()).then(|| AlarmMember {
-            member_id: header.member_id,
-            alarm: AlarmType::Nospace.into(),
-        });
-        Ok(Response::new(AlarmResponse {
-            header: Some(header),
-            alarms: alarms.into_iter().collect(),
-        }))
+        let alarms = self.node.alarm(request.into_inner()).await?;
+        let header = Some(self.node.current_header());
+        Ok(Response::new(AlarmResponse { header, alarms }))
     }
 
     /// Reclaims all dead space, however little. Compactions trigger this automatically when it is
@@ -141,9 +140,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             sleep(Duration::from_millis(LEASE_TICK_MS)).await;
         }
         match self.node.view().reclaim().await? {
-            Reclaimed::Done => Ok(Response::new(DefragmentResponse {
-                header: Some(self.node.current_header()),
-            })),
+            Reclaimed::Done => Ok(Response::new(DefragmentResponse { header: None })),
             Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
@@ -154,28 +151,36 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         }
     }
 
+    /// etcd's hash covers its members too, so this one is comparable only between Standby's nodes.
     async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        Err(unsupported(
-            "Hash",
-            "compare nodes by their applied index in Status",
-        ))
+        let read = self.read_all(|view| {
+            let image = view.image()?;
+            Ok((image.digest()?, image.revision()))
+        });
+        let ((digest, revision), _) = read.await?;
+        Ok(Response::new(HashResponse {
+            header: Some(self.node.header(revision)),
+            hash: u32::try_from(digest >> 32).expect("half of 64 bits fits in 32"),
+        }))
     }
 
-    async fn hash_kv(&self, _: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        Err(unsupported(
-            "HashKV",
-            "compare nodes by their applied index in Status",
-        ))
+    async fn hash_kv(
+        &self,
+        request: Request<HashKvRequest>,
+    ) -> Result<Response<HashKvResponse>, Status> {
+        let revision = request.into_inner().revision;
+        let (mut response, _) = self.read_all(move |view| view.hash_kv(revision)).await?;
+        self.node.complete(&mut response.header);
+        Ok(Response::new(response))
     }
 
+    /// As in etcd, any node serves its own state, without proof that it is current.
     async fn snapshot(
         &self,
         _: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        Err(unsupported(
-            "Snapshot",
-            "read all keys with a Range at one revision",
-        ))
+        let (export, permit) = self.read_all(|view| Export::measure(view.image()?)).await?;
+        Ok(Response::new(snapshot::stream(export, permit)))
     }
 
     async fn move_leader(
@@ -200,13 +205,21 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }
 
+    /// No etcd version is a valid target, so no downgrade is ever in progress.
     async fn downgrade(
         &self,
-        _: Request<DowngradeRequest>,
+        request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
-        Err(unsupported(
-            "Downgrade",
-            "set the image in the StandbyCluster",
-        ))
+        Err(match request.into_inner().action() {
+            DowngradeAction::Validate => {
+                Status::invalid_argument("etcdserver: invalid downgrade target version")
+            }
+            DowngradeAction::Cancel => {
+                Status::failed_precondition("etcdserver: no inflight downgrade job")
+            }
+            DowngradeAction::Enable => {
+                unsupported("Downgrade", "set the image in the StandbyCluster")
+            }
+        })
     }
 }

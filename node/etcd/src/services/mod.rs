@@ -1,14 +1,18 @@
 //! The gRPC services that clients call. They validate requests and hand them to the log, the state
 //! or the watch hub.
 
+mod alarms;
 pub mod auth;
 mod blocking;
 pub mod cluster;
+pub mod election;
 mod ignore_value;
 pub mod kv;
 pub mod lease;
+pub mod lock;
 pub mod maintenance;
 pub mod node;
+mod queue;
 mod validate;
 pub mod watch;
 

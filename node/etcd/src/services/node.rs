@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
+use super::alarms::SpaceProbe;
 use super::validate;
 use crate::command::{self, Command};
 use crate::error::EtcdError;
@@ -94,6 +95,7 @@ struct Shared<R> {
     limits: RequestLimits,
     /// `u64::MAX` means no quota.
     quota_bytes: AtomicU64,
+    space_probe: SpaceProbe,
     cluster_id: u64,
     member_id: u64,
 }
@@ -166,6 +168,7 @@ impl<R: Replication<Outcome>> Node<R> {
             clock: parts.clock,
             limits,
             quota_bytes: AtomicU64::new(quota_bytes),
+            space_probe: SpaceProbe::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -211,6 +214,10 @@ impl<R: Replication<Outcome>> Node<R> {
     pub fn quota_bytes(&self) -> Option<u64> {
         let quota = self.shared.quota_bytes.load(Ordering::Relaxed);
         (quota != u64::MAX).then_some(quota)
+    }
+
+    pub(super) fn space_probe(&self) -> &SpaceProbe {
+        &self.shared.space_probe
     }
 
     /// Changes the quota, after the disk was resized.
@@ -294,7 +301,9 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.
     pub(super) fn admit(&self, cost_bytes: u64) -> Result<Option<Reservation>, EtcdError> {
-        self.check_quota(cost_bytes)?;
+        let checked = self.check_quota(cost_bytes);
+        self.space_probe().record(cost_bytes, checked.is_err());
+        checked?;
         let mut memory = self.view().memory().request();
         if memory.as_mut().is_some_and(|it| !it.grow(cost_bytes)) {
             return Err(EtcdError::TooManyRequests);
@@ -321,6 +330,7 @@ impl<R: Replication<Outcome>> Node<R> {
             return Err(EtcdError::TxnTooDeep);
         }
         match self.shared.replication.propose(payload, frees_space).await {
+            Ok((_, Outcome::Refused(refusal))) => Err(refusal),
             Ok((_, outcome)) => Ok(outcome),
             // The entry may still commit, so the error must not imply that nothing happened.
             Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),

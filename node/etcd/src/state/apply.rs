@@ -170,6 +170,9 @@ impl EtcdState {
         group: &mut Group,
     ) -> Result<Outcome, EtcdError> {
         let mut core = self.shared.core.write();
+        if let Some(refusal) = core.alarms.refusal(&command) {
+            return Ok(Outcome::Refused(refusal));
+        }
         let txn = WriteTxn::new(&mut core, &*self.shared.engine, group, self.head);
         let (outcome, revision) = match command {
             Command::Put(request) => {
@@ -197,6 +200,10 @@ impl EtcdState {
             Command::Compact(request) => {
                 let compacted = compact(&mut self.head, request.revision);
                 (Outcome::Compact(compacted), self.head.revision)
+            }
+            Command::Alarm(request) => {
+                let changed = core.alarms.apply(&request, &mut group.batch);
+                (Outcome::Alarm(changed), self.head.revision)
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
         };

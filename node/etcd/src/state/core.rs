@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use standby_core::Position;
 use standby_store::engine::{Engine, EngineSnapshot};
 
+use super::alarms::Alarms;
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
 use super::record_cache::RecordCache;
@@ -35,6 +36,7 @@ pub(crate) struct Sweep {
 pub(crate) struct Core {
     pub index: KeyIndex,
     pub leases: Leases,
+    pub alarms: Alarms,
     pub cache: RecordCache,
     /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
@@ -56,6 +58,7 @@ impl Core {
         Self {
             index: KeyIndex::default(),
             leases: Leases::default(),
+            alarms: Alarms::default(),
             cache: RecordCache::default(),
             readable: FIRST_REVISION,
             applied: Position::START,

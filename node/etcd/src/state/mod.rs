@@ -4,14 +4,19 @@
 //! applied revision, and never part of one. Applying is deterministic: it uses neither time nor
 //! randomness.
 
+mod alarms;
 mod apply;
 mod core;
+mod etcd_file;
 mod events;
+mod hash;
+mod image;
 mod index;
 mod leases;
 mod open;
 mod range;
 mod read_txn;
+mod rebase;
 mod record_cache;
 mod records;
 mod responses;
@@ -31,21 +36,24 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message as _;
 use standby_core::{Entry, EntryKind, Position};
-use standby_interface::{MachineError, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, Rebase, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
 use self::core::{Core, Shared};
+use self::image::Image;
 use self::responses::Responses;
 use self::space::Space;
 use self::write::{Group, Head};
 use crate::error::EtcdError;
 use crate::memory::Memory;
 use crate::pb::etcdserverpb::{
-    CompactionResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseRevokeResponse, PutResponse,
-    TxnResponse,
+    AlarmMember, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseRevokeResponse,
+    PutResponse, TxnResponse,
 };
 
+pub(crate) use etcd_file::{Export, STORAGE_VERSION};
+pub use etcd_file::{Import, ImportError, ImportSummary};
 pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
@@ -74,6 +82,10 @@ pub enum Outcome {
     RevokeLease(Result<LeaseRevokeResponse, EtcdError>),
     /// A compaction's deletions were continued.
     Swept,
+    /// The alarm that was activated or deactivated, if any.
+    Alarm(Result<Option<AlarmMember>, EtcdError>),
+    /// The command was refused and had no effect.
+    Refused(EtcdError),
 }
 
 /// The state machine.
@@ -130,6 +142,12 @@ impl EtcdState {
     #[must_use]
     pub fn view(&self) -> ReadView {
         ReadView::new(Arc::clone(&self.shared))
+    }
+
+    /// The disk space that the state has and can get.
+    pub(crate) fn disk_capacity(&self) -> u64 {
+        let engine = &self.shared.engine;
+        engine.free_bytes().saturating_add(engine.disk_bytes())
     }
 
     /// Sets the receiver of changes applied from now on.
@@ -324,6 +342,19 @@ impl StateMachine for EtcdState {
 
     fn disk_bytes(&self) -> u64 {
         self.shared.engine.disk_bytes()
+    }
+
+    fn mark(&self) -> u64 {
+        self.head.revision.unsigned_abs()
+    }
+
+    fn digest(&mut self) -> Result<u64, MachineError> {
+        let digest = Image::take(&self.shared).and_then(|image| image.digest());
+        digest.map_err(|error| MachineError::Storage(Box::new(error)))
+    }
+
+    fn rebase(&mut self, rebase: Rebase) -> Result<(), MachineError> {
+        self.rebase_stored(rebase)
     }
 }
 

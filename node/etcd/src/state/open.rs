@@ -9,6 +9,7 @@ use standby_core::Position;
 use standby_interface::MachineError;
 use standby_store::engine::{Batch, Engine};
 
+use super::alarms::Alarms;
 use super::core::{Core, NOT_COMPACTED, Sweep};
 use super::index::Rev;
 use super::write::Head;
@@ -56,6 +57,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     remove_partial_entry(engine, head.revision)?;
     let leased = load_index(engine, &mut core)?;
     load_leases(engine, &mut core)?;
+    core.alarms = Alarms::load(engine)?;
     for (key, lease) in leased {
         core.leases.bind(&key, lease);
     }

@@ -5,6 +5,7 @@
 //! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
 //! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial |
+//! | `n` alarm type (4 bytes) member ID (8 bytes) | empty; from format level 2 on |
 //!
 //! Numbers are big-endian so that records sort by revision.
 
@@ -33,6 +34,7 @@ pub const HOT_KEYS_FROM: &[u8] = b"l";
 
 pub(crate) const RECORD: u8 = b'k';
 pub(crate) const LEASE: u8 = b'l';
+pub(crate) const ALARM: u8 = b'n';
 
 /// The engine key of the record of `rev`.
 pub(crate) fn record_key(rev: Rev) -> Bytes {

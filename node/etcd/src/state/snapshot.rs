@@ -11,8 +11,11 @@ mod held;
 mod restore;
 mod source;
 
+use bytes::Bytes;
+use prost::Message as _;
+
 use super::index::Rev;
-use crate::pb::statepb::SnapshotCursor;
+use crate::pb::statepb::{Pair, SnapshotChunk, SnapshotCursor};
 
 pub(super) use restore::Restore;
 pub(super) use source::Source;
@@ -21,6 +24,16 @@ pub(super) use source::Source;
 const FORMAT_PLAIN: u32 = 1;
 /// The format of a cursor, and of the chunks that answer it.
 const FORMAT_RESUMABLE: u32 = 2;
+
+/// Encodes a chunk of pairs for a receiver that holds nothing.
+pub(super) fn plain_chunk(pairs: Vec<Pair>) -> Bytes {
+    let chunk = SnapshotChunk {
+        format: FORMAT_PLAIN,
+        pairs,
+        ..SnapshotChunk::default()
+    };
+    chunk.encode_to_vec().into()
+}
 
 impl SnapshotCursor {
     /// The cursor of a receiver that holds nothing.

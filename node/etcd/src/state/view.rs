@@ -14,6 +14,7 @@ use standby_store::engine::Reclaimed;
 use tokio::sync::oneshot;
 
 use super::core::{Core, Shared, decode, fetch_from};
+use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges, LeaseInfo};
 use super::{range, records};
@@ -22,7 +23,7 @@ use crate::limits::{
     READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
 };
 use crate::memory::Memory;
-use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
+use crate::pb::etcdserverpb::{AlarmMember, RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::{
@@ -130,6 +131,37 @@ impl ReadView {
     /// Returns the grants and revocations after the first `seen`.
     pub(crate) fn lease_changes(&self, seen: Option<u64>) -> LeaseChanges {
         self.shared.core.read().leases.changes_since(seen)
+    }
+
+    /// The alarms that clients activated.
+    #[must_use]
+    pub fn alarms(&self) -> Vec<AlarmMember> {
+        self.shared.core.read().alarms.list()
+    }
+
+    /// Takes an image of the state. A node that has applied nothing would falsely look empty.
+    pub(crate) fn image(&self) -> Result<Image, EtcdError> {
+        if self.applied() == Position::START {
+            return Err(EtcdError::NotApplied);
+        }
+        Image::take(&self.shared)
+    }
+
+    /// Returns the first revision after `after` that changed a key of the range, or the current one
+    /// if that history is compacted. The revision is committed, but may not be readable yet.
+    pub(crate) fn next_change(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+        after: i64,
+    ) -> Result<Option<i64>, EtcdError> {
+        let core = self.readable()?;
+        if after < core.compacted {
+            return Ok(Some(core.readable));
+        }
+        let range = std::iter::once(KeyRange::new(key, range_end));
+        let first = core.index.first_change(range, after + 1, usize::MAX);
+        Ok(first.filter(|revision| *revision != i64::MAX))
     }
 
     /// Serves a range at one fully applied revision. The header carries only the current revision.

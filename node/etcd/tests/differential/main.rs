@@ -1,16 +1,19 @@
 //! Runs the same random steps against a real etcd 3.7.3 and against Standby. Every response field,
 //! error code and error message must match, except for the header's cluster ID, member ID and term,
-//! server-chosen lease IDs, and remaining TTLs.
+//! server-chosen lease IDs, and remaining TTLs. Runs with an even seed have no such IDs, and also
+//! compare `HashKV`.
 //!
 //! `STANDBY_DIFFERENTIAL_STEPS` sets the number of steps (default 4000) and
 //! `STANDBY_DIFFERENTIAL_SEED` the first seed. A failing sequence is printed; save it as
 //! `differential/regressions/NAME.jsonl` to replay it on every run.
 
 mod client;
+mod concurrency;
 mod generate;
 mod op;
 mod pair;
 mod real_etcd;
+mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
 mod watch_stream;
@@ -39,8 +42,8 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 struct Servers {
-    _real: RealEtcd,
-    _ours: LocalServer,
+    real: RealEtcd,
+    ours: LocalServer,
     pair: Pair,
 }
 
@@ -48,10 +51,17 @@ async fn fresh() -> Servers {
     let ours = LocalServer::start().await;
     let real = RealEtcd::start().await;
     let pair = Pair::connect(&real.url, &ours.url, STREAMS).await;
-    Servers {
-        _real: real,
-        _ours: ours,
-        pair,
+    Servers { real, ours, pair }
+}
+
+impl Servers {
+    /// Compares the watches, and the hashes if both stores have the same lease IDs.
+    async fn settle(&mut self, has_same_leases: bool) -> Result<(), Difference> {
+        self.pair.settle().await?;
+        if has_same_leases {
+            snapshots::compare_hashes(&self.real.url, &self.ours.url).await?;
+        }
+        Ok(())
     }
 }
 
@@ -73,20 +83,24 @@ async fn random_steps_match_etcd() {
         let mut servers = fresh().await;
         let mut generator = Generator::new(seed);
         let mut done = Vec::new();
+        let compares_hashes = seed.is_multiple_of(2);
         for _ in 0..steps.min(STEPS_PER_RUN) {
             let op = generator.next();
+            if compares_hashes && snapshots::chooses_a_lease_id(&op) {
+                continue;
+            }
             done.push(op.clone());
             if let Err(difference) = servers.pair.step(&op).await {
                 fail(&done, &format!("seed {seed}"), &difference);
             }
             if done.len().is_multiple_of(SETTLE_EVERY)
-                && let Err(difference) = servers.pair.settle().await
+                && let Err(difference) = servers.settle(compares_hashes).await
             {
                 fail(&done, &format!("seed {seed}"), &difference);
             }
             generator.revision = servers.pair.revision;
         }
-        if let Err(difference) = servers.pair.settle().await {
+        if let Err(difference) = servers.settle(compares_hashes).await {
             fail(&done, &format!("seed {seed}"), &difference);
         }
     }

@@ -37,8 +37,17 @@ impl LocalServer {
 
     /// Starts a server with an empty store and the given options and limits.
     pub async fn start_limited(options: ServerOptions, limits: RequestLimits) -> Self {
-        let mut state =
+        let state =
             EtcdState::open(Arc::new(MemoryEngine::default())).expect("open an empty state");
+        Self::serve(state, options, limits).await
+    }
+
+    /// Starts a server with the given state.
+    pub async fn start_on(state: EtcdState) -> Self {
+        Self::serve(state, ServerOptions::default(), RequestLimits::default()).await
+    }
+
+    async fn serve(mut state: EtcdState, options: ServerOptions, limits: RequestLimits) -> Self {
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
         state.set_event_sink(Arc::new(hub.clone()));

@@ -13,6 +13,21 @@ fn samples_yield_the_oldest_and_the_recent_revision() {
 }
 
 #[test]
+fn revision_mode_keeps_the_given_number_of_revisions() {
+    let mut samples = RevisionSamples::default();
+    for (newest, expected) in [
+        (1, None),
+        (1_000, None),
+        (1_001, Some(1)),
+        (9_000, Some(8_000)),
+    ] {
+        samples.record(newest);
+        assert_eq!(samples.expired(Retention::Revisions(1_000)), expected);
+        assert_eq!(samples.expired(Retention::UntilNearQuota(60_000)), None);
+    }
+}
+
+#[test]
 fn compactions_of_a_full_state_back_off() {
     let mut backoff = CompactionBackoff::default();
     let times: Vec<u32> = (0..40).filter(|_| backoff.is_due()).collect();

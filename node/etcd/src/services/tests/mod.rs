@@ -1,5 +1,6 @@
 //! Tests of the services on a single node with fake replication.
 
+mod alarms;
 mod kv;
 mod lease;
 mod memory;

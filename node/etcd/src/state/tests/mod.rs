@@ -1,5 +1,6 @@
 //! Tests of the state machine, and their shared helpers.
 
+mod backup;
 mod concurrent;
 mod crash;
 mod data_loss;

@@ -85,6 +85,7 @@ impl Model {
                 })
             }
             Command::Sweep(_) => Outcome::Swept,
+            Command::Alarm(_) => unreachable!("the model has no alarms"),
         };
         if write.changed {
             self.maps.push(write.now);

@@ -141,6 +141,7 @@ impl Model {
                 Change::default()
             }
             Command::Sweep(_) => Change::default(),
+            Command::Alarm(_) => return Err("no client activates alarms".to_owned()),
         })
     }
 

@@ -1,0 +1,249 @@
+# The published tests that `cargo xtask conformance etcd` does not run in full. It runs every test that is not listed
+# under `exceptions` or `notApplicable`, and fails if a name here matches no test.
+
+# One-member tests of features that Standby has, which it cannot pass. They count as skipped.
+# docs/reference/etcd-conformance.md must list them.
+exceptions:
+  - reason: expects the cluster ID that etcd computes from its peer URLs and cluster token
+    tests:
+      - e2e/TestCtlV3GetFormat
+  - reason: expects the field names or messages of etcd's logger
+    tests:
+      - e2e/TestServerJsonLogging
+      - e2e/TestWarningApplyDuration
+  - reason: expects the metrics of the Go runtime, bbolt and raft
+    tests:
+      - e2e/TestNoMetricsMissing
+
+# Tests of which only these subtests apply. Each must pass.
+partial:
+  - reason: the other cases start three members
+    cases: [NoTLS]
+    tests:
+      - common/TestVerifyHashKVAfterCompactAndDefrag
+      - common/TestKVPut
+      - common/TestKVGet
+      - common/TestKVGetStream
+      - common/TestKVDelete
+      - common/TestLeaseGrantTimeToLive
+      - common/TestLeaseGrantAndList
+      - common/TestLeaseGrantTimeToLiveExpired
+      - common/TestLeaseGrantKeepAliveOnce
+      - common/TestLeaseGrantRevoke
+      - common/TestMemberList
+      - common/TestRoleAdd_Simple
+      - common/TestStatus
+      - common/TestTxnSucc
+      - common/TestTxnFail
+      - common/TestUserAdd_Simple
+      - common/TestUserAdd_DuplicateUserNotAllowed
+      - common/TestUserList
+      - common/TestUserDelete
+      - common/TestUserChangePassword
+      - common/TestWaitLeader
+      - common/TestWatch
+  - reason: the other cases start three members
+    cases: [single_node_cluster]
+    tests:
+      - e2e/TestNoErrorLogsDuringNormalOperations
+  - reason: the other cases start three members or need etcd's failpoints
+    cases: [no_failures, activated_no_space_alarm]
+    tests:
+      - e2e/TestHTTPHealthHandler
+      - e2e/TestHTTPLivezReadyzHandler
+  - reason: the other case connects to raft's peer port
+    cases: [reject_client_connection]
+    tests:
+      - e2e/TestConnectionRejectMessage
+
+notApplicable:
+  - reason: skips itself in etcd's suite, which has no body for it
+    tests:
+      - common/TestDowngradeWithNoAuth
+      - common/TestDowngradeWithInvalidAuth
+      - common/TestDowngradeWithRootAuth
+      - common/TestDowngradeWithUserAuth
+      - common/TestMoveLeaderWithNoAuth
+      - common/TestMoveLeaderWithInvalidAuth
+      - common/TestMoveLeaderWithRootAuth
+      - common/TestMoveLeaderWithUserAuth
+      - common/TestSnapshotWithNoAuth
+      - common/TestSnapshotWithInvalidAuth
+      - common/TestSnapshotWithRootAuth
+      - common/TestSnapshotWithUserAuth
+  - reason: starts several raft members
+    tests:
+      - common/TestCompact
+      - common/TestDefragOnline
+      - common/TestEndpointStatus
+      - common/TestEndpointHashKV
+      - common/TestEndpointHealth
+      - common/TestVerifyHashKVAfterCompact
+      - common/TestVerifyHashKVAfterTwoCompactsOnTombstone
+      - common/TestVerifyHashKVAfterCompactOnLastTombstone
+      - common/TestKVGetNoQuorum
+      - common/TestDefragmentWithNoAuth
+      - common/TestDefragmentWithInvalidAuth
+      - common/TestDefragmentWithRootAuth
+      - common/TestDefragmentWithUserAuth
+      - common/TestHashKVWithNoAuth
+      - common/TestHashKVWithInvalidAuth
+      - common/TestHashKVWithRootAuth
+      - common/TestHashKVWithUserAuth
+      - common/TestStatusWithNoAuth
+      - common/TestStatusWithInvalidAuth
+      - common/TestStatusWithRootAuth
+      - common/TestStatusWithUserAuth
+      - common/TestWaitLeader_MemberStop
+      - e2e/TestInPlaceRecovery
+      - e2e/TestCtlV3AuthEndpointHealth
+      - e2e/TestCtlV3MoveLeaderScenarios
+      - e2e/TestClusterVersion
+      - e2e/TestEtcdMultiPeer
+      - e2e/TestEtcdHealthyWithTinySnapshotCatchupEntries
+      - e2e/TestGracefulShutdown
+      - e2e/TestTxnRangeConsistency
+  - reason: adds, removes, updates or promotes a member, which only the operator does
+    tests:
+      - common/TestAuthMemberAdd
+      - common/TestAuthMemberRemove
+      - common/TestMemberAdd
+      - common/TestMemberRemove
+      - e2e/TestAuthCluster
+      - e2e/TestCtlV3AuthMemberUpdate
+      - e2e/TestMemberReplace
+      - e2e/TestMemberReplaceWithLearner
+      - e2e/TestCtlV3MemberListSerializable
+      - e2e/TestCtlV3MemberAdd
+      - e2e/TestCtlV3MemberAddAsLearner
+      - e2e/TestCtlV3MemberUpdate
+      - e2e/TestCtlV3MemberPromoteWithAuthFromLeader
+      - e2e/TestCtlV3MemberPromoteWithAuthFromFollower
+      - e2e/TestCtlV3MemberUpdateNoTLS
+      - e2e/TestCtlV3MemberUpdateClientTLS
+      - e2e/TestCtlV3MemberUpdateClientAutoTLS
+      - e2e/TestCtlV3MemberUpdatePeerTLS
+      - e2e/TestCtlV3ConsistentMemberList
+      - e2e/TestCtlV3MemberAddAsLearnerWithOneMemberDown
+      - e2e/TestIssue6361
+      - e2e/TestForceNewCluster
+      - e2e/TestForceNewCluster_MemberCount
+      - e2e/TestForceNewCluster_AddLearner_MemberCount
+      - e2e/TestReproduce20340
+      - e2e/TestV3LearnerMetricRecover
+      - e2e/TestV3LearnerMetricApplyFromSnapshotTest
+      - e2e/TestRuntimeReconfigGrowClusterSize
+      - e2e/TestRuntimeReconfigDecreaseClusterSize
+      - e2e/TestRuntimeReconfigRollingUpgrade
+      - e2e/TestCurlV3ClusterOperations
+  - reason: needs the failpoints of an instrumented etcd build
+    tests:
+      - e2e/TestDefragNoSpace
+      - e2e/TestFailoverOnDefrag
+      - e2e/TestRecoverSnapshotBackend
+      - e2e/TestReproduce17780
+      - e2e/TestReproduce19406
+      - e2e/TestIssue20271
+      - e2e/TestSnapDBDirSyncErrorRecovery
+      - e2e/TestSnapDBReceiveCrashWindow
+      - e2e/TestLeaseRevoke_IgnoreOldLeader
+      - e2e/TestLeaseRevoke_ClientSwitchToOtherMember
+      - e2e/TestLeaseRevokeDuringRenew
+      - e2e/TestResumeCompactionOnTombstone
+  - reason: reads, corrupts or replaces the files in etcd's data directory
+    tests:
+      - e2e/TestEtcdCorruptHash
+      - e2e/TestPeriodicCheckDetectsCorruption
+      - e2e/TestCompactHashCheckDetectCorruption
+      - e2e/TestCompactHashCheckDetectCorruptionWithFeatureGate
+      - e2e/TestCompactHashCheckDetectCorruptionInterrupt
+      - e2e/TestCompactHashCheckDetectCorruptionInterruptWithFeatureGate
+      - e2e/TestCtlV3DefragOffline
+      - e2e/TestRestoreCompactionRevBump
+      - e2e/TestBreakConsistentIndexNewerThanSnapshot
+      - e2e/TestEtctlutlMigrate
+  - reason: upgrades from or downgrades to another release of etcd
+    tests:
+      - e2e/TestDowngradeUpgradeClusterOf1
+      - e2e/TestDowngradeUpgrade2InClusterOf3
+      - e2e/TestDowngradeUpgradeClusterOf3
+      - e2e/TestDowngradeUpgradeClusterOf1WithSnapshot
+      - e2e/TestDowngradeUpgradeClusterOf3WithSnapshot
+      - e2e/TestDowngradeCancellationWithoutEnablingClusterOf1
+      - e2e/TestDowngradeCancellationRightAfterEnablingClusterOf1
+      - e2e/TestDowngradeCancellationWithoutEnablingClusterOf3
+      - e2e/TestDowngradeCancellationRightAfterEnablingClusterOf3
+      - e2e/TestDowngradeCancellationAfterDowngrading1InClusterOf3
+      - e2e/TestDowngradeCancellationAfterDowngrading2InClusterOf3
+      - e2e/TestMixVersionsSnapshotByAddingMember
+      - e2e/TestMixVersionsSnapshotByMockingPartition
+      - e2e/TestReleaseUpgrade
+      - e2e/TestReleaseUpgradeWithRestart
+      - e2e/TestClusterUpgradeAfterPromotingMembers
+      - e2e/TestV2DeprecationSnapshotMatches
+      - e2e/TestV2DeprecationSnapshotRecover
+  - reason: tests raft's peer transport or member discovery
+    tests:
+      - e2e/TestClusterOf1UsingV3Discovery_1endpoint
+      - e2e/TestClusterOf3UsingV3Discovery_1endpoint
+      - e2e/TestTLSClusterOf5UsingV3Discovery_1endpoint
+      - e2e/TestClusterOf1UsingV3Discovery_3endpoints
+      - e2e/TestClusterOf3UsingV3Discovery_3endpoints
+      - e2e/TestTLSClusterOf5UsingV3Discovery_3endpoints
+      - e2e/TestEtcdUnixPeers
+      - e2e/TestEtcdPeerCNAuth
+      - e2e/TestEtcdPeerMultiCNAuth
+      - e2e/TestEtcdPeerNameAuth
+      - e2e/TestEtcdPeerLocalAddr
+  - reason: tests etcd's configuration file, or its flags for raft, bbolt or the v2 store
+    tests:
+      - e2e/TestEtcdExampleConfig
+      - e2e/TestBootstrapDefragFlag
+      - e2e/TestSnapshotCatchupEntriesFlag
+      - e2e/TestEtcdDeprecatedFlags
+      - e2e/TestV2DeprecationEnforceDefaultValue
+      - e2e/TestV2DeprecationNotYet
+  - reason: tests the proxies that are built into the etcd binary
+    tests:
+      - e2e/TestGrpcproxyAndCommonName
+      - e2e/TestGrpcproxyAndListenCipherSuite
+      - e2e/TestGrpcProxyAutoSync
+      - e2e/TestGrpcProxyTLSVersions
+      - e2e/TestGateway
+  - reason: tests etcdctl or etcdutl without a server
+    tests:
+      - e2e/TestCtlV3CompletionBash
+      - e2e/TestUtlV3CompletionBash
+  - reason: tests the Go client through the HTTP/2 debug log of Go's server
+    tests:
+      - common/TestAuthority
+
+# Tests that measure latency or load every CPU, and so run with no other test.
+alone:
+  - e2e/TestCtlV3AuthCertCNWithWithConcurrentOperation
+  - e2e/TestCurlV3_MaxStreams_BelowLimit_NoTLS_Medium
+  - e2e/TestCurlV3_MaxStreamsNoTLS_BelowLimit_Large
+  - e2e/TestCurlV3_MaxStreams_ReachLimit_NoTLS_Medium
+  - e2e/TestCurlV3_MaxStreams_BelowLimit_TLS_Medium
+  - e2e/TestCurlV3_MaxStreams_ReachLimit_TLS_Medium
+  - e2e/TestWatchDelayForPeriodicProgressNotification
+  - e2e/TestWatchDelayForManualProgressNotification
+  - e2e/TestWatchDelayForEvent
+  - e2e/TestDeleteEventDrop_Issue18089
+
+# The subset that `cargo xtask test` runs.
+quick:
+  - common/TestAlarm
+  - common/TestAuthPrefixPerm
+  - common/TestAuthJWTOnly
+  - common/TestKVDelete
+  - common/TestTxnSucc
+  - e2e/TestConnectionMultiplexing
+  - e2e/TestCtlV3AuthCertCN
+  - e2e/TestCtlV3Snapshot
+  - e2e/TestV3MetricsInsecure
+  - e2e/TestCurlV3CipherSuitesValid
+  - e2e/TestCurlV3Auth
+  - e2e/TestCurlV3CampaignNoTLS
+  - e2e/TestCurlV3LockOperations
+  - e2e/TestCurlV3MaintenanceStatus

@@ -1,0 +1,131 @@
+//! Decides from `e2e/etcd/tests.yaml` what to do with each published test.
+
+use serde::Deserialize;
+
+use crate::error::{Error, Result};
+use crate::paths::repository;
+
+/// What to do with a test. Every exclusion has a reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Plan {
+    Run,
+    RunCases { cases: Vec<String>, reason: String },
+    Exception(String),
+    NotApplicable(String),
+}
+
+/// A top-level Go test.
+#[derive(Clone, Debug)]
+pub struct Test {
+    pub suite: &'static str,
+    pub name: String,
+    pub plan: Plan,
+    pub alone: bool,
+    pub quick: bool,
+}
+
+impl Test {
+    pub fn new(suite: &'static str, name: &str) -> Self {
+        Self {
+            suite,
+            name: name.to_owned(),
+            plan: Plan::Run,
+            alone: false,
+            quick: false,
+        }
+    }
+
+    pub fn runs(&self) -> bool {
+        matches!(self.plan, Plan::Run | Plan::RunCases { .. })
+    }
+
+    /// The subtests to run; empty for all.
+    pub fn cases(&self) -> &[String] {
+        match &self.plan {
+            Plan::RunCases { cases, .. } => cases,
+            _ => &[],
+        }
+    }
+}
+
+impl std::fmt::Display for Test {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.suite, self.name)
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Selection {
+    exceptions: Vec<Group>,
+    partial: Vec<PartialGroup>,
+    not_applicable: Vec<Group>,
+    alone: Vec<String>,
+    quick: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Group {
+    reason: String,
+    tests: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PartialGroup {
+    reason: String,
+    cases: Vec<String>,
+    tests: Vec<String>,
+}
+
+impl Selection {
+    pub fn read() -> Result<Self> {
+        let path = repository().join("e2e/etcd/tests.yaml");
+        let text = std::fs::read_to_string(&path).map_err(Error::file("read", &path))?;
+        Ok(serde_yaml::from_str(&text)?)
+    }
+
+    /// Applies the selection to the tests that the suites contain.
+    pub fn plan(&self, mut tests: Vec<Test>) -> Result<Vec<Test>> {
+        let exceptions = self.exceptions.iter();
+        let exceptions = exceptions.map(|it| (&it.tests, Plan::Exception(it.reason.clone())));
+        let excluded = self.not_applicable.iter();
+        let excluded = excluded.map(|it| (&it.tests, Plan::NotApplicable(it.reason.clone())));
+        let partial = self.partial.iter().map(|it| {
+            let (cases, reason) = (it.cases.clone(), it.reason.clone());
+            (&it.tests, Plan::RunCases { cases, reason })
+        });
+        for (names, plan) in exceptions.chain(excluded).chain(partial) {
+            for name in names {
+                let test = find(&mut tests, name)?;
+                if test.plan != Plan::Run {
+                    return Err(invalid(name, "is listed twice"));
+                }
+                test.plan = plan.clone();
+            }
+        }
+        for name in &self.alone {
+            find(&mut tests, name)?.alone = true;
+        }
+        for name in &self.quick {
+            find(&mut tests, name)?.quick = true;
+        }
+        Ok(tests)
+    }
+}
+
+fn find<'a>(tests: &'a mut [Test], name: &str) -> Result<&'a mut Test> {
+    let wanted = name.split_once('/');
+    tests
+        .iter_mut()
+        .find(|test| wanted == Some((test.suite, &test.name)))
+        .ok_or_else(|| invalid(name, "matches no test"))
+}
+
+fn invalid(name: &str, problem: &str) -> Error {
+    Error::Unexpected(format!("e2e/etcd/tests.yaml: {name} {problem}"))
+}
+
+#[cfg(test)]
+mod tests;

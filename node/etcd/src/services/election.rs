@@ -1,0 +1,175 @@
+//! The Election service. The head of a [`Queue`] is the leader.
+
+use std::pin::Pin;
+
+use futures::Stream;
+use standby_interface::Replication;
+use tonic::{Code, Request, Response, Status};
+
+use super::node::Node;
+use super::queue::{Caller, Queue, Ticket, Waiter, revision_of};
+use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
+use crate::pb::v3electionpb::election_server::Election;
+use crate::pb::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
+    ProclaimResponse, ResignRequest, ResignResponse,
+};
+use crate::state::Outcome;
+use crate::watch::WatchHub;
+
+const NOT_LEADER: &str = "election: not leader";
+const NO_LEADER: &str = "election: no leader";
+
+/// v3electionpb.Election
+pub struct ElectionService<R> {
+    node: Node<R>,
+    hub: WatchHub,
+}
+
+impl<R: Replication<Outcome>> ElectionService<R> {
+    /// Creates the service for `node`. `hub` must be the event sink of the same state.
+    pub fn new(node: Node<R>, hub: WatchHub) -> Self {
+        Self { node, hub }
+    }
+}
+
+fn ticket(leader: Option<LeaderKey>) -> Result<Ticket, Status> {
+    let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
+    Ok(Ticket {
+        key: leader.key,
+        created: leader.rev,
+        lease: leader.lease,
+    })
+}
+
+type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl<R: Replication<Outcome>> Election for ElectionService<R> {
+    type ObserveStream = Leaders;
+
+    async fn campaign(
+        &self,
+        request: Request<CampaignRequest>,
+    ) -> Result<Response<CampaignResponse>, Status> {
+        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let waiter = Waiter {
+            queue: Queue::named(&request.name),
+            lease: request.lease,
+            value: Some(request.value),
+            lost: NOT_LEADER,
+        };
+        let (ticket, header) = caller.acquire(waiter).await?;
+        let leader = Some(LeaderKey {
+            name: request.name,
+            key: ticket.key,
+            rev: ticket.created,
+            lease: ticket.lease,
+        });
+        Ok(Response::new(CampaignResponse { header, leader }))
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<ProclaimRequest>,
+    ) -> Result<Response<ProclaimResponse>, Status> {
+        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let mut ticket = ticket(request.leader)?;
+        ticket.lease = caller.lease_or_new(ticket.lease).await?;
+        let response = caller.update(&ticket, request.value).await?;
+        if !response.succeeded {
+            return Err(Status::unknown(NOT_LEADER));
+        }
+        let header = response.header;
+        Ok(Response::new(ProclaimResponse { header }))
+    }
+
+    async fn leader(
+        &self,
+        request: Request<LeaderRequest>,
+    ) -> Result<Response<LeaderResponse>, Status> {
+        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let mut head = caller.range(Queue::named(&request.name).head()).await?;
+        let kv = head.kvs.pop().ok_or_else(|| Status::unknown(NO_LEADER))?;
+        Ok(Response::new(LeaderResponse {
+            header: head.header,
+            kv: Some(kv),
+        }))
+    }
+
+    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
+        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let queue = Queue::named(&request.name);
+        let first = caller.range(queue.head()).await?;
+        let observer = Observer {
+            caller,
+            queue,
+            seen: revision_of(first.header),
+            first: Some(first),
+            sent: None,
+        };
+        let leaders = futures::stream::try_unfold(observer, async |mut observer| {
+            let leader = observer.next().await?;
+            Ok(Some((leader, observer)))
+        });
+        Ok(Response::new(Box::pin(leaders)))
+    }
+
+    async fn resign(
+        &self,
+        request: Request<ResignRequest>,
+    ) -> Result<Response<ResignResponse>, Status> {
+        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let header = caller.leave(&ticket(request.leader)?).await?.header;
+        Ok(Response::new(ResignResponse { header }))
+    }
+}
+
+/// Reads the leader at each revision that changed the election.
+struct Observer<R> {
+    caller: Caller<R>,
+    queue: Queue,
+    /// The last revision read.
+    seen: i64,
+    /// The head when the call began, until it is handled.
+    first: Option<RangeResponse>,
+    /// The create and mod revisions of the last leader sent.
+    sent: Option<(i64, i64)>,
+}
+
+impl<R: Replication<Outcome>> Observer<R> {
+    async fn next(&mut self) -> Result<LeaderResponse, Status> {
+        loop {
+            let mut head = match self.first.take() {
+                Some(first) => first,
+                None => self.next_head().await?,
+            };
+            let Some(kv) = head.kvs.pop() else { continue };
+            let version = (kv.create_revision, kv.mod_revision);
+            if self.sent.replace(version) != Some(version) {
+                let mut header = head.header.unwrap_or_default();
+                header.revision = self.seen;
+                return Ok(LeaderResponse {
+                    header: Some(header),
+                    kv: Some(kv),
+                });
+            }
+        }
+    }
+
+    async fn next_head(&mut self) -> Result<RangeResponse, Status> {
+        loop {
+            let keys = (&self.queue.start, &self.queue.end);
+            self.seen = self.caller.await_change(keys, self.seen).await?;
+            let request = RangeRequest {
+                revision: self.seen,
+                ..self.queue.head()
+            };
+            match self.caller.range(request).await {
+                // A compaction passed the revision, so the next change is the current state.
+                Err(status) if status.code() == Code::OutOfRange => {}
+                head => return head,
+            }
+        }
+    }
+}
