@@ -131,8 +131,8 @@ impl<O: Send + 'static> Driver<O> {
             digest: None,
             digest_due: Micros(0),
             publish_pending: false,
-            response_spin: SpinWait::new(SPIN_FOR_RESPONSE_US),
-            command_spin: SpinWait::new(SPIN_FOR_COMMAND_US),
+            response_spin: SpinWait::within_quota(SPIN_FOR_RESPONSE_US),
+            command_spin: SpinWait::within_quota(SPIN_FOR_COMMAND_US),
             feed_outputs: None,
         }
     }

@@ -5,6 +5,8 @@
 //! an idle CPU would take half of such a write's latency, so spinning is cheaper. The driver spins
 //! only when responses are usually that fast, and never under load, when the CPUs have other work.
 
+mod quota;
+
 use standby_core::Micros;
 
 /// Tracks how long one kind of event usually takes to arrive.
@@ -26,6 +28,16 @@ impl SpinWait {
             average: Micros(0),
             since: None,
         }
+    }
+
+    /// Like [`SpinWait::new`], but never spins under a quota of less than one CPU. Spinning would
+    /// use the quota up, and the kernel would then stop the whole process for the rest of the period.
+    pub fn within_quota(limit_us: u64) -> Self {
+        Self::new(if quota::is_below_one_cpu() {
+            0
+        } else {
+            limit_us
+        })
     }
 
     /// Records whether the event is being waited for at `now`.
