@@ -5,13 +5,20 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 use standby_core::Epoch;
 
+pub use crate::pb::commandpb::Caller;
+use crate::pb::commandpb::auth_change::Change;
 pub use crate::pb::commandpb::command::Command;
-use crate::pb::commandpb::{Command as Envelope, Compact, GrantLease, RevokeLease, Sweep};
+use crate::pb::commandpb::{
+    AuthChange, Command as Envelope, Compact, GrantLease, RevokeLease, Sweep,
+};
 use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
-/// The encoding version, stored in the first byte. A node stops on any other value, which a newer
+/// The encoding version, stored in the first byte. A node stops on an unknown value, which a newer
 /// build must have written.
 const VERSION: u8 = 1;
+/// The version of a command that changes auth or has a caller. A build without auth would skip the
+/// caller, and apply a write that the other nodes refuse.
+const VERSION_AUTH: u8 = 2;
 
 /// Why a log payload is not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -20,7 +27,7 @@ pub enum DecodeError {
     #[error("the payload is empty")]
     Empty,
     /// The payload was written by a newer build.
-    #[error("unknown command encoding {found}; this build supports {VERSION}")]
+    #[error("unknown command encoding {found}; this build supports {VERSION} and {VERSION_AUTH}")]
     Version {
         /// The version byte.
         found: u8,
@@ -36,11 +43,19 @@ pub enum DecodeError {
 /// Encodes `command` as a log payload.
 #[must_use]
 pub fn encode(command: Command) -> Bytes {
+    encode_as(command, None)
+}
+
+/// Encodes a `command` that is applied only if `caller` is then permitted to run it.
+#[must_use]
+pub fn encode_as(command: Command, caller: Option<Caller>) -> Bytes {
+    let has_auth = caller.is_some() || matches!(command, Command::Auth(_));
     let envelope = Envelope {
         command: Some(command),
+        caller,
     };
     let mut payload = BytesMut::with_capacity(1 + envelope.encoded_len());
-    payload.put_u8(VERSION);
+    payload.put_u8(if has_auth { VERSION_AUTH } else { VERSION });
     envelope.encode_raw(&mut payload);
     payload.freeze()
 }
@@ -49,13 +64,25 @@ pub fn encode(command: Command) -> Bytes {
 ///
 /// # Errors
 /// If the payload is malformed or was written by a newer build.
-pub fn decode(mut payload: Bytes) -> Result<Command, DecodeError> {
+pub fn decode(payload: Bytes) -> Result<Command, DecodeError> {
+    decode_with_caller(payload).map(|(command, _)| command)
+}
+
+/// Like [`decode`], and also returns the command's caller.
+///
+/// # Errors
+/// If the payload is malformed or was written by a newer build.
+pub fn decode_with_caller(mut payload: Bytes) -> Result<(Command, Option<Caller>), DecodeError> {
     if payload.is_empty() {
         return Err(DecodeError::Empty);
     }
-    match payload.get_u8() {
-        VERSION => Envelope::decode(payload)?.command.ok_or(DecodeError::Kind),
-        found => Err(DecodeError::Version { found }),
+    let envelope = match payload.get_u8() {
+        VERSION | VERSION_AUTH => Envelope::decode(payload)?,
+        found => return Err(DecodeError::Version { found }),
+    };
+    match envelope.command {
+        None | Some(Command::Auth(AuthChange { change: None })) => Err(DecodeError::Kind),
+        Some(command) => Ok((command, envelope.caller)),
     }
 }
 
@@ -70,6 +97,11 @@ pub fn frees_space(command: &Command) -> bool {
         | Command::Sweep(_) => true,
         Command::Txn(txn) => !has_puts(txn),
         Command::Put(_) | Command::GrantLease(_) => false,
+        // A full disk must not prevent taking access away.
+        Command::Auth(auth) => !matches!(
+            auth.change,
+            Some(Change::AddUser(_) | Change::AddRole(_) | Change::GrantPermission(_))
+        ),
     }
 }
 
@@ -83,6 +115,17 @@ fn has_puts(txn: &TxnRequest) -> bool {
             Some(Request::RequestTxn(nested)) => has_puts(nested),
             _ => false,
         })
+}
+
+impl Caller {
+    /// The user `name`, identified by a certificate or a simple token.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self {
+            user: name.to_owned(),
+            token_revision: None,
+        }
+    }
 }
 
 impl From<PutRequest> for Command {
@@ -140,4 +183,12 @@ pub fn expire_lease(id: i64, granted_index: u64, epoch: Epoch) -> Command {
 #[must_use]
 pub fn sweep() -> Command {
     Command::Sweep(Sweep {})
+}
+
+/// Changes users or roles. This needs format level 2.
+#[must_use]
+pub fn auth(change: Change) -> Command {
+    Command::Auth(AuthChange {
+        change: Some(change),
+    })
 }

@@ -1,8 +1,11 @@
 //! Errors returned to clients. Messages and gRPC codes match etcd's, because clients compare both.
 
-use standby_interface::ReplicationError;
+mod auth;
+
+use standby_interface::{LevelError, ReplicationError};
 use tonic::{Code, Status};
 
+pub use self::auth::AuthError;
 use crate::limits::MAX_TXN_LEVELS;
 
 /// An error in etcd's wording.
@@ -65,8 +68,11 @@ pub enum EtcdError {
     /// Specific to Standby; etcd allows deeper nesting.
     #[error("standby: transactions are nested more than {MAX_TXN_LEVELS} levels deep")]
     TxnTooDeep,
-    #[error("etcdserver: authentication is not enabled")]
-    AuthNotEnabled,
+    #[error(transparent)]
+    Auth(#[from] AuthError),
+    /// Specific to Standby: a node is too old for the command, or the operator is down.
+    #[error("standby: {0}")]
+    Level(#[from] LevelError),
     /// Specific to Standby; etcd would run out of memory.
     #[error(
         "standby: the response does not fit in the node's free memory; read fewer keys at a time \
@@ -100,7 +106,6 @@ impl EtcdError {
             Self::Corrupt => Code::DataLoss,
             Self::LeaseNotFound => Code::NotFound,
             Self::LeaseExists
-            | Self::AuthNotEnabled
             | Self::NotSupportedForLearner
             | Self::NotLeader
             | Self::BadLeaderTransferee => Code::FailedPrecondition,
@@ -110,8 +115,10 @@ impl EtcdError {
             | Self::LeaderChanged
             | Self::Stopped
             | Self::Timeout
+            | Self::Level(_)
             | Self::NotApplied => Code::Unavailable,
             Self::Storage(_) => Code::Internal,
+            Self::Auth(error) => error.code(),
         }
     }
 }

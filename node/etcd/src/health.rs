@@ -12,6 +12,7 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use crate::limits::HEALTH_CHECK_MS;
 use crate::pb::etcdserverpb::RangeRequest;
 use crate::pb::etcdserverpb::kv_server::Kv;
+use crate::services::guard::HealthCheck;
 
 /// Returns etcd's names of the active alarms (`NOSPACE`, `CORRUPT`).
 pub type AlarmSource = Arc<dyn Fn() -> Vec<&'static str> + Send + Sync>;
@@ -105,8 +106,10 @@ impl<K: Kv> HealthChecks<K> {
             serializable,
             ..RangeRequest::default()
         };
+        let mut request = Request::new(request);
+        request.extensions_mut().insert(HealthCheck);
         let limit = Duration::from_millis(HEALTH_CHECK_MS);
-        match tokio::time::timeout(limit, self.kv.range(Request::new(request))).await {
+        match tokio::time::timeout(limit, self.kv.range(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err(Status::from(crate::error::EtcdError::Timeout)

@@ -101,7 +101,12 @@ impl Interface for Etcd {
             quota_backend_bytes: quota.map(|quota| quota.bytes(host.disk_bytes())),
             clock: Arc::new(MonotonicClock::start()),
         };
-        let node = Node::with_limits(node_parts, self.options.request_limits());
+        let node = Node::with_auth(
+            node_parts,
+            self.options.request_limits(),
+            &self.options.auth,
+        );
+        node.check_root_password_file()?;
         let follows_disk = quota == Some(Quota::HalfDisk);
         tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
         let retention = self.options.retention(parts.standalone);

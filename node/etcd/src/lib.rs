@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod auth;
 mod codec;
 pub mod command;
 pub mod error;

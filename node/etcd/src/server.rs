@@ -3,6 +3,7 @@
 //! Accepts connections, routes requests to services, and closes connections at shutdown or when the
 //! node loses its role.
 
+mod auth;
 mod authority;
 mod concurrency;
 mod connections;
@@ -16,6 +17,7 @@ mod ping_acks;
 mod preface;
 mod request_size;
 
+pub use auth::AuthHandler;
 pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};

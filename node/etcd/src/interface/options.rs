@@ -6,6 +6,7 @@ use standby_interface::InterfaceOptions;
 use standby_interface::units::{parse_count, parse_milliseconds, parse_size};
 
 use super::retention::{CompactionOptions, Retention};
+use crate::auth::AuthOptions;
 use crate::limits::{
     COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, DEFAULT_QUOTA_BYTES,
     MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
@@ -52,6 +53,10 @@ pub struct EtcdOptions {
     #[arg(long, env = "STANDBY_MAX_TXN_OPS", value_name = "COUNT",
           value_parser = |text: &str| within(parse_count(text)?, MAX_TXN_OPS_RANGE))]
     pub max_txn_ops: Option<usize>,
+
+    /// Authentication.
+    #[command(flatten)]
+    pub auth: AuthOptions,
 
     /// The node's memory limit in bytes, from `--memory-limit` or its cgroup.
     #[arg(skip)]

@@ -56,6 +56,7 @@ const METHODS: &[(&str, &str)] = &[
     ("/v3electionpb.Election/Leader", UNARY),
     ("/v3electionpb.Election/Observe", SERVER_STREAM),
     ("/v3electionpb.Election/Resign", UNARY),
+    ("/etcdserverpb.Auth/Authenticate", UNARY),
 ];
 
 /// One method's series.

@@ -16,7 +16,7 @@ use crate::services::node::Node;
 use crate::state::Outcome;
 use crate::watch::WatchHub;
 
-type Handler = Arc<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>;
+pub(super) type Handler = Arc<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>;
 
 /// v3lockpb.Lock and v3electionpb.Election
 #[derive(Clone)]

@@ -13,6 +13,7 @@ use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
+use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::forward::Forwarder;
 use super::request_size::MessageLimits;
@@ -22,7 +23,6 @@ use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 use crate::pb::etcdserverpb::watch_server::{Watch, WatchServer};
-use crate::services::auth::AuthService;
 
 /// The services of the client port.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub struct GrpcServices<K, W, L, M, C> {
     /// etcdserverpb.Cluster
     pub cluster: C,
     /// etcdserverpb.Auth
-    pub auth: AuthService,
+    pub auth: AuthHandler,
     /// v3lockpb.Lock and v3electionpb.Election
     pub concurrency: ConcurrencyServices,
     /// The limits on the messages of the KV service.
@@ -56,7 +56,7 @@ struct Servers<K, W, L, M, C, H> {
     lease: LeaseServer<L>,
     maintenance: MaintenanceServer<M>,
     cluster: ClusterServer<C>,
-    auth: AuthService,
+    auth: AuthHandler,
     concurrency: ConcurrencyServices,
     limits: MessageLimits,
     health: HealthServer<H>,
@@ -162,9 +162,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             Some("v3lockpb.Lock") => (servers.concurrency.lock)(request.map(Body::new)),
             Some("v3electionpb.Election") => (servers.concurrency.election)(request.map(Body::new)),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
-            Some("etcdserverpb.Auth") if AuthService::serves(path) => {
-                Box::pin(servers.auth.clone().call(request))
-            }
+            Some("etcdserverpb.Auth") => (servers.auth.0)(request.map(Body::new)),
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })
@@ -184,6 +182,7 @@ fn belongs_to_primary(request: &Request<Incoming>) -> bool {
     let services = [
         "/etcdserverpb.KV/",
         "/etcdserverpb.Lease/",
+        "/etcdserverpb.Auth/",
         "/v3lockpb.Lock/",
         "/v3electionpb.Election/",
     ];

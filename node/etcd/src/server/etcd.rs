@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
+use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
@@ -23,7 +24,6 @@ use super::request_size::MessageLimits;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
-use crate::services::auth::AuthService;
 use crate::services::cluster::ClusterService;
 use crate::services::kv::KvService;
 use crate::services::lease::LeaseService;
@@ -92,6 +92,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let mut background = JoinSet::new();
         background.spawn(follow_role);
         background.spawn(self.node.clone().run_leases());
+        background.spawn(self.node.clone().run_auth());
         let serving = listeners.into_iter().map(|listener| {
             self.connections
                 .serve(listener, tls.clone(), service.clone(), shutdown.clone())
@@ -131,6 +132,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             self.hub.clone(),
             Arc::new(node.view().clone()),
             header,
+            Arc::clone(node.guard()),
             role.clone(),
             self.close_signals.clone(),
             self.options.watch_progress_interval_ms,
@@ -141,7 +143,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             maintenance: MaintenanceService::new(node.clone()),
             cluster: ClusterService::new(node.clone()),
             kv: kv.clone(),
-            auth: AuthService::new(node.clone()),
+            auth: AuthHandler::new(node),
             concurrency: ConcurrencyServices::new(node, &self.hub),
             limits: MessageLimits::new(node.limits(), node.view().memory().clone()),
         };

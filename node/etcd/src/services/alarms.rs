@@ -6,7 +6,8 @@ use standby_interface::{LEVEL_2, Replication};
 use tonic::Status;
 
 use super::node::{Node, outcome_mismatch};
-use crate::command::Command;
+use crate::command::{Caller, Command};
+use crate::error::EtcdError;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::state::Outcome;
@@ -65,7 +66,11 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     /// Serves an alarm request, and returns the alarms that it listed or changed.
-    pub(super) async fn alarm(&self, request: AlarmRequest) -> Result<Vec<AlarmMember>, Status> {
+    pub(super) async fn alarm(
+        &self,
+        request: AlarmRequest,
+        caller: Option<Caller>,
+    ) -> Result<Vec<AlarmMember>, Status> {
         let (Ok(action), Ok(kind)) = (
             AlarmAction::try_from(request.action),
             AlarmType::try_from(request.alarm),
@@ -86,7 +91,7 @@ impl<R: Replication<Outcome>> Node<R> {
                 Ok(alarms)
             }
             AlarmAction::Activate if kind == AlarmType::None => Ok(Vec::new()),
-            AlarmAction::Activate => self.log_alarm(request).await,
+            AlarmAction::Activate => self.log_alarm(request, caller).await,
             AlarmAction::Deactivate => {
                 let automatic = self.automatic_alarm().filter(|alarm| *alarm == named);
                 if automatic.is_some() {
@@ -94,18 +99,22 @@ impl<R: Replication<Outcome>> Node<R> {
                 }
                 // etcd's recovery from NOSPACE disarms, and that must not raise the format level.
                 if self.view().alarms().contains(&named) {
-                    return self.log_alarm(request).await;
+                    return self.log_alarm(request, caller).await;
                 }
                 Ok(Vec::from_iter(automatic))
             }
         }
     }
 
-    async fn log_alarm(&self, request: AlarmRequest) -> Result<Vec<AlarmMember>, Status> {
+    async fn log_alarm(
+        &self,
+        request: AlarmRequest,
+        caller: Option<Caller>,
+    ) -> Result<Vec<AlarmMember>, Status> {
         self.check_primary()?;
         let raised = self.replication().require_level(LEVEL_2).await;
-        raised.map_err(|error| Status::unavailable(format!("standby: {error}")))?;
-        match self.write(Command::Alarm(request)).await? {
+        raised.map_err(EtcdError::from)?;
+        match self.write_as(Command::Alarm(request), caller).await? {
             Outcome::Alarm(changed) => Ok(Vec::from_iter(changed?)),
             outcome => Err(outcome_mismatch(&outcome)),
         }

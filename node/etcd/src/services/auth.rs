@@ -1,65 +1,326 @@
-//! The Auth calls that clients make without being asked to. They report that authentication is off,
-//! so a client with a user and password continues without them, as it does with etcd.
+//! The Auth service. Any node answers `Authenticate` and `AuthStatus`; the rest needs the primary.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
-use hyper::body::Incoming;
-use standby_interface::Replication;
-use tonic::body::Body;
-use tonic::server::Grpc;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use standby_interface::{LEVEL_2, Replication};
 use tonic::{Request, Response, Status};
 
+use super::guard::Credentials;
 use super::node::Node;
-use super::watch::HeaderSource;
-use crate::codec::SmallBuffers;
-use crate::error::EtcdError;
-use crate::pb::etcdserverpb::{AuthStatusRequest, AuthStatusResponse};
+use crate::auth::{Access, AuthStore, ROOT, new_token_key};
+use crate::command::{self, Caller};
+use crate::error::{AuthError, EtcdError};
+use crate::pb::authpb::{Permission, permission::Type};
+use crate::pb::commandpb::auth_change::Change;
+use crate::pb::commandpb::{AddUser, Disable, SetPassword};
+use crate::pb::etcdserverpb::auth_server::Auth;
+use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
 use crate::state::Outcome;
 
-const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
-const AUTH_STATUS: &str = "/etcdserverpb.Auth/AuthStatus";
-/// The revision of etcd's auth store before any change.
-const FIRST_AUTH_REVISION: u64 = 1;
+type Answer<T> = Result<Response<T>, Status>;
+type Header = Option<ResponseHeader>;
 
-/// The supported part of etcdserverpb.Auth.
-#[derive(Clone)]
-pub struct AuthService {
-    header: HeaderSource,
+/// etcdserverpb.Auth
+pub struct AuthService<R> {
+    node: Node<R>,
 }
 
-impl AuthService {
-    /// Creates the service for `node`.
-    pub fn new<R: Replication<Outcome>>(node: Node<R>) -> Self {
+impl<R> Clone for AuthService<R> {
+    fn clone(&self) -> Self {
         Self {
-            header: Arc::new(move || node.current_header()),
+            node: self.node.clone(),
         }
     }
+}
 
-    pub(crate) fn serves(path: &str) -> bool {
-        matches!(path, AUTHENTICATE | AUTH_STATUS)
+impl<R: Replication<Outcome>> Node<R> {
+    /// Logs `change` and returns `true`, unless it fails or has no effect. Only a change that is
+    /// logged raises the format level.
+    pub(super) async fn change_auth(
+        &self,
+        change: Change,
+        caller: Option<Caller>,
+    ) -> Result<bool, EtcdError> {
+        self.barrier().await?;
+        if self.view().auth().get().plan(&change)?.is_empty() {
+            return Ok(false);
+        }
+        self.replication().require_level(LEVEL_2).await?;
+        self.write_as(command::auth(change), caller).await?;
+        Ok(true)
+    }
+}
+
+impl<R: Replication<Outcome>> AuthService<R> {
+    /// Creates the service for `node`.
+    pub fn new(node: Node<R>) -> Self {
+        Self { node }
     }
 
-    /// Answers a request whose path it [`serves`](Self::serves).
-    pub(crate) async fn call(
-        self,
-        request: http::Request<Incoming>,
-    ) -> Result<http::Response<Body>, Infallible> {
-        let refuses = request.uri().path() == AUTHENTICATE;
-        let status = AuthStatusResponse {
-            header: Some((self.header)()),
-            enabled: false,
-            auth_revision: FIRST_AUTH_REVISION,
+    fn header(&self) -> ResponseHeader {
+        self.node.current_header()
+    }
+
+    /// Checks a request against the primary's current state, and returns its user and message.
+    async fn admit<T: Sync>(
+        &self,
+        request: Request<T>,
+        rule: impl Fn(Access<'_>, &T) -> Result<(), AuthError>,
+    ) -> Result<(Option<Caller>, T), EtcdError> {
+        self.node.check_leader(request.metadata())?;
+        self.node.check_primary()?;
+        self.node.barrier().await?;
+        let (who, message) = Credentials::split(request);
+        let caller = self.node.authorize(&who, |access| rule(access, &message));
+        Ok((caller.await?, message))
+    }
+
+    async fn admit_admin<T: Sync>(
+        &self,
+        request: Request<T>,
+    ) -> Result<(Option<Caller>, T), EtcdError> {
+        self.admit(request, |access, _| access.admin()).await
+    }
+
+    async fn log(&self, change: Change, caller: Option<Caller>) -> Result<Header, EtcdError> {
+        let undoes_flag = match &change {
+            Change::Disable(_) => true,
+            Change::SetPassword(set) => set.name == ROOT,
+            _ => false,
         };
-        // Either request is read to its end, and decodes as this one, which has no fields.
-        let answer = tower::service_fn(move |_: Request<AuthStatusRequest>| {
-            std::future::ready(if refuses {
-                Err(Status::from(EtcdError::AuthNotEnabled))
-            } else {
-                Ok(Response::new(status))
-            })
+        if undoes_flag && self.node.guard().root_password_file().is_some() {
+            return Err(AuthError::Managed.into());
+        }
+        self.node.change_auth(change, caller).await?;
+        Ok(Some(self.header()))
+    }
+
+    /// Serves a request that needs the root role and becomes one change.
+    async fn change<T: Sync>(
+        &self,
+        request: Request<T>,
+        change: impl FnOnce(T) -> Change,
+    ) -> Result<Header, EtcdError> {
+        let (caller, message) = self.admit_admin(request).await?;
+        self.log(change(message), caller).await
+    }
+
+    fn store(&self) -> Arc<AuthStore> {
+        self.node.view().auth().get()
+    }
+
+    async fn hash(&self, password: String) -> Result<Bytes, EtcdError> {
+        self.node.guard().passwords().hash(password.into()).await
+    }
+}
+
+#[tonic::async_trait]
+impl<R: Replication<Outcome>> Auth for AuthService<R> {
+    async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> Answer<pb::AuthEnableResponse> {
+        let change = |_| Change::Enable(new_token_key());
+        let header = self.change(request, change).await?;
+        Ok(Response::new(pb::AuthEnableResponse { header }))
+    }
+
+    async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> Answer<pb::AuthDisableResponse> {
+        let change = |_| Change::Disable(Disable {});
+        let header = self.change(request, change).await?;
+        Ok(Response::new(pb::AuthDisableResponse { header }))
+    }
+
+    async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> Answer<pb::AuthStatusResponse> {
+        self.node.check_leader(request.metadata())?;
+        // As in etcd, this needs no user, but a bad token is an error.
+        let (who, _) = Credentials::split(request);
+        self.node.authorize(&who, |_| Ok(())).await?;
+        self.node.catch_up().await?;
+        let store = self.store();
+        Ok(Response::new(pb::AuthStatusResponse {
+            header: Some(self.header()),
+            enabled: store.enabled,
+            auth_revision: store.revision,
+        }))
+    }
+
+    async fn authenticate(
+        &self,
+        request: Request<pb::AuthenticateRequest>,
+    ) -> Answer<pb::AuthenticateResponse> {
+        let guard = self.node.guard();
+        // While auth is off, answer at once in any role, so that clients with a password go on.
+        guard.await_enforced().await?.ok_or(AuthError::NotEnabled)?;
+        self.node.catch_up().await?;
+        self.node.ensure_token_key().await?;
+        let store = guard.enforced()?.ok_or(AuthError::NotEnabled)?;
+        let pb::AuthenticateRequest { name, password } = request.into_inner();
+        let token = guard.log_in(store, name, &password).await?;
+        let header = Some(self.header());
+        Ok(Response::new(pb::AuthenticateResponse { header, token }))
+    }
+
+    async fn user_add(
+        &self,
+        request: Request<pb::AuthUserAddRequest>,
+    ) -> Answer<pb::AuthUserAddResponse> {
+        let (caller, request) = self.admit_admin(request).await?;
+        let mut user = AddUser {
+            name: request.name,
+            password_hash: Bytes::new(),
+            no_password: request.options.is_some_and(|options| options.no_password),
+        };
+        if !user.no_password {
+            user.password_hash = self.hash(request.password).await?;
+        }
+        let header = self.log(Change::AddUser(user), caller).await?;
+        Ok(Response::new(pb::AuthUserAddResponse { header }))
+    }
+
+    async fn user_get(
+        &self,
+        request: Request<pb::AuthUserGetRequest>,
+    ) -> Answer<pb::AuthUserGetResponse> {
+        let admitted = self.admit(request, |access, get| access.get_user(&get.name));
+        let (_, request) = admitted.await?;
+        let store = self.store();
+        let user = store.users.get(&request.name);
+        Ok(Response::new(pb::AuthUserGetResponse {
+            header: Some(self.header()),
+            roles: user.ok_or(AuthError::UserNotFound)?.record.roles.clone(),
+        }))
+    }
+
+    async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> Answer<pb::AuthUserListResponse> {
+        self.admit_admin(request).await?;
+        Ok(Response::new(pb::AuthUserListResponse {
+            header: Some(self.header()),
+            users: self.store().users.keys().cloned().collect(),
+        }))
+    }
+
+    async fn user_delete(
+        &self,
+        request: Request<pb::AuthUserDeleteRequest>,
+    ) -> Answer<pb::AuthUserDeleteResponse> {
+        let changed = self.change(request, |it| Change::DeleteUser(it.name));
+        let header = changed.await?;
+        Ok(Response::new(pb::AuthUserDeleteResponse { header }))
+    }
+
+    async fn user_change_password(
+        &self,
+        request: Request<pb::AuthUserChangePasswordRequest>,
+    ) -> Answer<pb::AuthUserChangePasswordResponse> {
+        let (caller, request) = self.admit_admin(request).await?;
+        let password_hash = if request.password.is_empty() {
+            let hash = STANDARD.decode(request.hashed_password);
+            hash.map_err(|_| AuthError::NoPasswordUser)?.into()
+        } else {
+            self.hash(request.password).await?
+        };
+        let change = Change::SetPassword(SetPassword {
+            name: request.name,
+            password_hash,
         });
-        let codec = SmallBuffers::<AuthStatusResponse, AuthStatusRequest>::default();
-        Ok(Grpc::new(codec).unary(answer, request).await)
+        let header = self.log(change, caller).await?;
+        Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
+    }
+
+    async fn user_grant_role(
+        &self,
+        request: Request<pb::AuthUserGrantRoleRequest>,
+    ) -> Answer<pb::AuthUserGrantRoleResponse> {
+        let header = self.change(request, Change::GrantRole).await?;
+        Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
+    }
+
+    async fn user_revoke_role(
+        &self,
+        request: Request<pb::AuthUserRevokeRoleRequest>,
+    ) -> Answer<pb::AuthUserRevokeRoleResponse> {
+        let header = self.change(request, Change::RevokeRole).await?;
+        Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
+    }
+
+    async fn role_add(
+        &self,
+        request: Request<pb::AuthRoleAddRequest>,
+    ) -> Answer<pb::AuthRoleAddResponse> {
+        let header = self.change(request, |it| Change::AddRole(it.name)).await?;
+        Ok(Response::new(pb::AuthRoleAddResponse { header }))
+    }
+
+    async fn role_get(
+        &self,
+        request: Request<pb::AuthRoleGetRequest>,
+    ) -> Answer<pb::AuthRoleGetResponse> {
+        let admitted = self.admit(request, |access, get| access.get_role(&get.role));
+        let (_, request) = admitted.await?;
+        let store = self.store();
+        let role = store.roles.get(&request.role);
+        let role = role.ok_or(AuthError::RoleNotFound)?;
+        let perm = if request.role == ROOT {
+            vec![Permission {
+                perm_type: Type::Readwrite.into(),
+                key: Bytes::new(),
+                range_end: Bytes::from_static(&[0]),
+            }]
+        } else {
+            role.key_permission.clone()
+        };
+        let header = Some(self.header());
+        Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))
+    }
+
+    async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> Answer<pb::AuthRoleListResponse> {
+        self.admit_admin(request).await?;
+        Ok(Response::new(pb::AuthRoleListResponse {
+            header: Some(self.header()),
+            roles: self.store().roles.keys().cloned().collect(),
+        }))
+    }
+
+    async fn role_delete(
+        &self,
+        request: Request<pb::AuthRoleDeleteRequest>,
+    ) -> Answer<pb::AuthRoleDeleteResponse> {
+        let changed = self.change(request, |it| Change::DeleteRole(it.role));
+        let header = changed.await?;
+        Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
+    }
+
+    async fn role_grant_permission(
+        &self,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
+    ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
+        let header = self.change(request, Change::GrantPermission).await?;
+        let response = pb::AuthRoleGrantPermissionResponse { header };
+        Ok(Response::new(response))
+    }
+
+    async fn role_revoke_permission(
+        &self,
+        request: Request<pb::AuthRoleRevokePermissionRequest>,
+    ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
+        let header = self.change(request, Change::RevokePermission).await?;
+        let response = pb::AuthRoleRevokePermissionResponse { header };
+        Ok(Response::new(response))
     }
 }

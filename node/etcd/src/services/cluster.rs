@@ -68,7 +68,7 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        if request.into_inner().linearizable {
+        if self.node.require_user(request).await?.linearizable {
             self.node.check_primary()?;
             self.node.barrier().await?;
         }
@@ -83,29 +83,33 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
 
     async fn member_add(
         &self,
-        _: Request<MemberAddRequest>,
+        request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
+        self.node.require_admin(request).await?;
         Err(unsupported("MemberAdd", BY_OPERATOR))
     }
 
     async fn member_remove(
         &self,
-        _: Request<MemberRemoveRequest>,
+        request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
+        self.node.require_admin(request).await?;
         Err(unsupported("MemberRemove", BY_OPERATOR))
     }
 
     async fn member_update(
         &self,
-        _: Request<MemberUpdateRequest>,
+        request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
+        self.node.require_admin(request).await?;
         Err(unsupported("MemberUpdate", BY_OPERATOR))
     }
 
     async fn member_promote(
         &self,
-        _: Request<MemberPromoteRequest>,
+        request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
+        self.node.require_admin(request).await?;
         Err(unsupported("MemberPromote", BY_OPERATOR))
     }
 }

@@ -1,6 +1,7 @@
 //! The KV service: validates requests, then logs writes or reads from the state.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -12,10 +13,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::blocking::run_blocking;
+use super::guard::{Credentials, root_role};
 use super::node::{Node, outcome_mismatch};
 use super::{ignore_value, validate};
+use crate::auth::{Access, Permission};
 use crate::command;
-use crate::error::EtcdError;
+use crate::error::{AuthError, EtcdError};
 use crate::limits::{
     MAX_REQUEST_BYTES, RANGE_STREAM_FIRST_KEYS, RANGE_STREAM_QUEUE, SWEEP_ENTRIES_MAX,
 };
@@ -76,6 +79,10 @@ impl<R: Replication<Outcome>> KvService<R> {
     }
 }
 
+fn may_read(access: Access<'_>, request: &RangeRequest) -> Result<(), AuthError> {
+    access.range(Permission::Read, &request.key, &request.range_end)
+}
+
 type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
@@ -87,17 +94,20 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        let request = request.into_inner();
+        let (who, request) = Credentials::split(request);
         if !request.serializable {
             self.node.check_primary()?;
         }
         validate::range(&request)?;
+        let rule = |access: Access<'_>| may_read(access, &request);
+        self.node.authorize(&who, rule).await?;
         self.await_readable(request.serializable).await?;
         let mut response = if request.range_end.is_empty() {
             self.node.view().range(&request)?
         } else {
             run_blocking(|| self.node.view().range(&request))?
         };
+        self.node.guard().check(&who, rule)?;
         self.node.complete(&mut response.header);
         Ok(Response::new(response))
     }
@@ -107,7 +117,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         request: Request<RangeRequest>,
     ) -> Result<Response<Chunks>, Status> {
         self.node.check_leader(request.metadata())?;
-        let request = request.into_inner();
+        let (who, request) = Credentials::split(request);
         self.node.check_primary()?;
         validate::range(&request)?;
         if !is_key_order(&request) {
@@ -119,22 +129,29 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 "RangeStream does not support revision filters",
             ));
         }
+        let (guard, range) = (Arc::clone(self.node.guard()), request.clone());
+        let rule = move |access: Access<'_>| may_read(access, &range);
+        self.node.authorize(&who, &rule).await?;
         self.await_readable(request.serializable).await?;
         let (sender, receiver) = mpsc::channel(RANGE_STREAM_QUEUE);
         let chunks = ChunkReader::new(self.node.view().clone(), request);
         let header = self.node.header(0);
-        tokio::spawn(stream_chunks(chunks, header, sender));
+        let recheck = move || guard.check(&who, rule).map(drop);
+        tokio::spawn(stream_chunks(chunks, header, recheck, sender));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let mut request = request.into_inner();
+        let (who, mut request) = Credentials::split(request);
         validate::put(&request)?;
+        // The keys of its lease are checked when it is applied.
+        let rule = |access: Access<'_>| access.put(&request, &|_| None);
+        let caller = self.node.authorize(&who, rule).await?;
         ignore_value::pad_put(self.node.view(), &mut request)?;
         let _memory = self.node.admit(validate::put_cost(&request))?;
-        match self.node.write(request.into()).await? {
+        match self.node.write_as(request.into(), caller).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
@@ -150,9 +167,11 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let request = request.into_inner();
+        let (who, request) = Credentials::split(request);
         validate::delete_range(&request)?;
-        match self.node.write(request.into()).await? {
+        let rule = |access: Access<'_>| access.delete(&request);
+        let caller = self.node.authorize(&who, rule).await?;
+        match self.node.write_as(request.into(), caller).await? {
             Outcome::DeleteRange(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
@@ -165,18 +184,22 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let mut request = request.into_inner();
+        let (who, mut request) = Credentials::split(request);
         let limits = self.node.limits();
         validate::txn(&request, limits.txn_ops)?;
+        let rule = |access: Access<'_>| access.txn(&request, &|_| None);
+        let caller = self.node.authorize(&who, rule).await?;
         ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes)?;
         let _memory = self.node.admit(validate::txn_cost(&request))?;
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;
             let mut response = run_blocking(|| self.node.view().txn(&request))?;
+            let rule = |access: Access<'_>| access.txn(&request, &|_| None);
+            self.node.guard().check(&who, rule)?;
             self.node.complete(&mut response.header);
             return Ok(Response::new(response));
         }
-        match self.node.write(request.into()).await? {
+        match self.node.write_as(request.into(), caller).await? {
             Outcome::Txn(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
@@ -192,8 +215,11 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     ) -> Result<Response<CompactionResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let CompactionRequest { revision, physical } = request.into_inner();
-        self.node.compact(revision).await?;
+        let (who, CompactionRequest { revision, physical }) = Credentials::split(request);
+        // Without a caller the command counts as the node's own, so auth must really be off.
+        self.node.barrier().await?;
+        let caller = self.node.authorize(&who, root_role).await?;
+        self.node.compact_as(revision, caller).await?;
         if physical && let Err(error) = self.sweep().await {
             // The compaction is committed. If the role was lost, the new primary finishes the
             // deletions, and the client must not retry.
@@ -288,13 +314,18 @@ impl ChunkReader {
     }
 }
 
+/// Sends the chunks. `recheck` runs once the first has fixed the revision.
 async fn stream_chunks(
     mut chunks: ChunkReader,
     header: ResponseHeader,
+    recheck: impl FnOnce() -> Result<(), AuthError>,
     sender: mpsc::Sender<Result<RangeStreamResponse, Status>>,
 ) {
+    let mut recheck = Some(recheck);
     while !chunks.done {
-        let message = match run_blocking(|| chunks.next()) {
+        let chunk = run_blocking(|| chunks.next());
+        let checked = recheck.take().map_or(Ok(()), |recheck| recheck());
+        let message = match checked.map_err(EtcdError::from).and(chunk) {
             Ok(mut chunk) => {
                 if let Some(own) = &mut chunk.header {
                     *own = ResponseHeader {

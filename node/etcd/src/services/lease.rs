@@ -9,9 +9,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::guard::{Credentials, any_user};
 use super::node::{Node, outcome_mismatch};
+use crate::auth::{Access, Permission};
 use crate::command;
-use crate::error::EtcdError;
+use crate::error::{AuthError, EtcdError};
 use crate::lessor::{Expired, Renewal};
 use crate::limits::{
     KEEP_ALIVE_BATCH, KEEP_ALIVE_QUEUE, LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S,
@@ -239,6 +241,36 @@ impl<R: Replication<Outcome>> Node<R> {
         Ok(std::iter::once(first).chain(rest).collect())
     }
 
+    /// Requires `permission` on the keys of the lease `id`, or of every lease.
+    fn check_lease(
+        &self,
+        access: Access<'_>,
+        permission: Permission,
+        id: Option<i64>,
+    ) -> Result<(), AuthError> {
+        access.identified()?;
+        let check = |keys: &_| access.keys(permission, keys);
+        self.view().check_lease_keys(id, check)
+    }
+
+    /// Like [`Self::keep_alive_batch`], for as many of the first `ids` as the user may renew.
+    pub(super) async fn keep_alive_as(
+        &self,
+        who: &Credentials,
+        ids: &[i64],
+    ) -> Result<Vec<LeaseKeepAliveResponse>, EtcdError> {
+        let rule = |id: i64| {
+            move |access: Access<'_>| self.check_lease(access, Permission::Write, Some(id))
+        };
+        let Some((first, rest)) = ids.split_first() else {
+            return Ok(Vec::new());
+        };
+        self.authorize(who, rule(*first)).await?;
+        let is_permitted = |id: &&i64| self.guard().check(who, rule(**id)).is_ok();
+        let further = rest.iter().take_while(is_permitted).count();
+        self.keep_alive_batch(&ids[..=further]).await
+    }
+
     /// Maps errors to "leader changed" when another node is or is becoming primary, because clients
     /// retry on it. Some do not retry on "not supported", and clients that require a leader abandon
     /// their leases on "no leader".
@@ -265,14 +297,15 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
+        let (who, LeaseGrantRequest { ttl, id }) = Credentials::split(request);
+        let caller = self.node.authorize(&who, any_user).await?;
         self.node.check_quota(QUOTA_LEASE_OVERHEAD_BYTES)?;
-        let LeaseGrantRequest { ttl, id } = request.into_inner();
         if ttl > MAX_LEASE_TTL_S {
             return Err(EtcdError::LeaseTtlTooLarge.into());
         }
         let id = if id == 0 { random_id() } else { id };
         let command = command::grant_lease(id, ttl.max(MIN_LEASE_TTL_S));
-        match self.node.write(command).await? {
+        match self.node.write_as(command, caller).await? {
             Outcome::GrantLease(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
@@ -288,8 +321,10 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
-        let command = command::revoke_lease(request.into_inner().id);
-        match self.node.write(command).await? {
+        let (who, LeaseRevokeRequest { id }) = Credentials::split(request);
+        let caller = self.node.authorize(&who, any_user).await?;
+        let command = command::revoke_lease(id);
+        match self.node.write_as(command, caller).await? {
             Outcome::RevokeLease(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
@@ -307,7 +342,8 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let (sender, receiver) = mpsc::channel(KEEP_ALIVE_QUEUE);
-        tokio::spawn(keep_alives(self.node.clone(), request.into_inner(), sender));
+        let (who, requests) = Credentials::split(request);
+        tokio::spawn(keep_alives(self.node.clone(), who, requests, sender));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
@@ -318,7 +354,8 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         self.node.await_lessor().await?;
-        let LeaseTimeToLiveRequest { id, keys } = request.into_inner();
+        let (who, LeaseTimeToLiveRequest { id, keys }) = Credentials::split(request);
+        self.node.authorize(&who, any_user).await?;
         let view = self.node.view();
         let Some(grant) = view.grant(id) else {
             let header = Some(self.node.current_header());
@@ -334,14 +371,16 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         let remaining = remaining.ok_or(EtcdError::LeaderChanged)?;
         let ttl = i64::try_from(remaining.as_millis() / 1_000).unwrap_or(i64::MAX);
         let lease = keys.then(|| view.lease(id)).flatten();
-        let keys = lease.into_iter().flat_map(|lease| lease.keys).collect();
+        let keys = lease.map(|lease| lease.keys).unwrap_or_default();
+        let rule = |access: Access<'_>| access.keys(Permission::Read, &keys);
+        self.node.guard().check(&who, rule)?;
         let header = Some(self.node.current_header());
         let response = LeaseTimeToLiveResponse {
             header,
             id,
             ttl,
             granted_ttl: grant.ttl_s,
-            keys,
+            keys: keys.into_iter().collect(),
         };
         Ok(Response::new(response))
     }
@@ -353,6 +392,9 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         self.node.await_lessor().await?;
+        let (who, _) = Credentials::split(request);
+        let rule = |access: Access<'_>| self.node.check_lease(access, Permission::Read, None);
+        self.node.authorize(&who, rule).await?;
         let leases = self
             .node
             .lessor()
@@ -367,6 +409,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
 /// Serves keep-alives in order until the client closes the stream or one fails.
 async fn keep_alives<R: Replication<Outcome>>(
     node: Node<R>,
+    who: Credentials,
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) {
@@ -390,7 +433,7 @@ async fn keep_alives<R: Replication<Outcome>>(
                 None => break,
             }
         }
-        let batch = match node.keep_alive_batch(&ids).await {
+        let batch = match node.keep_alive_as(&who, &ids).await {
             Ok(batch) => batch,
             Err(error) => {
                 // The client may have disconnected.

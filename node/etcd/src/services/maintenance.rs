@@ -12,11 +12,14 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
+use super::guard::{Credentials, root_role};
 use super::kv::KvService;
 use super::node::{Node, unsupported};
+use crate::auth::Access;
 use crate::error::EtcdError;
 use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::limits::{FULL_READ_WAIT_MS, FULL_READS_MAX, LEASE_TICK_MS};
+use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::pb::etcdserverpb::maintenance_server::Maintenance;
 use crate::pb::etcdserverpb::{
@@ -79,7 +82,11 @@ fn alarm_text(alarm: &AlarmMember) -> String {
 impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
     type SnapshotStream = snapshot::Blobs;
 
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+    async fn status(
+        &self,
+        request: Request<StatusRequest>,
+    ) -> Result<Response<StatusResponse>, Status> {
+        self.node.require_user(request).await?;
         let role = self.node.role();
         let status = self.node.replication().status();
         let view = self.node.view();
@@ -121,7 +128,13 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         request: Request<AlarmRequest>,
     ) -> Result<Response<AlarmResponse>, Status> {
-        let alarms = self.node.alarm(request.into_inner()).await?;
+        let (who, request) = Credentials::split(request);
+        let rule = |access: Access<'_>| match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Get) => access.identified(),
+            _ => access.admin(),
+        };
+        let caller = self.node.authorize(&who, rule).await?;
+        let alarms = self.node.alarm(request, caller).await?;
         let header = Some(self.node.current_header());
         Ok(Response::new(AlarmResponse { header, alarms }))
     }
@@ -130,8 +143,9 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
     /// worthwhile.
     async fn defragment(
         &self,
-        _: Request<DefragmentRequest>,
+        request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
+        self.node.require_admin(request).await?;
         // Finish the last compaction first: versions it has not deleted yet cannot be reclaimed.
         if self.node.check_primary().is_ok() {
             KvService::new(self.node.clone()).sweep().await?;
@@ -152,7 +166,8 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
     }
 
     /// etcd's hash covers its members too, so this one is comparable only between Standby's nodes.
-    async fn hash(&self, _: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
+    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
+        self.node.require_admin(request).await?;
         let read = self.read_all(|view| {
             let image = view.image()?;
             Ok((image.digest()?, image.revision()))
@@ -168,7 +183,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
-        let revision = request.into_inner().revision;
+        let revision = self.node.require_admin(request).await?.revision;
         let (mut response, _) = self.read_all(move |view| view.hash_kv(revision)).await?;
         self.node.complete(&mut response.header);
         Ok(Response::new(response))
@@ -177,9 +192,13 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
     /// As in etcd, any node serves its own state, without proof that it is current.
     async fn snapshot(
         &self,
-        _: Request<SnapshotRequest>,
+        request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
+        let (who, _) = Credentials::split(request);
+        self.node.authorize(&who, root_role).await?;
         let (export, permit) = self.read_all(|view| Export::measure(view.image()?)).await?;
+        // A new replica may have received the users, and the data, in between.
+        self.node.guard().check(&who, root_role)?;
         Ok(Response::new(snapshot::stream(export, permit)))
     }
 
@@ -187,10 +206,10 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
+        let target = self.node.require_admin(request).await?.target_id;
         if self.node.check_primary().is_err() {
             return Err(EtcdError::NotLeader.into());
         }
-        let target = request.into_inner().target_id;
         let members = self.node.replication().status().members;
         let target = members
             .into_iter()
@@ -210,7 +229,8 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
-        Err(match request.into_inner().action() {
+        let request = self.node.require_admin(request).await?;
+        Err(match request.action() {
             DowngradeAction::Validate => {
                 Status::invalid_argument("etcdserver: invalid downgrade target version")
             }

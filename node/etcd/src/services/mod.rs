@@ -6,6 +6,7 @@ pub mod auth;
 mod blocking;
 pub mod cluster;
 pub mod election;
+pub mod guard;
 mod ignore_value;
 pub mod kv;
 pub mod lease;
@@ -13,6 +14,7 @@ pub mod lock;
 pub mod maintenance;
 pub mod node;
 mod queue;
+mod root_password;
 mod validate;
 pub mod watch;
 

@@ -11,8 +11,10 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::alarms::SpaceProbe;
+use super::guard::Guard;
 use super::validate;
-use crate::command::{self, Command};
+use crate::auth::AuthOptions;
+use crate::command::{self, Caller, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
 use crate::limits::{
@@ -91,6 +93,7 @@ struct Shared<R> {
     role: watch::Receiver<RoleInfo>,
     view: ReadView,
     lessor: Lessor,
+    guard: Arc<Guard>,
     clock: Arc<dyn Clock>,
     limits: RequestLimits,
     /// `u64::MAX` means no quota.
@@ -149,8 +152,13 @@ impl<R: Replication<Outcome>> Node<R> {
         Self::with_limits(parts, RequestLimits::default())
     }
 
-    /// Creates the shared context.
+    /// Creates the shared context, with etcd's default settings for auth.
     pub fn with_limits(parts: NodeParts<R>, limits: RequestLimits) -> Self {
+        Self::with_auth(parts, limits, &AuthOptions::default())
+    }
+
+    /// Creates the shared context.
+    pub fn with_auth(parts: NodeParts<R>, limits: RequestLimits, auth: &AuthOptions) -> Self {
         let status = parts.replication.status();
         let quota_bytes = match parts.quota_backend_bytes {
             Some(0) => Some(DEFAULT_QUOTA_BYTES),
@@ -158,8 +166,10 @@ impl<R: Replication<Outcome>> Node<R> {
         };
         let quota_bytes = quota_bytes.unwrap_or(u64::MAX);
         parts.view.set_quota(quota_bytes);
+        let cluster_id = cluster_id(&status.cluster_id);
         let shared = Shared {
-            cluster_id: cluster_id(&status.cluster_id),
+            cluster_id,
+            guard: Arc::new(Guard::new(parts.view.clone(), auth, cluster_id)),
             member_id: member_id(&status.node.name),
             role: parts.replication.role(),
             replication: parts.replication,
@@ -193,6 +203,11 @@ impl<R: Replication<Outcome>> Node<R> {
     /// The tracker of lease deadlines.
     pub fn lessor(&self) -> &Lessor {
         &self.shared.lessor
+    }
+
+    /// Identifies users and checks their permissions.
+    pub fn guard(&self) -> &Arc<Guard> {
+        &self.shared.guard
     }
 
     /// The current time on the lease clock.
@@ -317,11 +332,20 @@ impl<R: Replication<Outcome>> Node<R> {
             .is_err()
     }
 
-    /// Proposes a command and waits for its outcome.
+    /// Proposes a command without a caller and waits for its outcome.
     pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
+        self.write_as(command, None).await
+    }
+
+    /// Proposes a command on behalf of `caller` and waits for its outcome.
+    pub async fn write_as(
+        &self,
+        command: Command,
+        caller: Option<Caller>,
+    ) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
         let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
-        let payload = command::encode(command);
+        let payload = command::encode_as(command, caller);
         if payload.len() > self.limits().bytes {
             return Err(EtcdError::RequestTooLarge);
         }
@@ -340,7 +364,15 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Compacts the history before `revision`. Old versions are deleted incrementally.
     pub async fn compact(&self, revision: i64) -> Result<(), Status> {
-        match self.write(command::compact(revision)).await? {
+        self.compact_as(revision, None).await
+    }
+
+    pub(super) async fn compact_as(
+        &self,
+        revision: i64,
+        caller: Option<Caller>,
+    ) -> Result<(), Status> {
+        match self.write_as(command::compact(revision), caller).await? {
             Outcome::Compact(response) => Ok(response.map(drop)?),
             outcome => Err(outcome_mismatch(&outcome)),
         }

@@ -15,14 +15,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use crate::error::EtcdError;
+use super::guard::{Credentials, Guard};
+use crate::auth::{Access, Permission};
+use crate::command::Caller;
+use crate::error::{AuthError, EtcdError};
 use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_HISTORY_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
     WATCH_PROGRESS_INTERVAL_MS, WATCH_READERS_MAX, WATCH_RESPONSES_READY,
 };
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::watch_server::Watch;
-use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest, WatchResponse};
+use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::server::CloseSignals;
 use crate::watch::{
     History, HistoryChunk, HistoryError, ReadPlan, WatchHub, WatchStream, responses,
@@ -41,6 +44,7 @@ struct Parts {
     hub: WatchHub,
     history: Arc<dyn History>,
     header: HeaderSource,
+    guard: Arc<Guard>,
     role: watch::Receiver<RoleInfo>,
     close_signals: CloseSignals,
     progress_interval: Duration,
@@ -56,6 +60,7 @@ impl WatchService {
         hub: WatchHub,
         history: Arc<dyn History>,
         header: HeaderSource,
+        guard: Arc<Guard>,
         role: watch::Receiver<RoleInfo>,
         close_signals: CloseSignals,
         progress_interval_ms: Option<u64>,
@@ -68,6 +73,7 @@ impl WatchService {
             hub,
             history,
             header,
+            guard,
             role,
             close_signals,
             progress_interval,
@@ -99,19 +105,20 @@ impl Watch for WatchService {
         if needs_leader && !may_open(&self.parts.role.borrow()) {
             return Err(EtcdError::NoLeader.into());
         }
+        let (who, inbound) = Credentials::split(request);
+        self.parts.guard.await_enforced().await?;
         let (sender, receiver) = mpsc::channel(WATCH_RESPONSES_READY);
         let (final_status, ended) = oneshot::channel();
         let task = StreamTask {
             parts: Arc::clone(&self.parts),
             stream: self.parts.hub.open(),
             ready: VecDeque::new(),
+            who,
+            reader: None,
         };
         let closing = self.parts.close_signals.closing();
         tokio::spawn(async move {
-            if let Some(status) = task
-                .run(request.into_inner(), sender, closing, needs_leader)
-                .await
-            {
+            if let Some(status) = task.run(inbound, sender, closing, needs_leader).await {
                 // Sending fails if the client has disconnected.
                 let _ = final_status.send(status);
             }
@@ -167,6 +174,9 @@ struct StreamTask {
     stream: WatchStream,
     /// The unsent responses of the current item.
     ready: VecDeque<WatchResponse>,
+    who: Credentials,
+    /// The user who created the stream's watches.
+    reader: Option<Caller>,
 }
 
 impl StreamTask {
@@ -190,7 +200,9 @@ impl StreamTask {
         let mut receiving = true;
         let mut pending_read: Option<HistoryRead> = None;
         loop {
-            self.load_next_item();
+            if let Err(revoked) = self.load_next_item() {
+                return Some(revoked.into());
+            }
             if pending_read.is_none() {
                 pending_read = self.stream.plan().map(|plan| self.read(plan));
             }
@@ -220,17 +232,45 @@ impl StreamTask {
         }
     }
 
-    fn load_next_item(&mut self) {
+    /// Checks the events too, because a watch can predate a revocation, or auth itself: a new
+    /// replica accepts watches before it has received any user.
+    fn load_next_item(&mut self) -> Result<(), AuthError> {
         if self.ready.is_empty()
             && let Some(item) = self.stream.take()
         {
             self.ready.extend(responses(item, (self.parts.header)()));
+            let events = self.ready.iter().flat_map(|response| &response.events);
+            let keys = events.filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
+            let guard = &self.parts.guard;
+            if !guard.may_deliver(&self.who, &mut self.reader, keys) {
+                return Err(AuthError::WatchRevoked);
+            }
         }
+        Ok(())
     }
 
-    fn handle_request(&self, request: WatchRequest) {
+    fn create(&mut self, create: &WatchCreateRequest) {
+        // An empty key stands for the smallest one.
+        let key: &[u8] = if create.key.is_empty() {
+            &[0]
+        } else {
+            &create.key
+        };
+        let rule = |access: Access<'_>| access.range(Permission::Read, key, &create.range_end);
+        match self.parts.guard.check(&self.who, rule) {
+            Ok(caller) => self.reader = caller,
+            // A negative revision is refused below, which comes first in etcd.
+            Err(error) if create.start_revision >= 0 => {
+                return self.stream.reject(error.cancel_reason());
+            }
+            Err(_) => {}
+        }
+        self.stream.create(create);
+    }
+
+    fn handle_request(&mut self, request: WatchRequest) {
         match request.request_union {
-            Some(RequestUnion::CreateRequest(create)) => self.stream.create(&create),
+            Some(RequestUnion::CreateRequest(create)) => self.create(&create),
             Some(RequestUnion::CancelRequest(cancel)) => self.stream.cancel(cancel.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => self.stream.progress(),
             // Ignore unknown request types.

@@ -1,6 +1,7 @@
 //! Applies log entries. Each group of entries becomes one engine batch, which includes the position
 //! of the last entry.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
@@ -11,13 +12,14 @@ use super::index::Swept;
 use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
 use super::{EtcdState, Outcome, records, storage, txn, undecodable};
-use crate::command::{self, Command};
-use crate::error::EtcdError;
+use crate::auth::{Access, AuthStore};
+use crate::command::{self, Caller, Command};
+use crate::error::{AuthError, EtcdError};
 use crate::limits::{
     CHANGES_PER_APPLY, MAX_LEASE_TTL_S, RECORDS_PER_APPLY_BYTES, RESPONSES_PER_APPLY_BYTES,
     SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY,
 };
-use crate::pb::commandpb::{GrantLease, RevokeLease};
+use crate::pb::commandpb::{AuthChange, GrantLease, RevokeLease};
 use crate::pb::etcdserverpb::{
     CompactionResponse, LeaseGrantResponse, LeaseRevokeResponse, PutRequest, PutResponse,
     TxnRequest, TxnResponse,
@@ -122,10 +124,15 @@ impl EtcdState {
             }
             EntryKind::Clock => Outcome::Opened,
             EntryKind::Data => {
-                let command = command::decode(entry.payload.clone())
+                let (command, caller) = command::decode_with_caller(entry.payload.clone())
                     .map_err(|error| undecodable(position, error.to_string()))?;
-                self.run(responses.prepare(command), position, group)
-                    .map_err(|error| MachineError::Storage(Box::new(error)))?
+                // Before `prepare`, which drops reads that need a permission.
+                match self.authorize(&command, caller.as_ref()) {
+                    Ok(()) => self
+                        .run(responses.prepare(command), position, group)
+                        .map_err(|error| MachineError::Storage(Box::new(error)))?,
+                    Err(refusal) => Outcome::Refused(refusal.into()),
+                }
             }
         };
         self.applied = position;
@@ -160,6 +167,19 @@ impl EtcdState {
         group.batch.put(records::META_HISTORY, number);
         group.history = Some(history.epoch.0);
         Ok(())
+    }
+
+    /// Checks the caller's permissions at this point of the log. They may have been revoked since
+    /// the request was admitted.
+    fn authorize(&self, command: &Command, caller: Option<&Caller>) -> Result<(), AuthError> {
+        let store = &*self.auth;
+        if !store.enabled {
+            return Ok(());
+        }
+        let core = self.shared.core.read();
+        let leases = &core.leases;
+        let keys = |id| leases.get(id).map(|lease| &lease.keys);
+        Access { store, caller }.command(command, &keys)
     }
 
     /// Runs one command. Only storage failures are errors; a rejected request is an outcome.
@@ -206,6 +226,10 @@ impl EtcdState {
                 (Outcome::Alarm(changed), self.head.revision)
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
+            Command::Auth(change) => {
+                let outcome = change_auth(&mut self.auth, group, &change)?;
+                (outcome, self.head.revision)
+            }
         };
         self.head.revision = revision;
         Ok(outcome)
@@ -358,6 +382,25 @@ fn grant(
         ttl: ttl_s,
         error: String::new(),
     })
+}
+
+fn change_auth(
+    store: &mut Arc<AuthStore>,
+    group: &mut Group,
+    auth: &AuthChange,
+) -> Result<Outcome, EtcdError> {
+    let change = auth.change.as_ref().expect("decoding requires a change");
+    let pairs = match store.plan(change) {
+        Ok(pairs) => pairs,
+        Err(refusal) => return Ok(Outcome::Refused(refusal)),
+    };
+    for (key, value) in pairs {
+        let set = Arc::make_mut(store).set(&key, value.as_deref());
+        set.map_err(EtcdError::Storage)?;
+        group.batch.changes.push((key, value));
+        group.changes_auth = true;
+    }
+    Ok(Outcome::AuthChanged)
 }
 
 fn compact(head: &mut Head, revision: i64) -> Result<CompactionResponse, EtcdError> {

@@ -15,6 +15,7 @@ use super::leases::Leases;
 use super::record_cache::RecordCache;
 use super::records;
 use super::space::Space;
+use crate::auth::Published;
 use crate::error::EtcdError;
 use crate::memory::{Footprint, Memory};
 use crate::pb::mvccpb::KeyValue;
@@ -82,6 +83,8 @@ pub(crate) struct Shared {
     pub memory: Memory,
     /// The epoch that identifies the current history; 0 if no data was ever lost.
     pub history: AtomicU64,
+    /// Set under the write lock of `core`, together with the revision that it belongs to.
+    pub auth: Published,
 }
 
 impl Shared {

@@ -45,6 +45,7 @@ use self::image::Image;
 use self::responses::Responses;
 use self::space::Space;
 use self::write::{Group, Head};
+use crate::auth::{AuthStore, Published};
 use crate::error::EtcdError;
 use crate::memory::Memory;
 use crate::pb::etcdserverpb::{
@@ -84,6 +85,8 @@ pub enum Outcome {
     Swept,
     /// The alarm that was activated or deactivated, if any.
     Alarm(Result<Option<AlarmMember>, EtcdError>),
+    /// Users or roles were changed.
+    AuthChanged,
     /// The command was refused and had no effect.
     Refused(EtcdError),
 }
@@ -93,6 +96,8 @@ pub struct EtcdState {
     shared: Arc<Shared>,
     head: Head,
     applied: Position,
+    /// The auth state after all applied entries, including unpublished ones.
+    auth: Arc<AuthStore>,
     sink: Option<Arc<dyn EventSink>>,
     restore: snapshot::Restore,
     /// The state was dropped to make disk space for the restore in progress.
@@ -120,17 +125,21 @@ impl EtcdState {
         let space = Space::new(engine.disk_bytes());
         let history = AtomicU64::new(open::history(&*engine)?);
         let restore = snapshot::Restore::load(&*engine);
+        let auth = open::auth(&*engine)?;
         let shared = Arc::new(Shared {
             core: RwLock::new(core),
             engine,
             space,
             memory,
             history,
+            auth: Published::default(),
         });
+        shared.auth.set(&auth);
         Ok(Self {
             shared,
             head,
             applied,
+            auth,
             sink: None,
             restore,
             discarded: false,
@@ -162,6 +171,9 @@ impl EtcdState {
             core.readable = self.head.revision;
             core.compacted = self.head.compacted;
             core.applied = self.applied;
+            if group.changes_auth {
+                self.shared.auth.set(&self.auth);
+            }
             let memory = &self.shared.memory;
             core.cache.trim(memory.record_cache_bytes());
             memory.set_state(core.footprint(), self.head.is_fully_compacted());
@@ -320,12 +332,14 @@ impl StateMachine for EtcdState {
         let (core, head) = open::load(&*self.shared.engine)?;
         self.applied = core.applied;
         self.head = head;
+        self.auth = open::auth(&*self.shared.engine)?;
         let memory = &self.shared.memory;
         memory.set_state(core.footprint(), head.is_fully_compacted());
         {
             let mut shared = self.shared.core.write();
             let restores = shared.restores;
             *shared = Core { restores, ..core };
+            self.shared.auth.set(&self.auth);
         }
         let history = open::history(&*self.shared.engine)?;
         self.shared.history.store(history, Ordering::Relaxed);

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -14,6 +15,7 @@ use super::core::{Core, NOT_COMPACTED, Sweep};
 use super::index::Rev;
 use super::write::Head;
 use super::{records, storage, undecodable};
+use crate::auth::{self, AuthStore};
 use crate::limits::RECORDS_PER_PART;
 use crate::pb::statepb;
 
@@ -93,6 +95,18 @@ fn remove_partial_entry(engine: &dyn Engine, revision: i64) -> Result<(), Machin
         }
         engine.write(batch).map_err(storage)?;
     }
+}
+
+/// Loads the users and roles.
+pub(super) fn auth(engine: &dyn Engine) -> Result<Arc<AuthStore>, MachineError> {
+    let mut store = AuthStore::default();
+    let (from, to) = (&[auth::KEY_PREFIX][..], &[auth::KEY_PREFIX + 1][..]);
+    for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
+        let (key, value) = pair.map_err(storage)?;
+        let set = store.set(&key, Some(&value));
+        set.map_err(|reason| undecodable(Position::START, reason))?;
+    }
+    Ok(Arc::new(store))
 }
 
 /// Reads the epoch that identifies the stored history.

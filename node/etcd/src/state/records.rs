@@ -6,6 +6,7 @@
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
 //! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial |
 //! | `n` alarm type (4 bytes) member ID (8 bytes) | empty; from format level 2 on |
+//! | `u` + name | users and roles; see [`crate::auth`]; from format level 2 on |
 //!
 //! Numbers are big-endian so that records sort by revision.
 

@@ -4,10 +4,12 @@
 //! compaction can therefore invalidate a read, which then restarts at the current revision, or
 //! fails as compacted if it named a revision.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use parking_lot::RwLockReadGuard;
 use standby_core::Position;
 use standby_store::engine::Reclaimed;
@@ -18,6 +20,7 @@ use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges, LeaseInfo};
 use super::{range, records};
+use crate::auth::Published;
 use crate::error::EtcdError;
 use crate::limits::{
     READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
@@ -110,6 +113,24 @@ impl ReadView {
     #[must_use]
     pub fn lease(&self, id: i64) -> Option<LeaseInfo> {
         self.shared.core.read().leases.get(id).cloned()
+    }
+
+    /// Runs `check` on the keys of the lease `id`, or of every lease, until it fails.
+    pub(crate) fn check_lease_keys<E>(
+        &self,
+        id: Option<i64>,
+        check: impl Fn(&BTreeSet<Bytes>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let leases = &self.shared.core.read().leases;
+        match id {
+            Some(id) => leases.get(id).map_or(Ok(()), |lease| check(&lease.keys)),
+            None => leases.iter().try_for_each(|(_, lease)| check(&lease.keys)),
+        }
+    }
+
+    /// The users and roles. They stay in force while a snapshot replaces the state.
+    pub(crate) fn auth(&self) -> &Published {
+        &self.shared.auth
     }
 
     /// Returns the lease `id` without its keys.

@@ -40,6 +40,8 @@ pub(crate) struct Group {
     pub base_revision: i64,
     /// Whether the group finishes a compaction's deletions.
     pub swept: bool,
+    /// Whether the group changes users or roles.
+    pub changes_auth: bool,
 }
 
 /// The changes of one entry. They all get the revision after `base`; if there are none, the

@@ -115,6 +115,14 @@ impl WatchCore {
         }
     }
 
+    /// Answers a create request with a refusal.
+    pub fn reject(&mut self, id: StreamId, reason: &'static str) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            let item = Item::plain(NO_WATCH, self.revision, ItemKind::Rejected(reason));
+            stream.queue.push(item);
+        }
+    }
+
     /// Handles a create request and queues the response.
     pub fn create(&mut self, id: StreamId, request: &WatchCreateRequest) {
         let Some(stream) = self.streams.get_mut(&id) else {
@@ -134,14 +142,7 @@ impl WatchCore {
         };
         let (range, watch_id) = match checked {
             Ok(checked) => checked,
-            Err(reason) => {
-                stream.queue.push(Item::plain(
-                    NO_WATCH,
-                    self.revision,
-                    ItemKind::Rejected(reason),
-                ));
-                return;
-            }
+            Err(reason) => return self.reject(id, reason),
         };
         stream
             .queue

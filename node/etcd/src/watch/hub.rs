@@ -137,6 +137,11 @@ impl WatchStream {
         self.hub.shared.lock().core.create(self.id, request);
     }
 
+    /// Refuses a create request; see [`WatchCore::reject`].
+    pub fn reject(&self, reason: &'static str) {
+        self.hub.shared.lock().core.reject(self.id, reason);
+    }
+
     /// Handles a cancel request; see [`WatchCore::cancel`].
     pub fn cancel(&self, watch_id: i64) {
         self.hub.shared.lock().core.cancel(self.id, watch_id);

@@ -7,6 +7,7 @@
 //! `STANDBY_DIFFERENTIAL_SEED` the first seed. A failing sequence is printed; save it as
 //! `differential/regressions/NAME.jsonl` to replay it on every run.
 
+mod auth;
 mod client;
 mod concurrency;
 mod generate;

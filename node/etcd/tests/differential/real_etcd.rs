@@ -64,7 +64,12 @@ impl RealEtcd {
                 &peer,
             ])
             .args(["--initial-cluster", &format!("real={peer}")])
-            .args(["--unsafe-no-fsync", "--log-level", "error"])
+            .args([
+                "--unsafe-no-fsync",
+                "--bcrypt-cost=4",
+                "--log-level",
+                "error",
+            ])
             .stdin(Stdio::null())
             .spawn()
             .expect("start etcd");

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use standby_etcd::auth::AuthOptions;
 use standby_etcd::server::{EtcdServer, ServerOptions};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
@@ -58,7 +59,9 @@ impl LocalServer {
             quota_backend_bytes: None,
             clock: Arc::new(MonotonicClock::start()),
         };
-        let node = Node::with_limits(parts, limits);
+        let mut auth = AuthOptions::default();
+        auth.bcrypt_cost = Some(4);
+        let node = Node::with_auth(parts, limits, &auth);
         let server = EtcdServer::new(node, hub, options);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await

@@ -17,7 +17,7 @@ fn request(action: AlarmAction, member_id: u64, alarm: AlarmType) -> AlarmReques
 async fn an_activated_alarm_survives_a_restart() {
     let fixture = Fixture::new();
     let activate = request(AlarmAction::Activate, 3, AlarmType::Corrupt);
-    let active = fixture.node.alarm(activate).await.unwrap();
+    let active = fixture.node.alarm(activate, None).await.unwrap();
     let engine = Arc::clone(&fixture.replication.machine.lock().engine);
     let mut machine = Machine::on(engine);
     assert_eq!(machine.state.view().alarms(), active);
@@ -32,15 +32,15 @@ async fn alarms_are_bounded_and_validated() {
     let fixture = Fixture::new();
     let activate = |id| request(AlarmAction::Activate, id, AlarmType::Nospace);
     for id in 0..ALARMS_MAX as u64 {
-        fixture.node.alarm(activate(id)).await.unwrap();
+        fixture.node.alarm(activate(id), None).await.unwrap();
     }
-    let refused = fixture.node.alarm(activate(u64::MAX)).await;
+    let refused = fixture.node.alarm(activate(u64::MAX), None).await;
     assert_eq!(rejection(refused).0, Code::ResourceExhausted);
     let unknown = AlarmRequest {
         action: 7,
         ..activate(0)
     };
-    let refused = fixture.node.alarm(unknown).await;
+    let refused = fixture.node.alarm(unknown, None).await;
     assert_eq!(rejection(refused).0, Code::InvalidArgument);
 }
 
@@ -57,7 +57,7 @@ async fn a_refused_write_raises_nospace_and_a_disarm_logs_nothing() {
     fixture.put(large()).await.unwrap_err();
     let active = fixture.node.alarms();
     assert_eq!(active.len(), 1);
-    assert_eq!(fixture.node.alarm(disarm).await.unwrap(), active);
+    assert_eq!(fixture.node.alarm(disarm, None).await.unwrap(), active);
     assert_eq!(fixture.node.alarms(), []);
     assert_eq!(fixture.node.view().applied(), Position::START);
     fixture.put(large()).await.unwrap_err();

@@ -1,6 +1,7 @@
 //! Tests of the services on a single node with fake replication.
 
 mod alarms;
+mod auth;
 mod kv;
 mod lease;
 mod memory;

@@ -14,6 +14,7 @@ use super::{
     ALARM_BUCKET, AUTH_BUCKETS, EtcdLease, FINISHED_COMPACTION_KEY, KEY_BUCKET, LEASE_BUCKET,
     META_BUCKET, SCHEDULED_COMPACTION_KEY, STORAGE_VERSION_KEY, parse_record_key,
 };
+use crate::auth::AuthStore;
 use crate::limits::{IMPORT_REVISION_MAX, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, SNAPSHOT_CHUNK_BYTES};
 use crate::pb::etcdserverpb::{AlarmMember, AlarmType};
 use crate::pb::mvccpb::KeyValue;
@@ -305,10 +306,15 @@ fn convert_auth(database: &Database, emit: Emit<'_>) -> Result<(), ImportError> 
     if !is_used {
         return Ok(());
     }
+    let mut store = AuthStore::default();
     for (bucket, prefix) in AUTH_BUCKETS {
         for pair in pairs_of(database, bucket)? {
             let (key, value) = pair?;
-            emit((Bytes::from([prefix, &key[..]].concat()), value))?;
+            let key = Bytes::from([prefix, &key[..]].concat());
+            store
+                .set(&key, Some(&value))
+                .map_err(ImportError::Invalid)?;
+            emit((key, value))?;
         }
     }
     Ok(())

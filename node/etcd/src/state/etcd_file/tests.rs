@@ -12,7 +12,11 @@ use standby_core::Position;
 use standby_interface::StateMachine as _;
 
 use super::*;
+use crate::auth::ROOT;
+use crate::auth::tests::run_as;
 use crate::command;
+use crate::pb::commandpb::auth_change::Change;
+use crate::pb::commandpb::{Disable, ManageRoot};
 use crate::pb::etcdserverpb::{AlarmMember, AlarmType, PutRequest};
 use crate::pb::mvccpb::KeyValue;
 use crate::state::tests::{Machine, delete, put, range};
@@ -279,6 +283,10 @@ proptest! {
         if let Ok(checked) = Import::check(file, false) {
             let mut machine = Machine::new();
             checked.run(&mut machine.state).unwrap();
+            // The fixture has auth enabled, and the mutation may have damaged root.
+            let root = ManageRoot::default();
+            machine.run(command::auth(Change::ManageRoot(root)));
+            run_as(&mut machine, ROOT, command::auth(Change::Disable(Disable {})));
             machine.put(put("a", "4")).unwrap();
             machine.delete(delete("\0", "\0"));
             machine.compact(machine.revision()).unwrap();

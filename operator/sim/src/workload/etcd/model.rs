@@ -142,6 +142,7 @@ impl Model {
             }
             Command::Sweep(_) => Change::default(),
             Command::Alarm(_) => return Err("no client activates alarms".to_owned()),
+            Command::Auth(_) => return Err("no client changes users".to_owned()),
         })
     }
 

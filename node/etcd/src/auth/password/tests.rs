@@ -1,0 +1,47 @@
+use futures::FutureExt as _;
+
+use super::*;
+
+async fn matches(pool: &Passwords, password: &str, hash: &Bytes) -> bool {
+    let verified = pool.verify_then(password.as_bytes(), hash.clone(), || ());
+    verified.await.unwrap().is_some()
+}
+
+#[tokio::test]
+async fn only_the_right_password_matches_also_once_it_is_remembered() {
+    let pool = Passwords::new(4);
+    let hash = pool.hash("secret".into()).await.unwrap();
+    assert!(hash.starts_with(b"$2a$04$"));
+    for _ in 0..2 {
+        assert!(!matches(&pool, "Secret", &hash).await);
+        assert!(matches(&pool, "secret", &hash).await);
+    }
+    assert!(!matches(&pool, "", &Bytes::new()).await);
+    let too_long = pool.hash(vec![b'x'; 73].into()).await;
+    assert_eq!(too_long, Err(AuthError::PasswordTooLong.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn logins_beyond_the_queue_are_refused_and_queued_ones_time_out() {
+    let pool = Passwords::new(4);
+    let workers = u32::try_from(pool.workers.available_permits()).unwrap();
+    let _busy = pool.workers.try_acquire_many(workers).unwrap();
+    let login = || Box::pin(tokio::task::unconstrained(pool.run(|| ())));
+    let mut queued: Vec<_> = (0..PASSWORD_QUEUE_MAX).map(|_| login()).collect();
+    assert!(queued.iter_mut().all(|it| it.now_or_never().is_none()));
+    assert_eq!(login().await, Err(EtcdError::TooManyRequests));
+    assert_eq!(queued.remove(0).await, Err(EtcdError::Timeout));
+}
+
+#[test]
+fn a_password_file_loses_its_line_end_and_errors_do_not_quote_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |text: &str| {
+        std::fs::write(file.path(), text).unwrap();
+        read_password_file(file.path())
+    };
+    assert_eq!(read(" a b\r\n").unwrap(), " a b");
+    assert!(read("\n").unwrap_err().contains("1 to 72 bytes"));
+    let error = read(&"secret".repeat(13)).unwrap_err();
+    assert!(error.starts_with("--root-password-file") && !error.contains("secret"));
+}

@@ -1,0 +1,219 @@
+//! Identifies the user of a request and checks its permissions. Writes are checked again when they
+//! are applied, and reads after their data is read, so a revocation takes effect at once.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use standby_interface::Replication;
+use tokio::time::{Instant, sleep};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request};
+
+use super::node::Node;
+use crate::auth::{Access, AuthOptions, AuthStore, Passwords, Permission, Tokens};
+use crate::command::Caller;
+use crate::error::{AuthError, EtcdError};
+use crate::limits::{AUTH_READY_POLL_MS, AUTH_READY_WAIT_MS};
+use crate::state::{Outcome, ReadView};
+
+/// A request extension that marks the node's own health checks. A client cannot set extensions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HealthCheck;
+
+/// What a request offers as proof of its user.
+pub(super) struct Credentials {
+    metadata: MetadataMap,
+    extensions: Extensions,
+}
+
+impl Credentials {
+    /// Separates a request's credentials from its message.
+    pub fn split<T>(request: Request<T>) -> (Self, T) {
+        let (metadata, extensions, message) = request.into_parts();
+        let credentials = Self {
+            metadata,
+            extensions,
+        };
+        (credentials, message)
+    }
+
+    fn token(&self) -> Option<&[u8]> {
+        let metadata = &self.metadata;
+        let token = metadata.get("token");
+        let token = token.or_else(|| metadata.get("authorization"))?.as_bytes();
+        Some(token.strip_prefix(b"Bearer ").unwrap_or(token))
+    }
+}
+
+/// A node's means of identifying users.
+pub struct Guard {
+    view: ReadView,
+    tokens: Arc<Tokens>,
+    passwords: Passwords,
+    root_password_file: Option<PathBuf>,
+}
+
+/// The rule for administrative calls. A method cannot be passed as a rule, because of its lifetime.
+pub(super) fn root_role(access: Access<'_>) -> Result<(), AuthError> {
+    access.admin()
+}
+
+/// The rule for calls that every user may make.
+pub(super) fn any_user(access: Access<'_>) -> Result<(), AuthError> {
+    access.identified()
+}
+
+fn unix_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+impl Guard {
+    pub(super) fn new(view: ReadView, options: &AuthOptions, cluster_id: u64) -> Self {
+        Self {
+            view,
+            tokens: Arc::new(options.tokens(cluster_id)),
+            passwords: options.passwords(),
+            root_password_file: options.root_password_file.clone(),
+        }
+    }
+
+    pub(super) fn passwords(&self) -> &Passwords {
+        &self.passwords
+    }
+
+    pub(super) fn root_password_file(&self) -> Option<&Path> {
+        self.root_password_file.as_deref()
+    }
+
+    /// The auth state; `None` while auth is off and may be.
+    pub(super) fn enforced(&self) -> Result<Option<Arc<AuthStore>>, AuthError> {
+        let published = self.view.auth();
+        let store = published.is_enabled().then(|| published.get());
+        match store.filter(|store| store.enabled) {
+            None if self.root_password_file.is_some() => Err(AuthError::NotReady),
+            store => Ok(store),
+        }
+    }
+
+    /// Waits briefly for the primary to enable auth, if it has to.
+    pub(super) async fn await_enforced(&self) -> Result<Option<Arc<AuthStore>>, AuthError> {
+        let deadline = Instant::now() + Duration::from_millis(AUTH_READY_WAIT_MS);
+        loop {
+            match self.enforced() {
+                Err(_) if Instant::now() < deadline => {}
+                enforced => return enforced,
+            }
+            sleep(Duration::from_millis(AUTH_READY_POLL_MS)).await;
+        }
+    }
+
+    fn identify(&self, store: &AuthStore, who: &Credentials) -> Result<Option<Caller>, AuthError> {
+        let identify = |token| self.tokens.identify(store, token, unix_time());
+        who.token().map(identify).transpose()
+    }
+
+    /// Applies `rule` to the request's user, and returns that user if auth is on.
+    pub(super) fn check(
+        &self,
+        who: &Credentials,
+        rule: impl FnOnce(Access<'_>) -> Result<(), AuthError>,
+    ) -> Result<Option<Caller>, AuthError> {
+        let store = match self.enforced() {
+            Ok(None) => return Ok(None),
+            _ if who.extensions.get::<HealthCheck>().is_some() => return Ok(None),
+            Ok(Some(store)) => store,
+            Err(error) => return Err(error),
+        };
+        let caller = self.identify(&store, who)?;
+        rule(Access {
+            store: &store,
+            caller: caller.as_ref(),
+        })?;
+        Ok(caller)
+    }
+
+    /// Whether a watch stream may still receive events for `keys`. `reader` keeps its user, because
+    /// a watch outlives its token.
+    pub(super) fn may_deliver<'a>(
+        &self,
+        who: &Credentials,
+        reader: &mut Option<Caller>,
+        mut keys: impl Iterator<Item = &'a [u8]>,
+    ) -> bool {
+        let Ok(Some(store)) = self.enforced() else {
+            return true;
+        };
+        if reader.is_none() {
+            *reader = self.identify(&store, who).ok().flatten();
+        }
+        if let Some(reader) = reader {
+            reader.token_revision = None;
+        }
+        let access = Access {
+            store: &store,
+            caller: reader.as_ref(),
+        };
+        keys.all(|key| access.range(Permission::Read, key, &[]).is_ok())
+    }
+
+    /// Verifies a password and issues a token.
+    pub(super) async fn log_in(
+        &self,
+        store: Arc<AuthStore>,
+        name: String,
+        password: &str,
+    ) -> Result<String, EtcdError> {
+        let user = store.users.get(&name).ok_or(AuthError::Failed)?;
+        if user.has_no_password() {
+            return Err(AuthError::NoPasswordUser.into());
+        }
+        let (hash, tokens) = (user.record.password.clone(), Arc::clone(&self.tokens));
+        let issue = move || tokens.issue(&store, &name, unix_time());
+        let token = self.passwords.verify_then(password.as_bytes(), hash, issue);
+        Ok(token.await?.ok_or(AuthError::Failed)??)
+    }
+}
+
+impl<R: Replication<Outcome>> Node<R> {
+    /// On the primary, waits until every acknowledged change is applied.
+    pub(super) async fn catch_up(&self) -> Result<(), EtcdError> {
+        if self.check_primary().is_err() {
+            return Ok(());
+        }
+        self.barrier().await
+    }
+
+    /// Like [`Guard::check`], but refuses only on current state: a new primary may not have applied
+    /// the last grant yet.
+    pub(super) async fn authorize(
+        &self,
+        who: &Credentials,
+        rule: impl Fn(Access<'_>) -> Result<(), AuthError>,
+    ) -> Result<Option<Caller>, EtcdError> {
+        if let Ok(caller) = self.guard().check(who, &rule) {
+            return Ok(caller);
+        }
+        // Boxed, so that the futures of permitted requests stay small.
+        Box::pin(async {
+            self.guard().await_enforced().await?;
+            self.catch_up().await
+        })
+        .await?;
+        Ok(self.guard().check(who, &rule)?)
+    }
+
+    /// Returns the request's message if auth is off or its user has the root role.
+    pub(super) async fn require_admin<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
+        let (who, message) = Credentials::split(request);
+        self.authorize(&who, root_role).await?;
+        Ok(message)
+    }
+
+    /// Returns the request's message if auth is off or the request identifies a user.
+    pub(super) async fn require_user<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
+        let (who, message) = Credentials::split(request);
+        self.authorize(&who, any_user).await?;
+        Ok(message)
+    }
+}
