@@ -173,6 +173,14 @@ const KUBE_STORAGE_TESTS: Module = Module {
     ..DEFAULTS
 };
 
+/// The S3 server of the tests and the benchmark of backups.
+const S3_SERVER: Module = Module {
+    directory: "s3",
+    title: "versitygw 1.8.0",
+    programs: &[("versitygw", "github.com/versity/versitygw/cmd/versitygw")],
+    ..DEFAULTS
+};
+
 const DEFAULTS: Module = Module {
     directory: "",
     title: "",
@@ -300,6 +308,12 @@ pub fn etcd_fixtures() -> Result<PathBuf> {
         format!("go list: {}", String::from_utf8_lossy(&output.stderr))
     })?;
     Ok(Path::new(String::from_utf8_lossy(&output.stdout).trim()).join("fixtures"))
+}
+
+/// Builds the S3 server unless it is cached, and returns its path.
+pub fn build_s3_server(progress: &Progress) -> Result<PathBuf> {
+    let directory = S3_SERVER.build(&go_version()?, "", progress)?;
+    Ok(directory.join(S3_SERVER.programs[0].0))
 }
 
 /// Finds the programs in the cache without building any.

@@ -30,6 +30,7 @@ pub mod progress;
 pub mod prometheus;
 pub mod records;
 pub mod released;
+pub mod s3;
 pub mod soak;
 pub mod workload;
 pub mod zeo;

@@ -206,6 +206,34 @@ pub const FEED_ANNOUNCE_EVERY_MS: u64 = 2_000;
 /// Maximum number of items in each list of the feed's configuration.
 pub const FEED_LIST_MAX: usize = 32;
 
+/// The valid intervals between an archiver's uploads of the log.
+pub const ARCHIVE_INTERVAL_MS: std::ops::RangeInclusive<u64> = 10..=86_400_000;
+/// An archiver without an operator takes a base backup this often.
+pub const ARCHIVE_BASE_EVERY_MS: u64 = 86_400_000;
+/// After this many intervals, an archiver rereads its credentials, checks for verifications and, if
+/// it is idle, records that its log is complete.
+pub const ARCHIVE_IDLE_INTERVALS: u32 = 6;
+/// An archiver lists its whole archive and applies the retention at least this often.
+pub const ARCHIVE_LIST_EVERY_MS: u64 = 3_600_000;
+/// An archiver's initial backoff after a failure.
+pub const ARCHIVE_RETRY_MIN_MS: u64 = 50;
+/// Its maximum backoff.
+pub const ARCHIVE_RETRY_MAX_MS: u64 = 2_000;
+/// Its maximum backoff after a base backup failed for another reason than its source.
+pub const ARCHIVE_BASE_RETRY_MAX_MS: u64 = 30_000;
+/// Number of attempts to upload a part before the base backup starts over.
+pub const ARCHIVE_PART_ATTEMPTS_MAX: u32 = 10;
+/// Maximum number of parts that are compressed or uploaded at once.
+pub const ARCHIVE_PARTS_IN_FLIGHT_MAX: usize = 2;
+/// Maximum number of an archiver's threads for compression, files and DNS.
+pub const ARCHIVE_THREADS_MAX: usize = 3;
+/// How long a terminating archiver tries to upload the entries that it has received.
+pub const ARCHIVE_FLUSH_AT_EXIT_MS: u64 = 5_000;
+/// Maximum number of ranges, and of base backups, in an archiver's report.
+pub const ARCHIVE_REPORT_LIST_MAX: usize = 32;
+/// Maximum number of a restore's threads for decompression, files and DNS.
+pub const RESTORE_THREADS_MAX: usize = 4;
+
 /// Interval at which an import or export tries to connect to the node that it started.
 pub const LOCAL_CONNECT_POLL_MS: u64 = 10;
 /// Connections that this node may close unanswered, each after some seconds, before it is primary.

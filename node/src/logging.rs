@@ -23,14 +23,27 @@ static EPOCH: AtomicU64 = AtomicU64::new(0);
 
 /// Starts logging to standard error.
 pub fn start(config: &Config) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(&config.log_level)
-        .map_err(|error| anyhow::anyhow!("invalid --log-level {:?}: {error}", config.log_level))?;
-    let cluster = config.cluster_id.clone().unwrap_or_default();
-    ORIGIN.get_or_init(|| (cluster, config.name.clone()));
+    let cluster = config.cluster_id.as_deref().unwrap_or_default();
+    start_with(
+        config.log_format,
+        &config.log_level,
+        (cluster, &config.name),
+    )
+}
+
+/// Like [`start`], for a process that is no node.
+pub fn start_with(
+    format: LogFormat,
+    level: &str,
+    (cluster, name): (&str, &str),
+) -> anyhow::Result<()> {
+    let filter = EnvFilter::try_new(level)
+        .map_err(|error| anyhow::anyhow!("invalid --log-level {level:?}: {error}"))?;
+    ORIGIN.get_or_init(|| (cluster.to_owned(), name.to_owned()));
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr);
-    match config.log_format {
+    match format {
         LogFormat::Json => lines.event_format(JsonLines).init(),
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).init(),
     }

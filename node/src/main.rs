@@ -4,10 +4,15 @@ mod allocator;
 
 use std::process::ExitCode;
 
-use standby_node::{config::Config, logging, run, transfer};
+use standby_node::{backup, config::Config, logging, run, transfer};
 
 fn main() -> ExitCode {
     if let Some(command) = transfer::Command::from_process() {
+        abort_on_panic();
+        raise_file_limit();
+        return command.run();
+    }
+    if let Some(command) = backup::Command::from_process() {
         abort_on_panic();
         raise_file_limit();
         return command.run();

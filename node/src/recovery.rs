@@ -5,7 +5,7 @@ use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
 use standby_core::{LogOutline, Position};
 use standby_store::log::{LogError, LogWriter, Recovered};
-use standby_store::volume::{StoredView, Volume};
+use standby_store::volume::{Restore, StoredView, Volume};
 
 use crate::replication::Capabilities;
 
@@ -25,10 +25,17 @@ pub fn is_rebuildable(log: &LogWriter, stored: Option<&StoredView>, volume: &Vol
     log.is_complete() || stored.is_some_and(another)
 }
 
-/// Returns the volume's format level, or fails if this build cannot read it. Must precede opening
-/// the log and the state.
+/// Returns the volume's format level, or fails if this build cannot read the volume. Must precede
+/// opening the log and the state.
 pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u32> {
-    let level = volume.load_level()?;
+    let level = match volume.load_restore()? {
+        None => volume.load_level()?,
+        Some(Restore::Finished { level, .. }) => volume.load_level()?.max(level),
+        Some(Restore::Unfinished) => anyhow::bail!(
+            "--data-dir holds an unfinished restore; run `standby-node restore` again, or use an \
+             empty directory"
+        ),
+    };
     let checked = supported.check_level(level);
     checked.context("the volume was written by a newer version, and is left untouched")?;
     Ok(level)

@@ -18,7 +18,8 @@ use crossbeam_channel::bounded;
 use prometheus::Registry;
 use standby_core::replica::Input;
 use standby_core::{Epoch, View};
-use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, ServeParts};
+use standby_interface::{Interface, LEVEL_2, OutcomeOf, Role, RoleInfo, ServeParts};
+use standby_store::volume::FeedSettings;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -36,9 +37,11 @@ use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notificatio
 use crate::tls::Tls;
 
 use engine::Engine;
+pub(crate) use engine::STANDALONE_CLUSTER;
 use host::NodeHost;
 use ports::{PortWatch, Ports, move_to_runtime};
 use signals::Signals;
+pub(crate) use state::open_offline as open_state;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {
@@ -140,6 +143,7 @@ async fn serve<I: Interface>(
     engine.shared.serves_clients.store(true, Ordering::Relaxed);
     if config.standalone {
         engine.lead_alone();
+        engine.feed_archivers(config, (&tasks, &shutdown))?;
     }
     tracing::info!(node = %engine.node, cluster = %engine.cluster_id, interface = I::NAME, %address, read_only,
         epoch = engine.stored_epoch.0, "node started");
@@ -232,6 +236,29 @@ impl<I: Interface> Engine<I> {
             listener::run(context, peer, shutdown.clone()),
             driver_thread,
         );
+    }
+
+    /// Opens a standalone node's feed port, if one is given, for `standby-node archive`.
+    fn feed_archivers(
+        &self,
+        config: &Config,
+        tasks: (&TaskTracker, &CancellationToken),
+    ) -> anyhow::Result<()> {
+        let Some(address) = config.feed_listen else {
+            return Ok(());
+        };
+        anyhow::ensure!(
+            address.ip().is_loopback(),
+            "--feed-listen is {address}, but must be a loopback address with --standalone, because \
+             the feed has no TLS then"
+        );
+        self.send(Command::Notification(Notification::RaiseLevel(LEVEL_2)));
+        self.shared
+            .feed
+            .settings
+            .send_replace(Some(FeedSettings::default()));
+        self.replicate(config, None, None, tasks);
+        Ok(())
     }
 
     fn session(&self) -> Arc<Session> {

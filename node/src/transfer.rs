@@ -21,7 +21,11 @@ use local::LocalNode;
 pub const HELP: &str = "\
 Commands:
   standby-node import FILE  Copy a Data.fs and its blobs into an empty ZEO database
-  standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory";
+  standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory
+  standby-node archive      Continuously back up a node to an object store or a directory
+  standby-node backups      List the backups there
+  standby-node restore      Fill an empty data directory from a backup or an etcd snapshot
+  standby-node verify       Check that the latest backup can be restored";
 
 /// A transfer.
 #[derive(Debug, Parser)]

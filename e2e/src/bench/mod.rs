@@ -1,6 +1,7 @@
 //! Benchmarks. Each prints its results and can write them as JSON. Ratios come from alternating
 //! runs, because the speed of a shared machine varies over time.
 
+pub mod backup;
 pub mod chart;
 pub mod detection;
 pub mod etcd;

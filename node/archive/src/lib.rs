@@ -1,1 +1,29 @@
-//! Base backups and archived log in object storage.
+//! Base backups and archived log in object storage, for any interface.
+//!
+//! [`Batch`], [`Progress`], [`Catalog`], [`target`] and [`retention`] make the decisions, without
+//! I/O. [`Store`] and [`Archive`] read and write the objects, and [`replay`] restores them. Comments
+//! cite the rules B1 to B6 of `docs/dev/backups.md`.
+
+#![forbid(unsafe_code)]
+
+mod archive;
+mod batch;
+mod catalog;
+mod error;
+mod files;
+pub mod format;
+pub mod limits;
+mod progress;
+pub mod replay;
+pub mod retention;
+mod store;
+pub mod target;
+
+pub use archive::{Archive, Sealed, clusters};
+pub use batch::{Batch, Break, Cursor};
+pub use catalog::{Base, Catalog, History, Range, rfc3339};
+pub use error::{Error, Result};
+pub use format::names::BaseId;
+pub use format::record::Cluster;
+pub use progress::{Cause, Progress};
+pub use store::{Checksum, Store, StoreOptions};

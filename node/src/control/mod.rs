@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_control::OPERATOR_IDENTITY;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -19,12 +20,30 @@ pub use self::session::{CloseReason, Session};
 use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS};
 use crate::tls::{Tls, TlsError, names_of};
 
+/// The process behind a control port: a node or an archiver.
+pub trait Responder: Send + Sync + 'static {
+    /// Serves an operator until it disconnects.
+    fn respond(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> impl Future<Output = Result<(), CloseReason>> + Send;
+}
+
+impl Responder for Session {
+    async fn respond(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> Result<(), CloseReason> {
+        self.run(io).await
+    }
+}
+
 /// Serves the control port and its sessions until `shutdown`.
 ///
 /// # Errors
 /// Never fails. A rejected connection is logged, and the port keeps accepting.
 pub async fn serve(
-    session: Arc<Session>,
+    session: Arc<impl Responder>,
     listener: TcpListener,
     tls: Option<Tls>,
     shutdown: CancellationToken,
@@ -52,7 +71,7 @@ pub async fn serve(
         sessions.spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = serve_one(&session, stream, tls.as_ref()) => {}
+                () = serve_one(&*session, stream, tls.as_ref()) => {}
             }
             drop(slot);
         });
@@ -63,13 +82,13 @@ pub async fn serve(
     Ok(())
 }
 
-async fn serve_one(session: &Session, stream: TcpStream, tls: Option<&Tls>) {
+async fn serve_one(session: &impl Responder, stream: TcpStream, tls: Option<&Tls>) {
     // This fails only on a socket that is about to close.
     let _ = stream.set_nodelay(true);
     let result = match tls {
-        None => session.run(stream).await,
+        None => session.respond(stream).await,
         Some(tls) => match authenticate(tls, stream).await {
-            Ok(stream) => session.run(stream).await,
+            Ok(stream) => session.respond(stream).await,
             Err(error) => {
                 return tracing::warn!(%error, "rejected a control connection");
             }

@@ -32,23 +32,15 @@ impl<O: Send + 'static> FeedContext<O> {
 
     /// Opens a connection. The caller applies the timeout.
     pub(super) async fn connect(&self, source: &Source) -> Result<Stream, Failure> {
-        let dial = async || {
-            let dialed = Tcp.dial(&source.address).await;
-            dialed.map_err(|error| Failure::unreachable(error.to_string()))
-        };
         let Some(tls) = &self.node.tls else {
-            return dial().await.map(Either::Left);
+            return dial(source).await.map(Either::Left);
         };
-        let stream = if source.kind == SourceKind::Remote {
-            let connector = TlsConnector::from(self.site_credential().await?.config);
-            let name = ServerName::try_from(FEED_IDENTITY).expect("a valid DNS name");
-            let connected = connector.connect(name, dial().await?).await;
-            connected.map_err(|error| classify(source, &error))?
-        } else {
-            let limit = Duration::from_micros(DIAL_TIMEOUT.0);
-            let connected = tls.connect(dial().await?, &source.name, limit).await;
-            connected.map_err(|error| Failure::unreachable(error.to_string()))?
-        };
+        if source.kind == SourceKind::Remote {
+            return connect_as_site(source, self.site_credential().await?).await;
+        }
+        let limit = Duration::from_micros(DIAL_TIMEOUT.0);
+        let connected = tls.connect(dial(source).await?, &source.name, limit).await;
+        let stream = connected.map_err(|error| Failure::unreachable(error.to_string()))?;
         Ok(Either::Right(Box::new(stream)))
     }
 
@@ -63,15 +55,35 @@ impl<O: Send + 'static> FeedContext<O> {
         let expires = loaded.as_ref().map_or(0, |it| it.expires_unix);
         let published = &self.feed().credential_expires_unix;
         published.store(expires, Ordering::Relaxed);
-        loaded.map_err(|error| {
-            let kind = match error {
-                TlsError::Read { .. } => FailureKind::NoCredential,
-                _ => FailureKind::CertificateRejected,
-            };
-            let detail = error.to_string().replacen("--tls-dir", "--site-dir", 1);
-            Failure::new(kind, detail)
-        })
+        loaded.map_err(|error| credential_failure(&error))
     }
+}
+
+pub(super) async fn dial(source: &Source) -> Result<TcpStream, Failure> {
+    let dialed = Tcp.dial(&source.address).await;
+    dialed.map_err(|error| Failure::unreachable(error.to_string()))
+}
+
+pub(super) async fn connect_as_site(
+    source: &Source,
+    credential: SiteCredential,
+) -> Result<Stream, Failure> {
+    let name = ServerName::try_from(FEED_IDENTITY).expect("a valid DNS name");
+    let connector = TlsConnector::from(credential.config);
+    let connected = connector.connect(name, dial(source).await?).await;
+    let stream = connected.map_err(|error| classify(source, &error))?;
+    Ok(Either::Right(Box::new(stream)))
+}
+
+pub(super) fn credential_failure(error: &TlsError) -> Failure {
+    let kind = match error {
+        TlsError::Read { .. } => FailureKind::NoCredential,
+        _ => FailureKind::CertificateRejected,
+    };
+    Failure::new(
+        kind,
+        error.to_string().replacen("--tls-dir", "--site-dir", 1),
+    )
 }
 
 /// The failure that an I/O error on a connection to `source` stands for. With TLS 1.3, a rejected

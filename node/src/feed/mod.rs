@@ -3,6 +3,7 @@
 //! of a forced promotion. The decisions are made in [`standby_core::feed`].
 
 mod announcer;
+mod client;
 mod dial;
 mod listener;
 mod source;
@@ -19,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::codec::LengthDelimitedCodec;
 use tokio_util::sync::CancellationToken;
 
+pub use self::client::Client;
 use crate::peers::PeerContext;
 use crate::replication::{Clock, Command, FeedShared, Notification};
 

@@ -180,7 +180,7 @@ impl<O: Send + 'static> Connection<O> {
     }
 }
 
-fn undecodable(error: &WireError) -> Failure {
+pub(super) fn undecodable(error: &WireError) -> Failure {
     match error {
         WireError::Newer(_) => Failure::new(FailureKind::NewerFormat, error.to_string()),
         _ => Failure::unreachable(error.to_string()),

@@ -119,3 +119,16 @@ fn discard_interrupted_at_any_step_is_recoverable() {
         assert_eq!(actual, expected, "after {done} steps");
     }
 }
+
+#[test]
+fn a_restore_file_of_version_1_sets_the_level_and_an_unfinished_one_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut volume = Volume::open(dir.path(), "a").unwrap();
+    let finished = "standby-restore 1 crc32c 2a58787c bytes 44\n\
+                    {\"finished\":{\"level\":2,\"source\":\"loopback\"}}\n";
+    std::fs::write(dir.path().join("restore"), finished).unwrap();
+    assert_eq!(load_level(&volume, &Capabilities::own()).unwrap(), 2);
+    volume.store_restore(&Restore::Unfinished).unwrap();
+    let error = load_level(&volume, &Capabilities::own()).unwrap_err();
+    assert!(error.to_string().contains("unfinished restore"), "{error}");
+}

@@ -48,7 +48,7 @@ pub(super) struct Engine<I: Interface> {
 }
 
 /// The cluster ID of a standalone node.
-const STANDALONE_CLUSTER: &str = "standalone";
+pub(crate) const STANDALONE_CLUSTER: &str = "standalone";
 
 pub(super) fn start<I: Interface>(
     config: &Config,
@@ -134,6 +134,7 @@ fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, Clus
     let mut volume =
         Volume::open_for(&config.data_dir, &config.name, interface).context("--data-dir")?;
     let level = recovery::load_level(&volume, &Capabilities::own())?;
+    volume.raise_level(level);
     disk_watch::check_size(&config.data_dir).context("--data-dir")?;
     let cluster_id = config.cluster_id.clone();
     let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));

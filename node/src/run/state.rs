@@ -75,6 +75,14 @@ pub(super) fn open<I: Interface>(
     opened_empty.map(|state| (state, true))
 }
 
+/// Opens the state for a process that is no node. Damage is an error.
+pub(crate) fn open_offline<I: Interface>(
+    volume: &Volume,
+    options: &I::Options,
+) -> anyhow::Result<(I, I::Machine)> {
+    open::<I>(volume, options, false, &EngineFlags::default()).map(|(state, _)| state)
+}
+
 /// Removes the quarantined state to free its space. Call this only once the log and the state are
 /// intact again; until then it may be the best copy.
 pub(super) fn remove_quarantined(volume: &Volume) -> anyhow::Result<()> {

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose,
 };
 use rustls::client::WantsClientCert;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
@@ -70,6 +70,28 @@ impl Certificates {
         fs::write(dir.join("feed.key"), key)?;
         fs::write(dir.join("feed-ca.crt"), &self.feed_ca)?;
         Ok(dir)
+    }
+
+    /// A certificate of the cluster's CA that is valid only for a server.
+    fn server_only(&self, name: &str) -> anyhow::Result<(String, String)> {
+        let mut params = CertificateParams::new([name.to_owned()])?;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        sign(&self.issuer, &params)
+    }
+
+    /// Fills `dir`, for the `--tls-dir` of the archiver `name`.
+    pub fn for_archiver(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
+        let (certificate, key) = self.server_only(name)?;
+        fs::create_dir_all(dir)?;
+        fs::write(dir.join("tls.crt"), certificate)?;
+        fs::write(dir.join("tls.key"), key)?;
+        Ok(fs::write(dir.join("ca.crt"), &self.ca)?)
+    }
+
+    /// The TLS configuration of an archiver, if it dialed the nodes with its control port's
+    /// certificate.
+    pub fn archiver_as_client(&self) -> anyhow::Result<Arc<ClientConfig>> {
+        Ok(Arc::new(self.presenting(&self.server_only("archiver")?)?))
     }
 
     /// The certificate of the CA for other sites.

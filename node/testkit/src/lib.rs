@@ -5,10 +5,12 @@
 
 #![forbid(unsafe_code)]
 
+mod archiver;
 mod certificates;
 mod etcd;
 mod feed;
 mod process;
+pub mod s3;
 mod session;
 mod tmpfs;
 
@@ -20,10 +22,11 @@ use anyhow::{Context as _, bail};
 use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
+pub use archiver::Archiver;
 pub use certificates::{Certificates, Validity};
 pub use etcd::connect;
 pub use feed::subscription;
-pub use process::{Interface, NodeProcess};
+pub use process::{Interface, NodeProcess, free_port};
 pub use session::Session;
 pub use tmpfs::Tmpfs;
 
@@ -45,6 +48,8 @@ pub struct ClusterSpec<'a> {
     pub flags: &'a [&'a str],
     /// Each node's `--client-tls` value. If empty, no port uses TLS.
     pub client_tls: &'a [&'static str],
+    /// A restored data directory, which is moved to become the first node's volume.
+    pub restored: Option<&'a Path>,
 }
 
 /// A set of nodes on loopback, and their recorded view.
@@ -65,6 +70,8 @@ pub struct LoopbackCluster {
     proxies: BTreeMap<usize, String>,
     /// The feed's configuration, for each node that has one.
     feeds: BTreeMap<usize, v1::FeedConfig>,
+    /// The format level to push; 0 leaves it unchanged.
+    level: u32,
 }
 
 impl LoopbackCluster {
@@ -115,6 +122,9 @@ impl LoopbackCluster {
                 let dir = certificates.for_node(node.name())?;
                 node = node.with_tls(dir, spec.client_tls[at]);
             }
+            if let Some(restored) = spec.restored.filter(|_| at == 0) {
+                std::fs::rename(restored, node.data_dir())?;
+            }
             cluster.nodes.push(node);
             cluster.sessions.push(None);
             cluster.launch(at)?;
@@ -142,6 +152,7 @@ impl LoopbackCluster {
             advertised_urls: BTreeMap::new(),
             proxies: BTreeMap::new(),
             feeds: BTreeMap::new(),
+            level: 0,
         })
     }
 
@@ -482,7 +493,7 @@ impl LoopbackCluster {
                 .map(|peer| peer.client_url.clone())
                 .unwrap_or_default(),
             peers,
-            level: 0,
+            level: self.level,
             feed: None,
         };
         for (at, session) in self.sessions.iter().enumerate() {

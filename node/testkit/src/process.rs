@@ -20,6 +20,17 @@ pub enum Interface {
     Zeo,
 }
 
+impl Interface {
+    /// The `--interface` flag.
+    #[must_use]
+    pub fn flag(self) -> &'static str {
+        match self {
+            Self::Etcd => "--interface=etcd",
+            Self::Zeo => "--interface=zeo",
+        }
+    }
+}
+
 /// A node's process, which is killed on drop.
 pub struct NodeProcess {
     name: String,
@@ -40,7 +51,7 @@ pub struct NodeProcess {
 const PORTS: std::ops::Range<u32> = 10_000..32_000;
 
 /// A port that is free and that this process has not handed out before.
-fn free_port() -> anyhow::Result<u16> {
+pub fn free_port() -> anyhow::Result<u16> {
     static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
     let count = PORTS.end - PORTS.start;
     // Concurrent test binaries start at different offsets.
@@ -120,6 +131,12 @@ impl NodeProcess {
     /// Sets the client protocol of the next start.
     pub fn set_interface(&mut self, interface: Interface) {
         self.interface = interface;
+    }
+
+    /// The client protocol.
+    #[must_use]
+    pub fn interface(&self) -> Interface {
+        self.interface
     }
 
     /// Takes the client protocol and the extra flags of `other`.

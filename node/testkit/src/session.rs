@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use rustls::ClientConfig;
@@ -11,10 +12,13 @@ use standby_control::v1;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
 /// Capacity of the command queue.
 const COMMANDS_QUEUED_MAX: usize = 64;
+/// An idle session pings after this long, because a node closes one that is silent for 15 s.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// A control session, which sends commands and keeps the latest report.
 pub struct Session {
@@ -50,16 +54,24 @@ impl Session {
             .context("the session closed before the first report")?;
         let (sender, reports) = watch::channel(first);
         tokio::spawn(async move {
+            let mut idle_at = Instant::now() + KEEP_ALIVE;
             loop {
                 tokio::select! {
                     report = node.recv() => match report {
                         Ok(Some(report)) => _ = sender.send_replace(report),
                         _ => return,
                     },
-                    order = waiting.recv() => match order {
-                        Some(order) if node.send(&order).is_ok() => {}
-                        _ => return,
-                    },
+                    order = timeout_at(idle_at, waiting.recv()) => {
+                        idle_at = Instant::now() + KEEP_ALIVE;
+                        let ping = v1::Order {
+                            sequence: 0,
+                            order: Some(v1::order::Order::Ping(v1::Ping {})),
+                        };
+                        match order.unwrap_or(Some(ping)) {
+                            Some(order) if node.send(&order).is_ok() => {}
+                            _ => return,
+                        }
+                    }
                 }
             }
         });

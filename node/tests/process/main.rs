@@ -19,6 +19,7 @@ macro_rules! for_each_interface {
 }
 
 mod authentication;
+mod backup;
 mod damage;
 mod data_loss;
 mod failover;

@@ -137,7 +137,7 @@ async fn both_ports_use_the_cluster_certificates_without_alpn() {
         nodes: 1,
         flags: &[SMALL_SEGMENTS],
         client_tls: &["mutual"],
-        parent: None,
+        ..ClusterSpec::default()
     };
     let cluster = LoopbackCluster::start_with(binary(), spec)
         .await

@@ -1,0 +1,248 @@
+//! Reads and writes the objects of one cluster's archive. Nothing relies on conditional requests,
+//! which some stores ignore.
+
+mod listing;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED};
+use standby_core::{Entry, Epoch, Position};
+
+pub use self::listing::clusters;
+use crate::catalog::Base;
+use crate::error::{Error, Result};
+use crate::format::names::{self, BaseId, LogId};
+use crate::format::record::{self, Cluster, Marker, Tip};
+use crate::format::{object, payload};
+use crate::limits::{OBJECT_MAX_BYTES, RECORD_MAX_BYTES, SMALL_REQUESTS_IN_FLIGHT_MAX};
+use crate::retention::Step;
+use crate::store::Store;
+
+/// One cluster's directory in a store. Cheap to clone.
+#[derive(Clone)]
+pub struct Archive {
+    store: Store,
+    cluster_id: String,
+}
+
+/// An object that is ready to be uploaded.
+#[derive(Clone, Debug)]
+pub struct Sealed {
+    name: String,
+    bytes: Bytes,
+}
+
+/// Runs compression, encryption and hashing off the runtime's threads.
+async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = tokio::task::spawn_blocking(work).await;
+    match done.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+impl Archive {
+    /// The archive of `cluster_id`, which need not exist yet.
+    pub fn new(store: Store, cluster_id: &str) -> Self {
+        let cluster_id = cluster_id.to_owned();
+        Self { store, cluster_id }
+    }
+
+    /// The store.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// The ID of the cluster.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    fn name(&self, history: Epoch, rest: &str) -> String {
+        format!("{}/{}/{rest}", self.cluster_id, names::history(history))
+    }
+
+    fn log_name(&self, history: Epoch, id: LogId) -> String {
+        self.name(history, &format!("{}/{id}", names::LOGS))
+    }
+
+    fn base_name(&self, history: Epoch, id: BaseId) -> String {
+        self.name(history, &format!("{}/{id}", names::BASES))
+    }
+
+    fn base_record(&self, history: Epoch, id: BaseId, extension: &str) -> String {
+        format!("{}.{extension}", self.base_name(history, id))
+    }
+
+    fn part_name(&self, base: &Base, part: u32) -> String {
+        format!("{}/{part:010}", self.base_name(base.history, base.id))
+    }
+
+    async fn put_record(&self, name: &str, value: &(impl Serialize + Sync)) -> Result<()> {
+        self.store.put(name, record::encode(name, value)).await
+    }
+
+    async fn get_record<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
+        let bytes = self.store.get(name, RECORD_MAX_BYTES).await?;
+        bytes.map(|bytes| record::decode(name, &bytes)).transpose()
+    }
+
+    /// The record that describes the archive; `None` if there is no archive.
+    pub async fn cluster(&self) -> Result<Option<Cluster>> {
+        self.get_record(&format!("{}/{}", self.cluster_id, names::CLUSTER))
+            .await
+    }
+
+    /// Creates the archive or repairs its record, or checks that it is of the same interface.
+    pub async fn create(&self, cluster: &Cluster) -> Result<()> {
+        match self.cluster().await {
+            Ok(Some(existing)) => self.check_interface(&existing, &cluster.interface),
+            Err(error) if error.reason != ARCHIVE_DAMAGED => Err(error),
+            Ok(None) | Err(_) => {
+                let name = format!("{}/{}", self.cluster_id, names::CLUSTER);
+                self.put_record(&name, cluster).await
+            }
+        }
+    }
+
+    /// Fails unless the archive that `cluster` describes holds data of `interface`.
+    pub fn check_interface(&self, cluster: &Cluster, interface: &str) -> Result<()> {
+        if cluster.interface == interface {
+            return Ok(());
+        }
+        let message = format!(
+            "the archive of the cluster {} holds {} data, but the interface is {interface}",
+            self.cluster_id, cluster.interface
+        );
+        Err(Error::new(ARCHIVE_CONFLICT, message))
+    }
+
+    async fn seal(&self, name: String, level: u32, payload: Vec<u8>) -> Result<Sealed> {
+        let store = self.store.clone();
+        compute(move || {
+            let bytes = object::seal(&name, level, &payload, store.keys())?;
+            Ok(Sealed { name, bytes })
+        })
+        .await
+    }
+
+    /// Encodes a log object, whose entries may use format `level`.
+    pub async fn seal_log(
+        &self,
+        history: Epoch,
+        id: LogId,
+        level: u32,
+        payload: Vec<u8>,
+    ) -> Result<Sealed> {
+        self.seal(self.log_name(history, id), level, payload).await
+    }
+
+    /// Encodes a part of a base backup.
+    pub async fn seal_part(
+        &self,
+        base: &Base,
+        part: u32,
+        level: u32,
+        payload: Vec<u8>,
+    ) -> Result<Sealed> {
+        self.seal(self.part_name(base, part), level, payload).await
+    }
+
+    /// Uploads an object, and returns its size.
+    pub async fn upload(&self, sealed: &Sealed) -> Result<u64> {
+        let put = self.store.put(&sealed.name, sealed.bytes.clone()).await;
+        put.map(|()| sealed.bytes.len() as u64)
+    }
+
+    /// Completes a base backup whose parts are uploaded.
+    pub async fn complete(&self, base: &Base) -> Result<()> {
+        let name = self.base_record(base.history, base.id, names::MANIFEST);
+        self.put_record(&name, &base.manifest).await
+    }
+
+    /// Replaces the tip of a history.
+    pub async fn put_tip(&self, history: Epoch, tip: Tip) -> Result<()> {
+        self.put_record(&self.name(history, names::TIP), &tip).await
+    }
+
+    /// Records that a base backup was restored (B6).
+    pub async fn mark_verified(&self, base: &Base, message: String) -> Result<()> {
+        let name = self.base_record(base.history, base.id, names::VERIFIED);
+        self.put_record(&name, &Marker { message }).await
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        name: String,
+        decode: impl FnOnce(&str, Bytes) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let missing = || Error::new(ARCHIVE_DAMAGED, format!("the object {name} is missing"));
+        let bytes = self.store.get(&name, OBJECT_MAX_BYTES).await?;
+        let (bytes, store) = (bytes.ok_or_else(missing)?, self.store.clone());
+        compute(move || decode(&name, object::open(&name, bytes, store.keys())?)).await
+    }
+
+    /// Reads the chunks in a part of a base backup.
+    pub(crate) async fn read_part(&self, base: &Base, part: u32) -> Result<Vec<Bytes>> {
+        let is_last = part + 1 == base.manifest.parts;
+        let decode = move |name: &str, bytes| payload::decode_part(name, is_last, bytes);
+        self.read(self.part_name(base, part), decode).await
+    }
+
+    /// Reads the position before a log object, and its entries.
+    pub(crate) async fn read_log(
+        &self,
+        history: Epoch,
+        id: LogId,
+    ) -> Result<(Position, Vec<Entry>)> {
+        let decode = move |name: &str, bytes| payload::decode_log(name, id, bytes);
+        self.read(self.log_name(history, id), decode).await
+    }
+
+    /// Deletes a base backup. The manifest goes first and the marker that hides it last, so an
+    /// interrupted deletion is continued.
+    pub async fn delete_base(&self, history: Epoch, id: BaseId) -> Result<()> {
+        for extension in [names::MANIFEST, names::VERIFIED] {
+            self.store
+                .delete(&self.base_record(history, id, extension))
+                .await?;
+        }
+        let dir = self.base_name(history, id);
+        for part in self.store.list_dir(&dir).await?.0 {
+            self.store.delete(&format!("{dir}/{}", part.name)).await?;
+        }
+        self.store
+            .delete(&self.base_record(history, id, names::RETIRED))
+            .await
+    }
+
+    /// Executes the steps of a cleanup.
+    pub async fn clean(&self, steps: Vec<Step>) -> Result<()> {
+        let steps = stream::iter(steps).map(|step| self.execute(step));
+        steps
+            .buffer_unordered(SMALL_REQUESTS_IN_FLIGHT_MAX)
+            .try_collect()
+            .await
+    }
+
+    async fn execute(&self, step: Step) -> Result<()> {
+        match step {
+            Step::Retire(history, id) => {
+                tracing::info!(base = %id, "retiring a base backup");
+                let message = "to be deleted".to_owned();
+                let name = self.base_record(history, id, names::RETIRED);
+                self.put_record(&name, &Marker { message }).await
+            }
+            Step::DeleteBase(history, id) => {
+                tracing::info!(base = %id, "deleting a base backup");
+                self.delete_base(history, id).await
+            }
+            Step::DeleteLog(history, id) => self.store.delete(&self.log_name(history, id)).await,
+            Step::DeleteTip(history) => self.store.delete(&self.name(history, names::TIP)).await,
+        }
+    }
+}

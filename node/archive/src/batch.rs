@@ -1,0 +1,135 @@
+//! Collects the feed's entries into the next log object, and dates it.
+
+use standby_core::{Entry, Epoch, Index, Position};
+
+use crate::format::names::LogId;
+use crate::format::payload;
+use crate::format::record::Tip;
+use crate::limits::OBJECT_BYTES;
+
+/// A position in one history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The history.
+    pub history: Epoch,
+    /// The position.
+    pub position: Position,
+}
+
+/// Why a batch takes no more entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Break {
+    /// The next entry begins this history, which has a directory of its own (B3).
+    NewHistory(Epoch),
+    /// The entry at this position does not follow the batch's last one.
+    OutOfOrder(Position),
+}
+
+/// The entries that are received but not archived.
+#[derive(Debug)]
+pub struct Batch {
+    start: Cursor,
+    last: Position,
+    payload: Vec<u8>,
+    /// Everything that was committed at this time is received.
+    until_ms: u64,
+    /// The oldest heartbeat whose entries have not all arrived.
+    awaited: Option<Tip>,
+}
+
+impl Batch {
+    /// An empty batch whose entries will follow `start`.
+    pub fn new(start: Cursor) -> Self {
+        Self {
+            start,
+            last: start.position,
+            payload: Vec::new(),
+            until_ms: 0,
+            awaited: None,
+        }
+    }
+
+    /// What precedes the batch.
+    pub fn start(&self) -> Cursor {
+        self.start
+    }
+
+    /// Whether it has no entry.
+    pub fn is_empty(&self) -> bool {
+        self.payload.is_empty()
+    }
+
+    /// The last position received.
+    pub fn last(&self) -> Position {
+        self.last
+    }
+
+    /// Whether it must be archived before it takes more.
+    pub fn is_full(&self) -> bool {
+        self.payload.len() >= OBJECT_BYTES
+    }
+
+    /// Adds committed entries, up to a break.
+    pub fn push(&mut self, entries: &[Entry]) -> Result<(), Break> {
+        for entry in entries {
+            let position = entry.position;
+            if position.index != self.last.index.next() || position.epoch < self.last.epoch {
+                return Err(Break::OutOfOrder(position));
+            }
+            // Every later epoch repeats the record of the forced promotion.
+            if let Some(new) = entry
+                .new_history()
+                .filter(|it| it.epoch > self.start.history)
+            {
+                return Err(Break::NewHistory(new.epoch));
+            }
+            if self.payload.is_empty() {
+                payload::begin_log(&mut self.payload, self.last);
+            }
+            payload::put_entry(&mut self.payload, entry);
+            self.last = position;
+            self.until_ms = self.until_ms.max(entry.unix_ms().unwrap_or(0));
+        }
+        self.settle();
+        Ok(())
+    }
+
+    /// Records that nothing after `commit` was committed at `unix_ms`.
+    pub fn heartbeat(&mut self, commit: Index, unix_ms: u64) {
+        if self.awaited.is_none() {
+            self.awaited = Some(Tip {
+                index: commit,
+                unix_ms,
+            });
+        }
+        self.settle();
+    }
+
+    fn settle(&mut self) {
+        if let Some(tip) = self.awaited.take_if(|tip| tip.index <= self.last.index) {
+            self.until_ms = self.until_ms.max(tip.unix_ms);
+        }
+    }
+
+    /// Until when the archive is complete, while the batch is empty.
+    pub fn tip(&self) -> Option<Tip> {
+        (self.is_empty() && self.until_ms > 0).then_some(Tip {
+            index: self.last.index,
+            unix_ms: self.until_ms,
+        })
+    }
+
+    /// Takes the entries as a log object. The batch continues after them.
+    pub fn take(&mut self) -> Option<(LogId, Vec<u8>)> {
+        let id = LogId {
+            first: self.start.position.index.next(),
+            last: self.last,
+            until_ms: self.until_ms,
+        };
+        self.start.position = self.last;
+        (!self.is_empty()).then(|| (id, std::mem::take(&mut self.payload)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+//! Encryption keys. Objects name their key, so old keys keep reading while a new one writes.
+
+use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Salt};
+
+use crate::error::{Error, Result};
+use crate::files::Files;
+use crate::limits::KEY_MIN_BYTES;
+
+/// The file that names the key for new objects.
+const CURRENT: &str = "current";
+
+/// Keys by ID. Without any, objects are not encrypted.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Keys {
+    all: Files,
+    current: Option<String>,
+}
+
+impl Keys {
+    /// Takes each file as a key whose ID is the file's name.
+    pub fn from_files(mut all: Files) -> Result<Self> {
+        let invalid = |what: String| Error::configuration(format!("--encryption-dir: {what}"));
+        let named = all.remove(CURRENT);
+        for (id, key) in &all {
+            if key.len() < KEY_MIN_BYTES || id.len() > usize::from(u8::MAX) {
+                return Err(invalid(format!(
+                    "the key {id:?} has {} bytes, but needs at least {KEY_MIN_BYTES} and a name of \
+                     at most 255; generate one with `openssl rand -hex 32`",
+                    key.len()
+                )));
+            }
+        }
+        let ids: Vec<_> = all.keys().collect();
+        // The contents are not quoted, because they may be a key by mistake.
+        let current = match (named, ids.as_slice()) {
+            (None, [only]) => Some(*only),
+            (None, _) => None,
+            (Some(named), _) => ids.iter().copied().find(|id| id.as_bytes() == named),
+        };
+        let current = current.cloned().ok_or_else(|| {
+            invalid(format!(
+                "it needs one key, or a file {CURRENT:?} with the name of one of its keys {ids:?}"
+            ))
+        })?;
+        Ok(Self {
+            all,
+            current: Some(current),
+        })
+    }
+
+    /// The ID of the key for new objects.
+    pub(super) fn current(&self) -> Option<&str> {
+        self.current.as_deref()
+    }
+
+    pub(super) fn ids(&self) -> Vec<&String> {
+        self.all.keys().collect()
+    }
+
+    /// The key of the one object with this random `salt`.
+    pub(super) fn derive(&self, id: &str, salt: &[u8]) -> Option<LessSafeKey> {
+        let secret = Salt::new(HKDF_SHA256, salt).extract(self.all.get(id)?);
+        let key = secret.expand(&[b"standby-archive"], &AES_256_GCM).ok()?;
+        Some(LessSafeKey::new(UnboundKey::from(key)))
+    }
+}

@@ -1,0 +1,113 @@
+//! Object names, relative to the archive's URL. Numbers have a fixed width, so names sort by index.
+
+use std::fmt;
+
+use standby_core::{Epoch, Index, Position};
+
+/// The record that describes a cluster's archive.
+pub const CLUSTER: &str = "cluster";
+/// The record of a history that says until when its log is complete.
+pub const TIP: &str = "tip";
+/// The directory of a history's base backups.
+pub const BASES: &str = "base";
+/// The directory of a history's log objects.
+pub const LOGS: &str = "log";
+/// The extension of the record that completes a base backup.
+pub const MANIFEST: &str = "manifest";
+/// The extension of the record that a verification leaves.
+pub const VERIFIED: &str = "verified";
+/// The extension of the record that hides a base backup before it is deleted.
+pub const RETIRED: &str = "retired";
+
+/// The directory of the history that began in `epoch`.
+pub fn history(epoch: Epoch) -> String {
+    format!("h-{:020}", epoch.0)
+}
+
+/// The inverse of [`history`].
+pub fn parse_history(name: &str) -> Option<Epoch> {
+    let epoch = Epoch(name.strip_prefix("h-")?.parse().ok()?);
+    (history(epoch) == name).then_some(epoch)
+}
+
+/// The four numbers of a name. They are below 2^63, so that adding to them cannot overflow.
+fn numbers(name: &str) -> Option<[u64; 4]> {
+    let number = |text: &str| u64::try_from(text.parse::<i64>().ok()?).ok();
+    let numbers: Option<Vec<_>> = name.split('-').map(number).collect();
+    numbers?.try_into().ok()
+}
+
+/// Identifies one attempt to take a base backup. Orders by index, then by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BaseId {
+    /// The last index that the state contains.
+    pub index: Index,
+    /// The epoch of that entry.
+    pub epoch: Epoch,
+    /// The time of the state.
+    pub unix_ms: u64,
+    /// Keeps the attempts of two archivers apart.
+    pub attempt: u32,
+}
+
+impl BaseId {
+    /// The position of the state.
+    pub fn position(self) -> Position {
+        Position::new(self.epoch, self.index)
+    }
+
+    /// The inverse of `to_string`.
+    pub fn parse(name: &str) -> Option<Self> {
+        let [index, epoch, unix_ms, attempt] = numbers(name)?;
+        let id = Self {
+            index: Index(index),
+            epoch: Epoch(epoch),
+            unix_ms,
+            attempt: attempt.try_into().ok()?,
+        };
+        (id.to_string() == name).then_some(id)
+    }
+}
+
+impl fmt::Display for BaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (index, epoch) = (self.index.0, self.epoch.0);
+        let (unix_ms, attempt) = (self.unix_ms, self.attempt);
+        write!(f, "{index:020}-{epoch:020}-{unix_ms:013}-{attempt:010}")
+    }
+}
+
+/// Identifies a log object, and determines its entries (B3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogId {
+    /// The index of its first entry.
+    pub first: Index,
+    /// The position of its last entry.
+    pub last: Position,
+    /// No later entry was committed at this time.
+    pub until_ms: u64,
+}
+
+impl LogId {
+    /// The inverse of `to_string`.
+    pub fn parse(name: &str) -> Option<Self> {
+        let [first, last, epoch, until_ms] = numbers(name)?;
+        let id = Self {
+            first: Index(first),
+            last: Position::new(Epoch(epoch), Index(last)),
+            until_ms,
+        };
+        ((1..=last).contains(&first) && id.to_string() == name).then_some(id)
+    }
+}
+
+impl fmt::Display for LogId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (first, last, epoch) = (self.first.0, self.last.index.0, self.last.epoch.0);
+        write!(
+            f,
+            "{first:020}-{last:020}-{epoch:020}-{:013}",
+            self.until_ms
+        )
+    }
+}

@@ -1,0 +1,143 @@
+//! The envelope of log objects and of the parts of base backups: compression, encryption and a
+//! checksum. Objects are small, so each is checked whole before any of it is used.
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use ring::aead::{Aad, Nonce};
+use ring::rand::{SecureRandom as _, SystemRandom};
+use standby_control::archive::WRONG_KEY;
+use standby_interface::LEVEL_MAX;
+
+use super::{Keys, VERSION, checksum};
+use crate::error::{Error, Result};
+use crate::limits::{COMPRESSION_SAMPLE_BYTES, OBJECT_MAX_BYTES};
+
+const MAGIC: &[u8] = b"STBYARC\n";
+const STORED: u8 = 0;
+const DEFLATED: u8 = 1;
+/// The magic, version, format level, payload size, compression and the length of the key's ID.
+const FIXED_BYTES: usize = 22;
+const SALT_BYTES: usize = 32;
+const TAG_BYTES: usize = 16;
+const CHECKSUM_BYTES: usize = 32;
+
+/// Each key encrypts one object, so the nonce need not vary.
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; 12])
+}
+
+fn associated_data(name: &str, header: &[u8]) -> Aad<Vec<u8>> {
+    Aad::from([header, name.as_bytes()].concat())
+}
+
+/// Appends `payload` to `out` within its capacity, and returns whether that saved a tenth.
+fn deflate(payload: &[u8], out: &mut Vec<u8>) -> bool {
+    let before = out.len();
+    let mut stream = Compress::new(Compression::fast(), false);
+    let status = stream.compress_vec(payload, out, FlushCompress::Finish);
+    matches!(status, Ok(Status::StreamEnd)) && out.len() - before <= payload.len() / 10 * 9
+}
+
+/// Compressing data that does not shrink takes longest.
+fn may_shrink(payload: &[u8]) -> bool {
+    let middle = payload.len() / 2;
+    let sample = payload.get(middle..middle + COMPRESSION_SAMPLE_BYTES);
+    sample.is_none_or(|sample| deflate(sample, &mut Vec::with_capacity(sample.len())))
+}
+
+/// Encodes the object `name`, whose payload may use format `level`.
+///
+/// # Panics
+/// If the payload exceeds [`OBJECT_MAX_BYTES`], because no restore would read it.
+pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes> {
+    let id = keys.current().unwrap_or_default();
+    let overhead = FIXED_BYTES + id.len() + SALT_BYTES + TAG_BYTES + CHECKSUM_BYTES;
+    assert!(payload.len() + overhead <= OBJECT_MAX_BYTES, "{name} fits");
+    let mut out = Vec::with_capacity(payload.len() + overhead);
+    out.put_slice(MAGIC);
+    out.put_u32_le(VERSION);
+    out.put_u32_le(level);
+    out.put_u32_le(u32::try_from(payload.len()).expect("the size was checked"));
+    out.put_u8(DEFLATED);
+    out.put_u8(u8::try_from(id.len()).expect("IDs are checked when they are read"));
+    let (mut salt, failed) = ([0; SALT_BYTES], || Error::configuration("cannot encrypt"));
+    if !id.is_empty() {
+        SystemRandom::new().fill(&mut salt).map_err(|_| failed())?;
+        out.put_slice(id.as_bytes());
+        out.put_slice(&salt);
+    }
+    let header_bytes = out.len();
+    if !(may_shrink(payload) && deflate(payload, &mut out)) {
+        out.truncate(header_bytes);
+        out[FIXED_BYTES - 2] = STORED;
+        out.put_slice(payload);
+    }
+    if !id.is_empty() {
+        let key = keys.derive(id, &salt).ok_or_else(failed)?;
+        let (header, body) = out.split_at_mut(header_bytes);
+        let tag = key.seal_in_place_separate_tag(nonce(), associated_data(name, header), body);
+        out.put_slice(tag.map_err(|_| failed())?.as_ref());
+    }
+    let checksum = checksum(name, &[&out]);
+    out.put_slice(checksum.as_ref());
+    Ok(out.into())
+}
+
+/// Checks the object `name`, and returns its payload.
+pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
+    if bytes.len() < FIXED_BYTES + CHECKSUM_BYTES || !bytes.starts_with(MAGIC) {
+        return Err(Error::damaged(name, "it is truncated or has no header"));
+    }
+    let stored = bytes.split_off(bytes.len() - CHECKSUM_BYTES);
+    if checksum(name, &[&bytes]).as_ref() != stored {
+        let what = "its checksum is wrong, so it was changed, truncated or renamed";
+        return Err(Error::damaged(name, what));
+    }
+    let mut fields = &bytes[MAGIC.len()..];
+    let (version, level) = (fields.get_u32_le(), fields.get_u32_le());
+    let (size, compression) = (fields.get_u32_le() as usize, fields.get_u8());
+    let id_bytes = usize::from(fields.get_u8());
+    if version != VERSION || compression > DEFLATED {
+        return Err(Error::newer(name, format!("format version {version}")));
+    }
+    if level > LEVEL_MAX {
+        return Err(Error::newer(name, format!("format level {level}")));
+    }
+    let body = match id_bytes {
+        0 => bytes.split_off(FIXED_BYTES),
+        _ => decrypt(name, bytes, id_bytes, keys)?,
+    };
+    let payload = match compression {
+        STORED => Some(body),
+        _ => inflate(&body, size),
+    };
+    let payload = payload.filter(|payload| payload.len() == size);
+    payload.ok_or_else(|| Error::damaged(name, "its payload does not have the recorded size"))
+}
+
+fn decrypt(name: &str, bytes: Bytes, id_bytes: usize, keys: &Keys) -> Result<Bytes> {
+    let mut bytes = Vec::from(bytes);
+    let header_bytes = FIXED_BYTES + id_bytes + SALT_BYTES;
+    let Some((header, body)) = bytes.split_at_mut_checked(header_bytes) else {
+        return Err(Error::damaged(name, "its header is truncated"));
+    };
+    let (id, salt) = header[FIXED_BYTES..].split_at(id_bytes);
+    let id = String::from_utf8_lossy(id);
+    let wrong = |what: String| {
+        let message = format!("the object {name} is encrypted with the key {id:?}, {what}");
+        Error::new(WRONG_KEY, message)
+    };
+    let key = keys.derive(&id, salt);
+    let key = key.ok_or_else(|| wrong(format!("but the given keys are {:?}", keys.ids())))?;
+    let opened = key.open_in_place(nonce(), associated_data(name, header), body);
+    let opened = opened.map_err(|_| wrong("but the given key of that name differs".into()))?;
+    let end = header_bytes + opened.len();
+    Ok(Bytes::from(bytes).slice(header_bytes..end))
+}
+
+/// Never allocates more than `size`, and that only within the limit.
+fn inflate(body: &[u8], size: usize) -> Option<Bytes> {
+    let mut out = (size <= OBJECT_MAX_BYTES).then(|| Vec::with_capacity(size + 1))?;
+    let status = Decompress::new(false).decompress_vec(body, &mut out, FlushDecompress::Finish);
+    matches!(status, Ok(Status::StreamEnd)).then(|| out.into())
+}

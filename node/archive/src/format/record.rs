@@ -1,0 +1,91 @@
+//! The small objects that describe an archive: a header line with a checksum, and a line of JSON.
+//! They hold no user data and are never encrypted, so listing an archive needs no key.
+
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use standby_core::Index;
+
+use super::{VERSION, checksum};
+use crate::error::{Error, Result};
+
+const MAGIC: &str = "standby-archive";
+
+/// Describes a cluster's archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Cluster {
+    /// The name of the client protocol.
+    pub interface: String,
+    /// When archiving began.
+    pub created_unix_ms: u64,
+    /// The cluster from whose archive this one was restored.
+    pub restored_from: Option<String>,
+}
+
+/// Completes a base backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Manifest {
+    /// etcd's revision, or ZEO's last transaction ID.
+    pub mark: u64,
+    /// The number of parts.
+    pub parts: u32,
+    /// Their size in the store.
+    pub bytes: u64,
+    /// The time for which a base backup had been requested when this one began.
+    pub requested_unix_ms: u64,
+}
+
+/// Says that nothing after an index was committed at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Tip {
+    /// The commit index.
+    pub index: Index,
+    /// The time.
+    pub unix_ms: u64,
+}
+
+/// Marks a base backup as verified or retired. Only its name and its time in the listing are used.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Marker {
+    /// What happened, for the administrator.
+    pub message: String,
+}
+
+fn header(name: &str, version: &str, body: &[u8]) -> String {
+    let mut header = format!("{MAGIC} {version} sha256 ");
+    for byte in checksum(name, &[version.as_bytes(), body]).as_ref() {
+        // Writing to a string cannot fail.
+        let _ = write!(header, "{byte:02x}");
+    }
+    header
+}
+
+/// Encodes the record `name`.
+///
+/// # Panics
+/// Never: the records are plain structs.
+pub fn encode(name: &str, value: &impl Serialize) -> Bytes {
+    let body = serde_json::to_string(value).expect("plain structs serialize to JSON") + "\n";
+    let header = header(name, &VERSION.to_string(), body.as_bytes());
+    format!("{header}\n{body}").into()
+}
+
+/// Checks and decodes the record `name`.
+pub fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T> {
+    let text = std::str::from_utf8(bytes).ok();
+    let (first, body) = text.and_then(|it| it.split_once('\n')).unwrap_or_default();
+    let version = first.split(' ').nth(1).unwrap_or_default();
+    if first != header(name, version, body.as_bytes()) {
+        let what = "its checksum is wrong, so it was changed, truncated or renamed";
+        return Err(Error::damaged(name, what));
+    }
+    if version != VERSION.to_string() {
+        return Err(Error::newer(name, format!("format version {version}")));
+    }
+    serde_json::from_str(body).map_err(|error| Error::damaged(name, error))
+}

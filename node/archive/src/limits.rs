@@ -1,0 +1,39 @@
+//! The archive's limits, timeouts and intervals.
+
+/// A log object or a part of a base backup ends once it has this many uncompressed bytes.
+pub const OBJECT_BYTES: usize = 4 << 20;
+/// No valid object is larger, compressed or not. The entries or the chunk that fill an object may
+/// exceed [`OBJECT_BYTES`] by one feed message.
+pub const OBJECT_MAX_BYTES: usize = 72 << 20;
+/// Maximum size of a manifest or another record, and of a file with credentials, CAs or a key.
+pub const RECORD_MAX_BYTES: usize = 1 << 20;
+/// An object is stored uncompressed if a sample of this size does not shrink by a tenth.
+pub const COMPRESSION_SAMPLE_BYTES: usize = 64 << 10;
+/// Minimum length of an encryption key.
+pub const KEY_MIN_BYTES: usize = 32;
+/// A base backup is due once the log after the last one exceeds both that one's size and this.
+pub const LOG_PER_BASE_BYTES: u64 = 1 << 30;
+/// Entries that a source may have committed beyond its archive, as for a forced promotion.
+pub const JUMP_ENTRIES: u64 = 1 << 36;
+/// Entries that an earlier restore from the same archive may have committed per millisecond.
+pub const JUMP_ENTRIES_PER_MS: u64 = 100;
+/// Maximum length of an error message.
+pub const MESSAGE_CHARS_MAX: usize = 1_000;
+/// Maximum number of ranges or clusters that an error message lists.
+pub const LISTED_MAX: usize = 6;
+/// Timeout for one request to the store.
+pub const REQUEST_TIMEOUT_MS: u64 = 60_000;
+/// Number of immediate retries of a request.
+pub const REQUEST_RETRIES_MAX: usize = 3;
+/// Number of attempts of a restore to fetch an object from an unreachable store.
+pub const FETCH_ATTEMPTS_MAX: u32 = 40;
+/// Pause between those attempts.
+pub const FETCH_RETRY_MS: u64 = 3_000;
+/// Number of objects that a restore fetches ahead.
+pub const FETCHES_IN_FLIGHT_MAX: usize = 4;
+/// Number of manifests that are read, or of objects that are deleted, at once.
+pub const SMALL_REQUESTS_IN_FLIGHT_MAX: usize = 8;
+/// Size of the requests that download an etcd snapshot.
+pub const DOWNLOAD_BYTES: u64 = 16 << 20;
+/// Interval between a restore's progress messages.
+pub const PROGRESS_EVERY_MS: u64 = 5_000;

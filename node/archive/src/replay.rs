@@ -1,0 +1,174 @@
+//! Restores a plan into a state machine. It blocks while it applies, so it must run in `block_on`
+//! of a runtime whose workers fetch the next objects meanwhile.
+
+use std::time::{Duration, Instant};
+
+use futures::{Stream, StreamExt as _, stream};
+use standby_control::archive::{ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR};
+use standby_core::{CLOCK_EVERY_MS, Entry, Position};
+use standby_interface::{MachineError, StateMachine};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::archive::Archive;
+use crate::catalog::Base;
+use crate::error::{Error, Result};
+use crate::limits::{FETCH_ATTEMPTS_MAX, FETCH_RETRY_MS, FETCHES_IN_FLIGHT_MAX, PROGRESS_EVERY_MS};
+use crate::target::{Plan, Target};
+
+/// The error for a failure of the state machine.
+pub fn machine_error(error: &MachineError) -> Error {
+    let reason = match error {
+        MachineError::Storage(_) => VOLUME_ERROR,
+        MachineError::Newer { .. } => NEWER_FORMAT,
+        MachineError::Undecodable { .. } => ARCHIVE_DAMAGED,
+    };
+    Error::caused_by(reason, "cannot restore", error)
+}
+
+fn checked<T>(result: Result<T, MachineError>) -> Result<T> {
+    result.map_err(|error| machine_error(&error))
+}
+
+/// Runs `fetch` for each item, a few ahead of the consumer. A short outage of the store must not
+/// make a long restore start over.
+fn prefetch<I, T, F>(
+    items: impl IntoIterator<Item = I>,
+    fetch: impl Fn(I) -> F + Clone + Send + 'static,
+) -> impl Stream<Item = Result<T>>
+where
+    I: Copy + Send + 'static,
+    T: Send + 'static,
+    F: Future<Output = Result<T>> + Send + 'static,
+{
+    let tasks = stream::iter(items).map(move |item| {
+        let fetch = fetch.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            for _ in 1..FETCH_ATTEMPTS_MAX {
+                let attempt = fetch(item);
+                match attempt.await {
+                    Err(error) if error.reason == STORE_UNREACHABLE => {
+                        tracing::warn!(%error, "retrying");
+                    }
+                    done => return done,
+                }
+                tokio::time::sleep(Duration::from_millis(FETCH_RETRY_MS)).await;
+            }
+            let attempt = fetch(item);
+            attempt.await
+        }))
+    });
+    let joined = tasks.buffered(FETCHES_IN_FLIGHT_MAX);
+    joined.map(|done| done.map_err(|error| Error::new(STORE_UNREACHABLE, error))?)
+}
+
+fn log_progress(last: &mut Instant, doing: &str, done: usize, total: usize) {
+    if last.elapsed() >= Duration::from_millis(PROGRESS_EVERY_MS) {
+        *last = Instant::now();
+        tracing::info!("{doing}: {done} of {total} objects");
+    }
+}
+
+/// Restores a base backup into an empty state.
+pub async fn restore_base(
+    archive: &Archive,
+    base: Base,
+    machine: &mut impl StateMachine,
+) -> Result<()> {
+    tracing::info!(base = %base.id, bytes = base.manifest.bytes, "restoring a base backup");
+    if base.manifest.parts == 0 {
+        return Err(Error::damaged(&base.id.to_string(), "it has no parts"));
+    }
+    let archive = archive.clone();
+    let parts = prefetch(0..base.manifest.parts, move |part| {
+        let archive = archive.clone();
+        async move { archive.read_part(&base, part).await }
+    });
+    let (mut parts, mut logged) = (std::pin::pin!(parts.enumerate()), Instant::now());
+    checked(machine.begin_restore())?;
+    while let Some((done, chunks)) = parts.next().await {
+        for chunk in chunks? {
+            checked(machine.restore_chunk(chunk))?;
+        }
+        log_progress(
+            &mut logged,
+            "restoring",
+            done + 1,
+            base.manifest.parts as usize,
+        );
+    }
+    checked(machine.finish_restore(base.id.position()))
+}
+
+/// Replays a plan's log on its base backup, up to the target or the end. The caller checks whether a
+/// [`Target::Mark`] was hit.
+pub async fn replay_log(
+    archive: &Archive,
+    plan: &Plan,
+    machine: &mut impl StateMachine,
+) -> Result<()> {
+    let (archive, history, target) = (archive.clone(), plan.base.history, plan.target);
+    let logs = prefetch(plan.logs.clone(), move |id| {
+        let archive = archive.clone();
+        async move { archive.read_log(history, id).await }
+    });
+    let (mut logs, mut logged) = (std::pin::pin!(logs), Instant::now());
+    // The entries before the first clock entry are dated by the base backup.
+    if is_too_late(target, plan.base.id.unix_ms) {
+        return Ok(());
+    }
+    for (done, id) in plan.logs.iter().enumerate() {
+        if is_reached(target, machine) {
+            break;
+        }
+        let Some(log) = logs.next().await else { break };
+        let (previous, entries) = log?;
+        let entries = continuing(machine.applied(), previous, &entries).ok_or_else(|| {
+            let what = format!("it does not continue the log at {}", machine.applied());
+            Error::damaged(&id.to_string(), what)
+        })?;
+        let is_beyond = |entry: &Entry| match target {
+            Target::Index(index) => entry.position.index > index,
+            _ => entry.unix_ms().is_some_and(|ms| is_too_late(target, ms)),
+        };
+        let end = entries.iter().position(is_beyond);
+        apply(machine, &entries[..end.unwrap_or(entries.len())], target)?;
+        if end.is_some() {
+            break;
+        }
+        log_progress(&mut logged, "replaying", done + 1, plan.logs.len());
+    }
+    Ok(())
+}
+
+/// Whether a command that follows a clock entry of `unix_ms` may be later than the target.
+fn is_too_late(target: Target, unix_ms: u64) -> bool {
+    matches!(target, Target::Time(time) if unix_ms.saturating_add(CLOCK_EVERY_MS) > time)
+}
+
+fn is_reached(target: Target, machine: &impl StateMachine) -> bool {
+    match target {
+        Target::Mark(mark) => machine.mark() >= mark,
+        Target::Index(index) => machine.applied().index >= index,
+        Target::Latest | Target::Time(_) => false,
+    }
+}
+
+/// The entries after `applied`, if the object contains or directly follows that position (V6).
+fn continuing(applied: Position, previous: Position, entries: &[Entry]) -> Option<&[Entry]> {
+    let known = usize::try_from(applied.index.0.checked_sub(previous.index.0)?).ok()?;
+    let (known, rest) = entries.split_at_checked(known)?;
+    (known.last().map_or(previous, |entry| entry.position) == applied).then_some(rest)
+}
+
+fn apply(machine: &mut impl StateMachine, mut entries: &[Entry], target: Target) -> Result<()> {
+    while !entries.is_empty() && !is_reached(target, machine) {
+        // Only the state knows which entry reaches a mark.
+        let count = if matches!(target, Target::Mark(_)) {
+            1
+        } else {
+            entries.len()
+        };
+        entries = &entries[checked(machine.replay(&entries[..count]))?..];
+    }
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! An object store, with errors that name their cause. All names are relative to its URL.
+
+mod clients;
+mod options;
+
+use std::fmt;
+use std::io::Write;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt as _};
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
+use standby_control::archive::{
+    ACCESS_DENIED, BUCKET_NOT_FOUND, INVALID_SNAPSHOT, STORE_UNREACHABLE, VOLUME_ERROR,
+};
+
+use self::options::Secrets;
+pub use self::options::{Checksum, StoreOptions};
+use crate::error::{Error, Result};
+use crate::format::Keys;
+use crate::limits::DOWNLOAD_BYTES;
+
+/// An object in a listing.
+#[derive(Clone, Debug)]
+pub(crate) struct Listed {
+    /// The last part of its name.
+    pub name: String,
+    pub bytes: u64,
+    pub modified_ms: u64,
+}
+
+impl From<ObjectMeta> for Listed {
+    fn from(meta: ObjectMeta) -> Self {
+        Self {
+            name: meta.location.filename().unwrap_or_default().to_owned(),
+            bytes: meta.size,
+            modified_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or(0),
+        }
+    }
+}
+
+/// A client of the store. Cheap to clone.
+#[derive(Clone)]
+pub struct Store {
+    client: Arc<dyn ObjectStore>,
+    prefix: Path,
+    url: Arc<str>,
+    secrets: Arc<Secrets>,
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
+impl Store {
+    /// Reads the credentials, CAs and keys, and builds a client. Makes no request.
+    pub fn open(options: &StoreOptions) -> Result<Self> {
+        Self::with_secrets(options, options.secrets(&|name| std::env::var(name).ok())?)
+    }
+
+    /// Like [`Store::open`], but keeps this client with its connections if no file has changed.
+    pub fn reopen(&self, options: &StoreOptions) -> Result<Self> {
+        let secrets = options.secrets(&|name| std::env::var(name).ok())?;
+        if secrets == *self.secrets {
+            return Ok(self.clone());
+        }
+        Self::with_secrets(options, secrets)
+    }
+
+    fn with_secrets(options: &StoreOptions, secrets: Secrets) -> Result<Self> {
+        let (client, prefix) = clients::build(options, &secrets)?;
+        Ok(Self {
+            client,
+            prefix,
+            url: options.url.as_deref().unwrap_or_default().into(),
+            secrets: Arc::new(secrets),
+        })
+    }
+
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.secrets.keys
+    }
+
+    fn path(&self, name: &str) -> Result<Path> {
+        let path = format!("{}/{name}", self.prefix);
+        Path::parse(path.trim_matches('/')).map_err(Error::configuration)
+    }
+
+    /// The library tells the status only in the text of some errors, such as those of listings.
+    fn error(&self, doing: &str, name: &str, error: &object_store::Error) -> Error {
+        use object_store::Error::{PermissionDenied, Unauthenticated};
+        let text = error.to_string();
+        let has_any = |words: &[&str]| words.iter().any(|word| text.contains(word));
+        let (reason, what) = if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
+            || has_any(&["status code: 401", "status code: 403", "Permission denied"])
+        {
+            (ACCESS_DENIED, "access is denied")
+        } else if has_any(&["status code: 404"]) {
+            (BUCKET_NOT_FOUND, "the bucket does not exist")
+        } else {
+            (STORE_UNREACHABLE, "the request failed")
+        };
+        let doing = format!("cannot {doing} {}/{name}, because {what}", self.url);
+        Error::caused_by(reason, doing, error)
+    }
+
+    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let put = self.client.put(&self.path(name)?, bytes.into()).await;
+        put.map(drop)
+            .map_err(|error| self.error("write", name, &error))
+    }
+
+    /// Reads an object of at most `max_bytes`; `None` if it does not exist.
+    pub(crate) async fn get(&self, name: &str, max_bytes: usize) -> Result<Option<Bytes>> {
+        let failed = |error| self.error("read", name, &error);
+        let found = match self.client.get(&self.path(name)?).await {
+            Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            found => found.map_err(failed)?,
+        };
+        if found.meta.size > max_bytes as u64 {
+            let what = format!("it has more than {max_bytes} bytes");
+            return Err(Error::damaged(name, what));
+        }
+        found.bytes().await.map(Some).map_err(failed)
+    }
+
+    /// Copies an object of any size to `out`.
+    pub async fn download(&self, name: &str, out: &mut impl Write) -> Result<()> {
+        let (path, failed) = (self.path(name)?, |error| self.error("read", name, &error));
+        let size = match self.client.head(&path).await {
+            Err(object_store::Error::NotFound { .. }) => {
+                // Only a listing tells a missing bucket from a missing object.
+                self.list_dir(name).await?;
+                let message = format!("{}/{name} does not exist", self.url);
+                return Err(Error::new(INVALID_SNAPSHOT, message));
+            }
+            meta => meta.map_err(failed)?.size,
+        };
+        let mut start = 0;
+        while start < size {
+            let end = size.min(start + DOWNLOAD_BYTES);
+            let bytes = self.client.get_range(&path, start..end).await;
+            let written = out.write_all(&bytes.map_err(failed)?);
+            written.map_err(|error| Error::caused_by(VOLUME_ERROR, "cannot download", &error))?;
+            start = end;
+        }
+        Ok(())
+    }
+
+    /// Deletes an object, which another archiver may have deleted already.
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        match self.client.delete(&self.path(name)?).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.error("delete", name, &error)),
+        }
+    }
+
+    /// The objects and the names of the directories in `dir`.
+    pub(crate) async fn list_dir(&self, dir: &str) -> Result<(Vec<Listed>, Vec<String>)> {
+        let listed = self
+            .client
+            .list_with_delimiter(Some(&self.path(dir)?))
+            .await;
+        let listed = listed.map_err(|error| self.error("list", dir, &error))?;
+        let dirs = listed.common_prefixes.iter().filter_map(Path::filename);
+        let dirs = dirs.map(str::to_owned).collect();
+        Ok((listed.objects.into_iter().map(Listed::from).collect(), dirs))
+    }
+
+    /// The objects below `dir`, one page of the listing at a time.
+    pub(crate) fn list<'a>(
+        &'a self,
+        dir: &'a str,
+    ) -> Result<impl Stream<Item = Result<Listed>> + 'a> {
+        let objects = self
+            .client
+            .list(Some(&self.path(dir)?))
+            .map_ok(Listed::from);
+        Ok(objects.map_err(move |error| self.error("list", dir, &error)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

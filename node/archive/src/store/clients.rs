@@ -1,0 +1,240 @@
+//! Builds the client for a URL. Without credentials the library would ask the instance metadata
+//! service, so only `--workload-identity` builds a client without them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::{self, AmazonS3Builder};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use standby_control::archive::{BUCKET_NOT_FOUND, INVALID_CONFIGURATION};
+
+use super::options::{
+    AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Checksum, GOOGLE_KEY,
+    Secrets, StoreOptions,
+};
+use crate::error::{Error, Result};
+use crate::limits::{REQUEST_RETRIES_MAX, REQUEST_TIMEOUT_MS};
+
+type Client = Arc<dyn ObjectStore>;
+
+/// Returns the client, and the prefix within its bucket.
+pub(super) fn build(options: &StoreOptions, secrets: &Secrets) -> Result<(Client, Path)> {
+    let url = options.url.as_deref().filter(|url| !url.is_empty());
+    let url = url.ok_or_else(|| Error::configuration("--url is required"))?;
+    let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
+    if scheme == "file" {
+        return Ok((directory(rest)?, Path::default()));
+    }
+    let invalid = || {
+        Error::configuration(format!(
+            "--url is {url:?}, but must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
+             az://CONTAINER/PREFIX or a directory"
+        ))
+    };
+    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    if bucket.is_empty() || !bucket.chars().all(is_valid) {
+        return Err(invalid());
+    }
+    let prefix = Path::parse(prefix.trim_matches('/')).map_err(|_| invalid())?;
+    let cloud = Cloud {
+        options,
+        secrets,
+        bucket,
+    };
+    let client = match scheme {
+        "s3" => cloud.s3(),
+        "gs" => cloud.google(),
+        "az" => cloud.azure(),
+        _ => Err(invalid()),
+    };
+    Ok((client?, prefix))
+}
+
+/// The directory must exist, so that an archive does not fill the disk below a missing mount.
+fn directory(path: &str) -> Result<Client> {
+    if !std::path::Path::new(path).is_dir() {
+        let message = format!("the directory {path} does not exist");
+        return Err(Error::new(BUCKET_NOT_FOUND, message));
+    }
+    let files = LocalFileSystem::new_with_prefix(path).map_err(|error| rejected(&error))?;
+    Ok(Arc::new(
+        files.with_fsync(true).with_automatic_cleanup(true),
+    ))
+}
+
+fn rejected(error: &object_store::Error) -> Error {
+    Error::caused_by(INVALID_CONFIGURATION, "cannot configure the store", error)
+}
+
+fn shared(built: object_store::Result<impl ObjectStore>) -> Result<Client> {
+    Ok(Arc::new(built.map_err(|error| rejected(&error))?))
+}
+
+fn retry() -> RetryConfig {
+    RetryConfig {
+        max_retries: REQUEST_RETRIES_MAX,
+        retry_timeout: Duration::from_millis(REQUEST_TIMEOUT_MS),
+        ..RetryConfig::default()
+    }
+}
+
+struct Cloud<'a> {
+    options: &'a StoreOptions,
+    secrets: &'a Secrets,
+    bucket: &'a str,
+}
+
+impl Cloud<'_> {
+    /// The library panics on a header value with other characters than visible ASCII.
+    fn optional(&self, name: &str) -> Result<Option<&str>> {
+        let Some(value) = self
+            .secrets
+            .credentials
+            .get(name)
+            .filter(|it| !it.is_empty())
+        else {
+            return Ok(None);
+        };
+        let is_valid = |text: &&str| name == GOOGLE_KEY || is_visible(text);
+        let text = std::str::from_utf8(value).ok().filter(is_valid);
+        let invalid =
+            || Error::configuration(format!("the credential {name} has invalid characters"));
+        text.map(Some).ok_or_else(invalid)
+    }
+
+    fn required(&self, name: &str) -> Result<&str> {
+        self.optional(name)?.ok_or_else(|| {
+            let found: Vec<_> = self.secrets.credentials.keys().collect();
+            Error::configuration(format!(
+                "the credentials lack {name}; they have {found:?}. Give it in the credentials \
+                 Secret, in --credentials-dir or in the environment, or use workload identity"
+            ))
+        })
+    }
+
+    fn endpoint(&self) -> Result<Option<&str>> {
+        let Some(endpoint) = self.options.endpoint.as_deref() else {
+            return Ok(None);
+        };
+        let url = reqwest::Url::parse(endpoint).ok();
+        let is_http = url.is_some_and(|url| matches!(url.scheme(), "http" | "https"));
+        if !is_http || !endpoint.contains("://") || endpoint.parse::<http::Uri>().is_err() {
+            return Err(Error::configuration(format!(
+                "--endpoint is {endpoint:?}, but must be a URL such as https://s3.example.org"
+            )));
+        }
+        Ok(Some(endpoint.trim_end_matches('/')))
+    }
+
+    /// The image has no system certificates, so the public roots are built in.
+    fn http(&self) -> Result<ClientOptions> {
+        // This fails only if the process has installed it already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut roots = Vec::new();
+        for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
+            roots.push(Certificate::from_der(root).map_err(|error| rejected(&error))?);
+        }
+        let public = roots.len();
+        for pem in self.secrets.authorities.values() {
+            roots.extend(Certificate::from_pem_bundle(pem).map_err(|error| rejected(&error))?);
+        }
+        if self.options.ca_dir.is_some() && roots.len() == public {
+            return Err(Error::configuration("--ca-dir holds no PEM certificate"));
+        }
+        let options = ClientOptions::new()
+            .with_no_system_certificates(true)
+            .with_allow_http(self.endpoint()?.is_some_and(|it| it.starts_with("http:")))
+            .with_timeout(Duration::from_millis(REQUEST_TIMEOUT_MS));
+        Ok(roots
+            .into_iter()
+            .fold(options, ClientOptions::with_root_certificate))
+    }
+
+    fn s3(&self) -> Result<Client> {
+        let mut builder = if self.options.workload_identity {
+            AmazonS3Builder::from_env()
+        } else {
+            let builder = AmazonS3Builder::new()
+                .with_access_key_id(self.required(AWS_KEY_ID)?)
+                .with_secret_access_key(self.required(AWS_SECRET)?);
+            let token = self.optional(AWS_TOKEN)?.into_iter();
+            token.fold(builder, AmazonS3Builder::with_token)
+        };
+        if let Some(endpoint) = self.endpoint()? {
+            builder = builder.with_endpoint(endpoint);
+        }
+        if let Some(region) = &self.options.region {
+            if !region
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+            {
+                let message = format!("--region is {region:?}, but must be like eu-west-1");
+                return Err(Error::configuration(message));
+            }
+            builder = builder.with_region(region);
+        }
+        if self.options.checksum == Checksum::Sha256 {
+            builder = builder.with_checksum_algorithm(aws::Checksum::SHA256);
+        }
+        // Not every compatible store has the bulk request, and objects are deleted one by one.
+        let builder = builder
+            .with_bucket_name(self.bucket)
+            .with_disable_bulk_delete(true);
+        shared(
+            builder
+                .with_client_options(self.http()?)
+                .with_retry(retry())
+                .build(),
+        )
+    }
+
+    fn google(&self) -> Result<Client> {
+        let mut builder = if self.options.workload_identity {
+            GoogleCloudStorageBuilder::from_env()
+        } else {
+            GoogleCloudStorageBuilder::new().with_service_account_key(self.required(GOOGLE_KEY)?)
+        };
+        if let Some(endpoint) = self.endpoint()? {
+            builder = builder.with_base_url(endpoint);
+        }
+        let builder = builder.with_bucket_name(self.bucket).with_retry(retry());
+        shared(builder.with_client_options(self.http()?).build())
+    }
+
+    fn azure(&self) -> Result<Client> {
+        let mut builder = if self.options.workload_identity {
+            MicrosoftAzureBuilder::from_env()
+        } else if let Some(token) = self.optional(AZURE_SAS)? {
+            MicrosoftAzureBuilder::new().with_config(AzureConfigKey::SasKey, token)
+        } else {
+            MicrosoftAzureBuilder::new().with_access_key(self.required(AZURE_KEY)?)
+        };
+        let endpoint = self.endpoint()?;
+        let host = endpoint.and_then(|it| it.split_once("://")?.1.split_once(".blob."));
+        let account = match (self.optional(AZURE_ACCOUNT)?, host) {
+            (None, Some((account, _))) => account,
+            _ => self.required(AZURE_ACCOUNT)?,
+        };
+        if let Some(endpoint) = endpoint {
+            builder = builder.with_endpoint(endpoint.to_owned());
+        }
+        let builder = builder
+            .with_account(account)
+            .with_container_name(self.bucket);
+        shared(
+            builder
+                .with_client_options(self.http()?)
+                .with_retry(retry())
+                .build(),
+        )
+    }
+}
+
+fn is_visible(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
+}

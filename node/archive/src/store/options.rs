@@ -1,0 +1,121 @@
+//! The flags that name a store, and the files that they point to.
+
+use std::path::{Path, PathBuf};
+
+use crate::error::{Error, Result};
+use crate::files::{self, Files};
+use crate::format::Keys;
+
+pub(super) const AWS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";
+pub(super) const AWS_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
+pub(super) const AWS_TOKEN: &str = "AWS_SESSION_TOKEN";
+pub(super) const GOOGLE_KEY: &str = "service-account.json";
+pub(super) const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT";
+pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_KEY";
+pub(super) const AZURE_SAS: &str = "AZURE_STORAGE_SAS_TOKEN";
+/// The variable with the path of [`GOOGLE_KEY`].
+const GOOGLE_KEY_PATH: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+
+/// The flags of an object store.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(next_help_heading = "Store")]
+#[allow(clippy::doc_markdown, reason = "the comments are help texts")]
+pub struct StoreOptions {
+    /// Where the archives are: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a
+    /// directory. Each cluster has a directory below it, named by its ID.
+    #[arg(long)]
+    pub url: Option<String>,
+
+    /// The store's address, if it is not the cloud's own.
+    #[arg(long, value_name = "URL")]
+    pub endpoint: Option<String>,
+
+    /// The S3 bucket's region. Default: us-east-1, or with --workload-identity that of AWS_REGION.
+    #[arg(long)]
+    pub region: Option<String>,
+
+    /// The checksum header of S3 uploads. Buckets with Object Lock need sha256.
+    #[arg(long, value_enum, ignore_case = true, default_value_t)]
+    pub checksum: Checksum,
+
+    /// Directory with credentials as files. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+    /// optionally AWS_SESSION_TOKEN. GCS: service-account.json. Azure: AZURE_STORAGE_ACCOUNT, and
+    /// AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN. Default: the environment variables of those
+    /// names, and GOOGLE_APPLICATION_CREDENTIALS.
+    #[arg(long, value_name = "DIR", conflicts_with = "workload_identity")]
+    pub credentials_dir: Option<PathBuf>,
+
+    /// Get credentials from the platform, such as IRSA or the instance metadata service.
+    #[arg(long)]
+    pub workload_identity: bool,
+
+    /// Directory of PEM files with CAs to trust for the store, besides the public ones.
+    #[arg(long, value_name = "DIR")]
+    pub ca_dir: Option<PathBuf>,
+
+    /// Directory of encryption keys, one of at least 32 bytes per file. With several, the file
+    /// named current holds the name of the key for new objects.
+    #[arg(long, value_name = "DIR")]
+    pub encryption_dir: Option<PathBuf>,
+}
+
+/// The checksum header of S3 uploads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Checksum {
+    /// None, since some compatible stores reject it.
+    #[default]
+    None,
+    /// SHA-256.
+    Sha256,
+}
+
+/// The contents of the files, which may change while an archiver runs.
+#[derive(PartialEq, Eq)]
+pub(super) struct Secrets {
+    pub credentials: Files,
+    pub authorities: Files,
+    pub keys: Keys,
+}
+
+/// Looks up an environment variable.
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+impl StoreOptions {
+    pub(super) fn secrets(&self, environment: Environment<'_>) -> Result<Secrets> {
+        let read = |flag, dir: &Option<PathBuf>| {
+            let files = dir.as_deref().map(|dir| files::read_dir(flag, dir));
+            files.transpose()
+        };
+        let credentials = match read("--credentials-dir", &self.credentials_dir)? {
+            Some(files) => files,
+            None => self.credentials_in(environment)?,
+        };
+        let keys = read("--encryption-dir", &self.encryption_dir)?.map(Keys::from_files);
+        Ok(Secrets {
+            credentials,
+            authorities: read("--ca-dir", &self.ca_dir)?.unwrap_or_default(),
+            keys: keys.transpose()?.unwrap_or_default(),
+        })
+    }
+
+    fn credentials_in(&self, environment: Environment<'_>) -> Result<Files> {
+        let names = [
+            AWS_KEY_ID,
+            AWS_SECRET,
+            AWS_TOKEN,
+            AZURE_ACCOUNT,
+            AZURE_KEY,
+            AZURE_SAS,
+        ];
+        let variable = |name: &str| Some((name.to_owned(), environment(name)?.into_bytes()));
+        let mut credentials: Files = names.into_iter().filter_map(variable).collect();
+        let is_google = self.url.as_ref().is_some_and(|url| url.starts_with("gs:"));
+        if let Some(path) = environment(GOOGLE_KEY_PATH).filter(|_| is_google) {
+            let key = files::read(Path::new(&path)).map_err(|error| {
+                Error::configuration(format!("{GOOGLE_KEY_PATH}: cannot read {path}: {error}"))
+            })?;
+            credentials.insert(GOOGLE_KEY.to_owned(), key);
+        }
+        Ok(credentials)
+    }
+}

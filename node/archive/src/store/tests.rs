@@ -1,0 +1,156 @@
+//! Only the configuration is tested here: no test makes a request.
+
+use standby_control::archive::INVALID_CONFIGURATION;
+
+use super::*;
+
+const AWS: [(&str, &str); 2] = [
+    ("AWS_ACCESS_KEY_ID", "id"),
+    ("AWS_SECRET_ACCESS_KEY", "secret\n"),
+];
+const ACCOUNT: (&str, &str) = ("AZURE_STORAGE_ACCOUNT", "account");
+/// The library reads no key from an account that disables OAuth.
+const GOOGLE: &str =
+    r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
+
+fn options(url: &str) -> StoreOptions {
+    StoreOptions {
+        url: Some(url.to_owned()),
+        endpoint: Some("http://127.0.0.1:1".to_owned()),
+        ..StoreOptions::default()
+    }
+}
+
+fn open(mut options: StoreOptions, files: &[(&str, &str)]) -> Result<Store> {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    options.credentials_dir = (!files.is_empty()).then(|| dir.path().to_owned());
+    Store::with_secrets(&options, options.secrets(&|_| None)?)
+}
+
+#[test]
+fn each_cloud_is_configured_from_its_files() {
+    for (url, files, client) in [
+        ("s3://bucket/a/b/", &AWS[..], "AmazonS3(bucket)"),
+        (
+            "gs://bucket/a/b",
+            &[("service-account.json", GOOGLE)],
+            "GoogleCloudStorage(bucket)",
+        ),
+        (
+            "az://bucket/a/b",
+            &[ACCOUNT, ("AZURE_STORAGE_KEY", "a2V5")],
+            "account: account, container: bucket",
+        ),
+        (
+            "az://bucket/a/b",
+            &[ACCOUNT, ("AZURE_STORAGE_SAS_TOKEN", "?sv=1&sig=2")],
+            "container: bucket",
+        ),
+    ] {
+        let store = open(options(url), files).unwrap();
+        assert!(
+            store.client.to_string().contains(client),
+            "{}",
+            store.client
+        );
+        assert_eq!(store.path("x/y").unwrap().as_ref(), "a/b/x/y");
+    }
+}
+
+#[test]
+fn only_workload_identity_builds_a_client_without_credentials() {
+    for (url, lacking) in [
+        ("s3://bucket", "AWS_ACCESS_KEY_ID"),
+        ("gs://bucket", "service-account.json"),
+        ("az://bucket", "AZURE_STORAGE_KEY"),
+    ] {
+        let mut options = options(url);
+        let error = open(options.clone(), &[]).err().unwrap();
+        assert!(error.message.contains(lacking), "{error}");
+        options.workload_identity = true;
+        options.endpoint = Some("https://account.blob.invalid".to_owned());
+        assert!(
+            open(options, &[])
+                .unwrap()
+                .client
+                .to_string()
+                .contains("bucket")
+        );
+    }
+}
+
+#[test]
+fn credentials_come_from_the_environment_without_a_directory() {
+    let options = options("s3://bucket");
+    let secrets = options.secrets(&|name| name.starts_with("AWS_").then(|| "x".to_owned()));
+    assert!(Store::with_secrets(&options, secrets.unwrap()).is_ok());
+}
+
+#[test]
+fn an_invalid_setting_is_named() {
+    let empty = tempfile::tempdir().unwrap();
+    let s3 = || options("s3://bucket");
+    for (options, files, text) in [
+        (
+            options("ftp://bucket"),
+            &AWS[..],
+            "--url is \"ftp://bucket\"",
+        ),
+        (options("s3:///prefix"), &AWS, "--url"),
+        (options("s3://bucket/../x"), &AWS, "--url"),
+        (
+            s3(),
+            &AWS[..1],
+            "lack AWS_SECRET_ACCESS_KEY; they have [\"AWS_ACCESS_KEY_ID\"]",
+        ),
+        (s3(), &[("AWS_ACCESS_KEY_ID", "a\nb")], "invalid characters"),
+        (
+            StoreOptions {
+                endpoint: Some("s3.example.org".into()),
+                ..s3()
+            },
+            &AWS,
+            "--endpoint",
+        ),
+        (
+            StoreOptions {
+                region: Some("eu west".into()),
+                ..s3()
+            },
+            &AWS,
+            "--region",
+        ),
+        (
+            StoreOptions {
+                ca_dir: Some(empty.path().into()),
+                ..s3()
+            },
+            &AWS,
+            "--ca-dir",
+        ),
+        (
+            StoreOptions {
+                encryption_dir: Some(empty.path().join("x")),
+                ..s3()
+            },
+            &AWS,
+            "--encryption-dir",
+        ),
+        (
+            options("gs://bucket"),
+            &[("service-account.json", "{")],
+            "cannot configure",
+        ),
+    ] {
+        let error = open(options, files).err().unwrap();
+        assert!(
+            error.reason == INVALID_CONFIGURATION && error.message.contains(text),
+            "{error}"
+        );
+    }
+    let missing = open(options(&format!("{}/x", empty.path().display())), &[]);
+    assert_eq!(missing.err().unwrap().reason, BUCKET_NOT_FOUND);
+}

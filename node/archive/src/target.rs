@@ -1,0 +1,200 @@
+//! Chooses the objects that restore a target, or that verify the newest base backup.
+
+use standby_control::archive::{
+    ARCHIVE_AMBIGUOUS, ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, TARGET_OUT_OF_RANGE,
+};
+use standby_core::{Epoch, Index, NewHistory};
+use standby_interface::Jump;
+
+use crate::catalog::{Base, Catalog, Range, rfc3339};
+use crate::error::{Error, Result};
+use crate::format::names::{BaseId, LogId};
+use crate::format::record::Cluster;
+use crate::limits::{JUMP_ENTRIES, JUMP_ENTRIES_PER_MS, LISTED_MAX};
+
+/// Where a restore stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// At the end of the archive.
+    Latest,
+    /// Before anything that was proposed after this time, in milliseconds since 1970.
+    Time(u64),
+    /// At this etcd revision or ZEO transaction ID.
+    Mark(u64),
+    /// At this index.
+    Index(Index),
+}
+
+/// Narrows the base backups that a restore may start from.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Choice {
+    /// Only those of this history.
+    pub history: Option<Epoch>,
+    /// Only this one.
+    pub base: Option<BaseId>,
+}
+
+/// The objects that a restore reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The state to start from.
+    pub base: Base,
+    /// The log to replay, as far as the target needs it.
+    pub logs: Vec<LogId>,
+    /// Where to stop.
+    pub target: Target,
+}
+
+impl Plan {
+    fn new(catalog: &Catalog, base: Base, target: Target) -> Self {
+        let history = catalog.histories.get(&base.history).into_iter();
+        let logs = history.flat_map(|history| history.logs_after(base.id.index));
+        Self {
+            base,
+            logs: logs.collect(),
+            target,
+        }
+    }
+}
+
+/// The error for a target outside the archive. It lists the newest ranges.
+pub fn out_of_range(catalog: &Catalog, what: &str) -> Error {
+    with_ranges(TARGET_OUT_OF_RANGE, catalog, what)
+}
+
+fn with_ranges(reason: &'static str, catalog: &Catalog, what: &str) -> Error {
+    let ranges = catalog.ranges();
+    let omitted = ranges.len().saturating_sub(LISTED_MAX);
+    let earlier = (omitted > 0).then(|| format!("{omitted} earlier ranges"));
+    let listed = ranges[omitted..].iter().map(Range::to_string);
+    let listed = earlier
+        .into_iter()
+        .chain(listed)
+        .collect::<Vec<_>>()
+        .join(", ");
+    Error::new(reason, format!("{what}; restorable: {listed}"))
+}
+
+/// Plans a restore. Whether the log reaches a [`Target::Mark`] shows only in the replay.
+pub fn plan(catalog: &Catalog, choice: Choice, target: Target) -> Result<Plan> {
+    let ranges = catalog.ranges();
+    if ranges.is_empty() {
+        let message = "the archive has no complete base backup with an intact manifest";
+        return Err(Error::new(ARCHIVE_NOT_FOUND, message));
+    }
+    let range_of = |base: &Base| ranges.iter().find(|range| range.contains(base));
+    let is_chosen = |base: &&Base| {
+        choice.history.is_none_or(|epoch| epoch == base.history)
+            && choice.base.is_none_or(|id| id == base.id)
+    };
+    let reaches = |base: &&Base| match target {
+        Target::Latest => true,
+        Target::Time(ms) => {
+            range_of(base).is_some_and(|it| (base.id.unix_ms..=it.until_ms).contains(&ms))
+        }
+        Target::Mark(mark) => base.manifest.mark <= mark,
+        Target::Index(index) => {
+            range_of(base).is_some_and(|it| (base.id.index..=it.end.index).contains(&index))
+        }
+    };
+    let Some(base) = catalog.bases().filter(is_chosen).rfind(reaches) else {
+        let what = match target {
+            _ if !catalog.bases().any(|base| is_chosen(&base)) => {
+                "the chosen history or base backup is not in the archive".to_owned()
+            }
+            Target::Time(ms) => format!("the time {} is outside the archive", rfc3339(ms)),
+            _ => "the target is older than the oldest base backup".to_owned(),
+        };
+        return Err(out_of_range(catalog, &what));
+    };
+    if let Some(range) = range_of(base).filter(|_| target == Target::Latest) {
+        check_is_latest(catalog, choice, range)?;
+    }
+    Ok(Plan::new(catalog, *base, target))
+}
+
+/// Refuses to pass an older state off as the latest.
+fn check_is_latest(catalog: &Catalog, choice: Choice, range: &Range) -> Result<()> {
+    let is_chosen = choice.history.is_some() || choice.base.is_some();
+    let newest = catalog.histories.keys().next_back();
+    if let Some(newest) = newest.filter(|epoch| **epoch > range.history && !is_chosen) {
+        let what = format!(
+            "the history {} has no complete base backup; choose a time or an earlier history",
+            newest.0
+        );
+        return Err(out_of_range(catalog, &what));
+    }
+    let history = catalog.histories.get(&range.history);
+    let highest = history.map_or(Index(0), crate::catalog::History::highest_index);
+    if highest > range.end.index {
+        let what = format!(
+            "the log object after index {} is missing, although the archive reaches index \
+             {highest}; choose a time",
+            range.end.index
+        );
+        return Err(with_ranges(ARCHIVE_DAMAGED, catalog, &what));
+    }
+    Ok(())
+}
+
+/// Plans a verification: a restore of the latest state, and a replay from the base backup before
+/// the newest up to the newest, if the log connects them.
+pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
+    let latest = plan(catalog, Choice::default(), Target::Latest)?;
+    let range = catalog.ranges().pop();
+    let previous = catalog.bases().rev().nth(1);
+    let previous = previous.filter(|base| range.is_some_and(|range| range.contains(base)));
+    let target = Target::Index(latest.base.id.index);
+    let replay = previous.map(|base| Plan::new(catalog, *base, target));
+    Ok((latest, replay))
+}
+
+/// The jump for a restore at `now_ms` from a source that began at `created_ms`. It grows with time,
+/// so that a second restore does not reuse the revisions of the first.
+pub fn jump(catalog: &Catalog, created_ms: u64, now_ms: u64) -> Jump {
+    let marks = catalog.bases().map(|base| base.manifest.mark);
+    let indexes = catalog.histories.values().map(|it| it.highest_index().0);
+    let since = now_ms.saturating_sub(created_ms);
+    let entries = indexes.max().unwrap_or(0).saturating_add(JUMP_ENTRIES);
+    let entries = entries.saturating_add(since.saturating_mul(JUMP_ENTRIES_PER_MS));
+    Jump {
+        highest_mark: marks.max().unwrap_or(0),
+        entries: entries.min(NewHistory::BEYOND_MAX),
+    }
+}
+
+/// Chooses among the archives at one URL: the named one, or else the only one from which no other
+/// was restored. It never guesses.
+pub fn source<'a>(
+    clusters: &'a [(String, Cluster)],
+    named: Option<&str>,
+    url: &str,
+) -> Result<&'a (String, Cluster)> {
+    let has_successor = |id: &str| {
+        let mut sources = clusters.iter().map(|(_, it)| it.restored_from.as_deref());
+        sources.any(|source| source == Some(id))
+    };
+    let is_candidate = |id: &str| named.map_or_else(|| !has_successor(id), |named| named == id);
+    let candidates: Vec<_> = clusters.iter().filter(|(id, _)| is_candidate(id)).collect();
+    if let [only] = candidates[..] {
+        return Ok(only);
+    }
+    let listed = clusters.iter().take(LISTED_MAX);
+    let listed = listed.map(|(id, it)| format!("{id} (since {})", rfc3339(it.created_unix_ms)));
+    let listed = listed.collect::<Vec<_>>().join(", ");
+    let (reason, what) = match named {
+        _ if clusters.is_empty() => (ARCHIVE_NOT_FOUND, "no archive".to_owned()),
+        Some(id) => (
+            ARCHIVE_NOT_FOUND,
+            format!("no archive of the cluster {id}, only of {listed}"),
+        ),
+        None => (
+            ARCHIVE_AMBIGUOUS,
+            format!("the archives of several clusters; choose a cluster ID: {listed}"),
+        ),
+    };
+    Err(Error::new(reason, format!("{url} holds {what}")))
+}
+
+#[cfg(test)]
+mod tests;

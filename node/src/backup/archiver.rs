@@ -1,0 +1,190 @@
+//! The `archive` command: a subscriber of the feed that uploads what it receives. Three tasks share
+//! one [`Progress`]: [`log`] archives entries, [`base`] takes base backups, and [`upkeep`] lists the
+//! archive and deletes from it. Each retries forever, and reports why it fails (B2).
+
+mod base;
+mod control;
+mod log;
+mod options;
+mod source;
+mod upkeep;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use standby_archive::{Archive, Error, Progress, Result};
+use standby_core::Backoff;
+use standby_core::feed::Source;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+pub use self::options::Options;
+use super::outcome::Outcome;
+use super::{process_error, termination};
+use crate::limits::{ARCHIVE_FLUSH_AT_EXIT_MS, ARCHIVE_THREADS_MAX};
+use crate::tls::Tls;
+
+/// The name in logs and in the nodes' reports.
+const NAME: &str = "archiver";
+
+/// One of the archiver's tasks.
+#[derive(Clone, Copy, Debug)]
+enum Task {
+    Upkeep,
+    Log,
+    Base,
+}
+
+/// What the tasks share.
+#[derive(Default)]
+struct State {
+    progress: Progress,
+    /// `None` until the store's configuration is valid.
+    archive: Option<Archive>,
+    /// The nodes to subscribe to, most preferred first.
+    sources: Vec<Source>,
+    /// A base backup must be no older than this.
+    base_after_ms: u64,
+    /// The latest failure of each [`Task`] that is failing.
+    failures: [Option<Error>; 3],
+    /// The node whose log is being archived.
+    source: Option<String>,
+    lag_bytes: u64,
+}
+
+struct Archiver {
+    options: Options,
+    /// A random ID for this run of the process.
+    run: String,
+    state: watch::Sender<State>,
+    /// A base backup is complete, so older ones may have expired.
+    base_added: Notify,
+    shutdown: CancellationToken,
+}
+
+pub(super) fn run(options: Options) -> Result<Outcome> {
+    options.logging.start(options.cluster_id.as_deref(), NAME)?;
+    options.check()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(ARCHIVE_THREADS_MAX)
+        .enable_all()
+        .build()
+        .map_err(|error| process_error(&error))?;
+    let archiver = Arc::new(Archiver {
+        run: uuid::Uuid::new_v4().simple().to_string(),
+        state: watch::Sender::new(State {
+            sources: options.sources(),
+            ..State::default()
+        }),
+        options,
+        base_added: Notify::new(),
+        shutdown: CancellationToken::new(),
+    });
+    let result = runtime.block_on(archiver.serve());
+    runtime.shutdown_background();
+    result.map(|()| Outcome {
+        message: "the archiver stopped".to_owned(),
+        ..Outcome::default()
+    })
+}
+
+impl Archiver {
+    async fn serve(self: Arc<Self>) -> Result<()> {
+        let terminated = termination()?;
+        self.open_control_port()?;
+        let interval_ms = self.options.interval;
+        tracing::info!(
+            url = self.options.store.url,
+            interval_ms,
+            "archiver started"
+        );
+        let stopped = async {
+            terminated.await;
+            self.shutdown.cancel();
+            tokio::time::sleep(Duration::from_millis(ARCHIVE_FLUSH_AT_EXIT_MS)).await;
+        };
+        // Only the log's task ends by itself, once it has uploaded what it has received.
+        tokio::select! {
+            () = stopped => {}
+            () = self.archive_log() => {}
+            never = self.take_bases() => match never {},
+            never = self.keep_up() => match never {},
+        }
+        Ok(())
+    }
+
+    fn open_control_port(self: &Arc<Self>) -> Result<()> {
+        let Some(address) = self.options.control_address() else {
+            return Ok(());
+        };
+        let tls = self
+            .options
+            .tls_dir
+            .as_deref()
+            .map(|dir| Tls::load(dir, crate::tls::ClientTls::Disabled, &[]));
+        let tls = tls.transpose().map_err(Error::configuration)?;
+        if let Some(tls) = &tls {
+            tokio::spawn(tls.clone().reload_periodically());
+        }
+        let listener = standby_interface::listen(address).map_err(|error| {
+            Error::configuration(format!(
+                "--control-listen: cannot listen on {address}: {error}"
+            ))
+        })?;
+        let shutdown = self.shutdown.clone();
+        tokio::spawn(crate::control::serve(
+            Arc::clone(self),
+            listener,
+            tls,
+            shutdown,
+        ));
+        Ok(())
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = None;
+        self.state.send_modify(|state| result = Some(change(state)));
+        result.expect("the change has run")
+    }
+
+    /// Waits until `pick` finds something in the state. Cancel-safe.
+    async fn wait_for<T>(&self, pick: impl Fn(&State) -> Option<T>) -> T {
+        let mut changes = self.state.subscribe();
+        loop {
+            if let Some(found) = pick(&changes.borrow_and_update()) {
+                return found;
+            }
+            // The sender lives as long as `self`.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Records whether a task is failing, and logs each change of its reason.
+    fn set_failure(&self, task: Task, failure: Option<Error>) {
+        let reason = failure.as_ref().map(|error| error.reason);
+        let before = self
+            .update(|state| std::mem::replace(&mut state.failures[task as usize], failure.clone()));
+        match failure {
+            _ if before.map(|error| error.reason) == reason => {}
+            Some(error) => tracing::error!(?task, reason, %error, "archiving fails"),
+            None => tracing::info!(?task, "archiving works again"),
+        }
+    }
+
+    /// Waits before the next attempt, unless the operator names other sources.
+    async fn pause(&self, backoff: &mut Backoff) {
+        let sources = self.state.borrow().sources.clone();
+        let changed = self.wait_for(|state| (state.sources != sources).then_some(()));
+        let delay = Duration::from_micros(backoff.next_delay().0);
+        // Either outcome ends the pause.
+        let _ = tokio::time::timeout(delay, changed).await;
+    }
+}
+
+impl State {
+    /// The source to try after `failures` failed attempts.
+    fn source_after(&self, failures: u32) -> Option<Source> {
+        let at = (failures as usize).checked_rem(self.sources.len())?;
+        self.sources.get(at).cloned()
+    }
+}

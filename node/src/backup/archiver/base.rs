@@ -1,0 +1,196 @@
+//! Takes base backups, each over a connection of its own. A snapshot is uploaded in parts as it
+//! arrives, and counts only once its manifest exists.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use standby_archive::format::payload;
+use standby_archive::limits::OBJECT_BYTES;
+use standby_archive::{Archive, Base, Cluster, Error, Result};
+use standby_control::archive::{SOURCE_UNREACHABLE, STORE_UNREACHABLE};
+use standby_core::Backoff;
+use standby_core::feed::{Reply, Request, Source};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::source::{source_error, unexpected};
+use super::{Archiver, NAME, State, Task};
+use crate::feed::Client;
+use crate::feed::wire::Packet;
+use crate::limits::{
+    ARCHIVE_BASE_RETRY_MAX_MS, ARCHIVE_PART_ATTEMPTS_MAX, ARCHIVE_PARTS_IN_FLIGHT_MAX,
+    ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
+};
+use crate::peers::wire as peer;
+use crate::replication::unix_ms;
+
+/// The parts of one base backup.
+struct Parts<'a> {
+    archiver: &'a Archiver,
+    archive: &'a Archive,
+    base: Base,
+    payload: Vec<u8>,
+    uploads: VecDeque<AbortOnDropHandle<Result<u64>>>,
+}
+
+impl Archiver {
+    pub(super) async fn take_bases(&self) -> Infallible {
+        let mut sources = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_RETRY_MAX_MS);
+        // Repeating a whole upload costs more than dialing again.
+        let mut uploads = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
+        loop {
+            let due = |state: &State| {
+                let interval_ms = self.options.base_interval_ms();
+                let expired_ms = interval_ms.map_or(0, |ms| unix_ms().saturating_sub(ms));
+                state.progress.base_due(state.base_after_ms.max(expired_ms))
+            };
+            if due(&self.state.borrow()).is_none() {
+                self.set_failure(Task::Base, None);
+                sources.reset();
+                uploads.reset();
+            }
+            let ready = |state: &State| due(state).zip(state.source_after(sources.failures()));
+            let (cause, source) = self.wait_for(ready).await;
+            tracing::debug!(?cause, source = source.name, "a base backup is due");
+            let Err(error) = self.take_base(&source).await else {
+                self.base_added.notify_one();
+                continue;
+            };
+            tracing::info!(%error, ?cause, "a base backup failed");
+            let is_source = error.reason == SOURCE_UNREACHABLE;
+            if !is_source || sources.failures() as usize >= self.state.borrow().sources.len() {
+                self.set_failure(Task::Base, Some(error));
+            }
+            self.pause(if is_source {
+                &mut sources
+            } else {
+                &mut uploads
+            })
+            .await;
+        }
+    }
+
+    /// The record of a new archive.
+    pub(super) fn description(&self) -> Cluster {
+        Cluster {
+            interface: self.options.interface.to_string(),
+            created_unix_ms: unix_ms(),
+            restored_from: self.options.restored_from.clone(),
+        }
+    }
+
+    async fn take_base(&self, source: &Source) -> Result<()> {
+        let archive = self.archive().await;
+        let (before, requested_ms) = {
+            let state = self.state.borrow();
+            (state.progress.cursor(), state.base_after_ms)
+        };
+        let (cluster_id, name) = (self.cluster_id(), NAME.to_owned());
+        let request = Request::Base { cluster_id, name };
+        let mut client = self.connect(&archive, source, &request).await?;
+        let Packet::BaseInfo(info) = next(&mut client, source).await? else {
+            return Err(unexpected(source));
+        };
+        archive.create(&self.description()).await?;
+        let attempt = uuid::Uuid::new_v4().as_fields().0;
+        let mut base = self.update(|state| state.progress.begin_base(info, before, attempt))?;
+        base.manifest.requested_unix_ms = requested_ms;
+        tracing::info!(base = %base.id, source = source.name, "taking a base backup");
+        let parts = Parts {
+            archiver: self,
+            archive: &archive,
+            base,
+            payload: Vec::new(),
+            uploads: VecDeque::new(),
+        };
+        let result = match parts.upload_all(client, source).await {
+            Ok(base) => archive.complete(&base).await.map(|()| base),
+            Err(error) => {
+                // Retention removes what this leaves.
+                let _ = archive.delete_base(base.history, base.id).await;
+                Err(error)
+            }
+        };
+        self.update(|state| state.progress.end_base(result.as_ref().ok().copied()));
+        let bytes = result?.manifest.bytes;
+        tracing::info!(base = %base.id, bytes, "completed a base backup");
+        Ok(())
+    }
+}
+
+/// The next message that is no heartbeat.
+async fn next(client: &mut Client, source: &Source) -> Result<Packet> {
+    loop {
+        match client.next().await {
+            Ok(Packet::Reply(Reply::Heartbeat { .. })) => {}
+            packet => return packet.map_err(|failure| source_error(source, &failure)),
+        }
+    }
+}
+
+impl Parts<'_> {
+    /// Returns the base backup with its finished manifest.
+    async fn upload_all(mut self, mut client: Client, source: &Source) -> Result<Base> {
+        loop {
+            match next(&mut client, source).await? {
+                Packet::Peer(peer::Packet::SnapshotChunk { chunk, .. }) => {
+                    let bytes = self.payload.len() + payload::chunk_bytes(&chunk);
+                    if bytes >= OBJECT_BYTES && !self.payload.is_empty() {
+                        self.begin_upload(client.level(), false).await?;
+                    }
+                    self.payload
+                        .reserve_exact(OBJECT_BYTES.saturating_sub(self.payload.len()));
+                    payload::put_chunk(&mut self.payload, &chunk);
+                }
+                Packet::Peer(peer::Packet::SnapshotEnd(end)) if end == self.base.id.position() => {
+                    self.begin_upload(client.level(), true).await?;
+                    self.wait_for_uploads(0).await?;
+                    return Ok(self.base);
+                }
+                _ => return Err(unexpected(source)),
+            }
+        }
+    }
+
+    async fn begin_upload(&mut self, level: u32, is_last: bool) -> Result<()> {
+        self.wait_for_uploads(ARCHIVE_PARTS_IN_FLIGHT_MAX - 1)
+            .await?;
+        let mut part = std::mem::take(&mut self.payload);
+        payload::end_part(&mut part, is_last);
+        let (archive, base) = (self.archive.clone(), self.base);
+        self.base.manifest.parts += 1;
+        self.uploads
+            .push_back(AbortOnDropHandle::new(tokio::spawn(async move {
+                let sealed = archive
+                    .seal_part(&base, base.manifest.parts, level, part)
+                    .await?;
+                for _ in 1..ARCHIVE_PART_ATTEMPTS_MAX {
+                    match archive.upload(&sealed).await {
+                        Err(error) if error.reason == STORE_UNREACHABLE => {
+                            tracing::debug!(%error, "retrying");
+                        }
+                        done => return done,
+                    }
+                    tokio::time::sleep(Duration::from_millis(ARCHIVE_RETRY_MAX_MS)).await;
+                }
+                archive.upload(&sealed).await
+            })));
+        Ok(())
+    }
+
+    /// Waits until at most `remaining` uploads are in flight.
+    async fn wait_for_uploads(&mut self, remaining: usize) -> Result<()> {
+        while self.uploads.len() > remaining
+            && let Some(upload) = self.uploads.pop_front()
+        {
+            let uploaded = upload
+                .await
+                .map_err(|error| Error::new(STORE_UNREACHABLE, error))?;
+            self.base.manifest.bytes += uploaded?;
+            let bytes = self.base.manifest.bytes;
+            self.archiver
+                .update(|state| state.progress.base_advanced(bytes));
+        }
+        Ok(())
+    }
+}

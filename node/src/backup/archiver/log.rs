@@ -1,0 +1,229 @@
+//! Archives committed entries (B4). While an upload fails, nothing more is read, so memory stays
+//! bounded and the source treats the archiver like any subscriber that lags (B1).
+
+use std::time::Duration;
+
+use standby_archive::{Archive, Batch, Break, Cursor, Result};
+use standby_core::feed::limits::DETACHED_AFTER;
+use standby_core::feed::{Failure, FailureKind, Reply, Source, SourceState};
+use standby_core::{Backoff, Micros};
+use tokio::time::{Instant, sleep_until};
+
+use super::source::{source_error, unexpected};
+use super::{Archiver, State, Task};
+use crate::feed::Client;
+use crate::feed::wire::Packet;
+use crate::limits::{ARCHIVE_IDLE_INTERVALS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS};
+
+/// One connection's log.
+struct Stream<'a> {
+    archiver: &'a Archiver,
+    source: Source,
+    client: Client,
+    batch: Batch,
+    /// When the source accepted the archiver.
+    accepted_at: Option<Instant>,
+    /// Nothing is uploaded before then, except a full batch.
+    upload_due: Instant,
+    /// When an idle archiver next records that its log is complete.
+    tip_due: Instant,
+}
+
+fn backoff() -> Backoff {
+    Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_RETRY_MAX_MS)
+}
+
+impl Archiver {
+    /// Runs until shutdown.
+    pub(super) async fn archive_log(&self) {
+        let mut retries = backoff();
+        loop {
+            let failures = retries.failures();
+            let ready = self.wait_for(|state| {
+                let (archive, cursor) = state.archive.clone().zip(state.progress.cursor())?;
+                Some((archive, cursor, state.source_after(failures)?))
+            });
+            let ready = self.shutdown.run_until_cancelled(ready).await;
+            let Some((archive, cursor, source)) = ready else {
+                return;
+            };
+            let result = self.stream_log(&archive, source, cursor).await;
+            if self.update(|state| state.source.take()).is_some() {
+                retries.reset();
+            }
+            if let Err(error) = result {
+                tracing::debug!(%error, "the feed was interrupted");
+                // One source fails at every failover.
+                if retries.failures() as usize >= self.state.borrow().sources.len() {
+                    self.set_failure(Task::Log, Some(error));
+                }
+                self.pause(&mut retries).await;
+            }
+        }
+    }
+
+    async fn stream_log(&self, archive: &Archive, source: Source, cursor: Cursor) -> Result<()> {
+        let request = self.subscribe(cursor.position, false);
+        let mut stream = Stream {
+            archiver: self,
+            client: self.connect(archive, &source, &request).await?,
+            source,
+            batch: Batch::new(cursor),
+            accepted_at: None,
+            upload_due: Instant::now(),
+            tip_due: Instant::now(),
+        };
+        let result = stream.run().await;
+        stream.upload().await;
+        result
+    }
+
+    /// The archive, with the latest credentials.
+    pub(super) async fn archive(&self) -> Archive {
+        self.wait_for(|state| state.archive.clone()).await
+    }
+}
+
+impl Stream<'_> {
+    /// Returns without an error when the log continues elsewhere.
+    async fn run(&mut self) -> Result<()> {
+        let archiver = self.archiver;
+        let preferred = archiver.state.borrow().source_after(0);
+        loop {
+            let start = self.batch.start();
+            let is_outdated = |state: &State| {
+                let moved = state.progress.cursor() != Some(start);
+                (moved || state.sources.first() != preferred.as_ref()).then_some(())
+            };
+            tokio::select! {
+                biased;
+                () = archiver.shutdown.cancelled() => return Ok(()),
+                () = archiver.wait_for(is_outdated) => return Ok(()),
+                () = sleep_until(self.upload_due), if !self.batch.is_empty() => self.upload().await,
+                packet = self.client.next() => {
+                    let packet = packet.map_err(|failure| self.failed(&failure))?;
+                    if !self.receive(packet).await? {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+
+    fn failed(&self, failure: &Failure) -> standby_archive::Error {
+        if failure.kind == FailureKind::Diverged {
+            let at = self.batch.start();
+            self.archiver.update(|state| state.progress.diverged(at));
+        }
+        source_error(&self.source, failure)
+    }
+
+    /// Returns whether the stream continues.
+    async fn receive(&mut self, packet: Packet) -> Result<bool> {
+        let Packet::Reply(reply) = packet else {
+            return Err(unexpected(&self.source));
+        };
+        match reply {
+            Reply::Accepted { start: None, .. } | Reply::Released => {
+                self.upload().await;
+                let at = self.batch.start();
+                tracing::warn!(after = %at.position, "the source no longer has the log, so the archive has a gap");
+                self.archiver.update(|state| state.progress.released(at));
+                return Ok(false);
+            }
+            Reply::Accepted { start, .. } if start == Some(self.batch.start().position) => {
+                self.accepted();
+            }
+            // Until then, the source has not compared the logs.
+            Reply::Heartbeat { .. } if self.accepted_at.is_none() => {}
+            Reply::Heartbeat { echo, state } => self.heartbeat(echo, &state).await?,
+            Reply::Entries { entries, .. } => match self.batch.push(&entries) {
+                Ok(()) if self.batch.is_full() => self.upload().await,
+                Ok(()) => {}
+                Err(Break::NewHistory(epoch)) => {
+                    self.upload().await;
+                    tracing::warn!(history = %epoch, "a forced promotion has begun a new history");
+                    self.archiver
+                        .update(|state| state.progress.history_began(epoch));
+                    return Ok(false);
+                }
+                Err(Break::OutOfOrder(_)) => return Err(unexpected(&self.source)),
+            },
+            _ => return Err(unexpected(&self.source)),
+        }
+        Ok(true)
+    }
+
+    fn accepted(&mut self) {
+        let (source, after) = (&self.source.name, self.batch.start().position);
+        tracing::info!(source, %after, "archiving the log");
+        self.accepted_at = Some(Instant::now());
+        self.archiver.set_failure(Task::Log, None);
+        self.archiver.update(|state| {
+            state.progress.accepted();
+            state.source = Some(source.clone());
+        });
+    }
+
+    async fn heartbeat(&mut self, echo: Micros, source: &SourceState) -> Result<()> {
+        if let Some(age) = source.age {
+            self.batch
+                .heartbeat(source.commit, echo.since(age).as_millis());
+        }
+        let (history, tip) = (self.batch.start().history, self.batch.tip());
+        self.archiver.update(|state| {
+            state.lag_bytes = source.lag_bytes;
+            if let Some(tip) = tip {
+                state.progress.caught_up(history, tip);
+            }
+        });
+        if let Some(tip) = tip.filter(|_| self.tip_due <= Instant::now()) {
+            self.tip_due = self.after_intervals(ARCHIVE_IDLE_INTERVALS);
+            let stored = self.archiver.archive().await.put_tip(history, tip).await;
+            if stored.is_ok() {
+                self.archiver
+                    .update(|state| state.progress.tip_uploaded(history, tip));
+            }
+            self.archiver.set_failure(Task::Log, stored.err());
+        }
+        // A source that is cut off from the primary gets no new entries, and another one may.
+        let limit = Duration::from_micros(DETACHED_AFTER.0);
+        let had_time = self.accepted_at.is_some_and(|at| at.elapsed() > limit);
+        let is_drained = self.batch.last().index >= source.commit;
+        if had_time && is_drained && source.silent.is_none_or(|it| it > DETACHED_AFTER) {
+            self.archiver.update(|state| state.source = None);
+            return Err(self.failed(&Failure::unreachable("it reaches no serving primary")));
+        }
+        Ok(())
+    }
+
+    fn after_intervals(&self, count: u32) -> Instant {
+        Instant::now() + Duration::from_millis(self.archiver.options.interval) * count
+    }
+
+    /// Uploads the batch, however long that takes.
+    async fn upload(&mut self) {
+        let (archiver, start) = (self.archiver, self.batch.start());
+        let Some((id, payload)) = self.batch.take() else {
+            return;
+        };
+        self.upload_due = self.after_intervals(1);
+        self.tip_due = self.upload_due;
+        let archive = archiver.archive().await;
+        let sealed = archive.seal_log(start.history, id, self.client.level(), payload);
+        let sealed = match sealed.await {
+            Ok(sealed) => sealed,
+            // The cursor has not moved, so the entries are fetched again.
+            Err(error) => return archiver.set_failure(Task::Log, Some(error)),
+        };
+        let mut retries = backoff();
+        loop {
+            let uploaded = archiver.archive().await.upload(&sealed).await;
+            archiver.set_failure(Task::Log, uploaded.as_ref().err().cloned());
+            if let Ok(bytes) = uploaded {
+                return archiver.update(|state| state.progress.log_uploaded(start, id, bytes));
+            }
+            archiver.pause(&mut retries).await;
+        }
+    }
+}

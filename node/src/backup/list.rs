@@ -1,0 +1,63 @@
+//! The `backups` command.
+
+use clap::Args;
+use standby_archive::{Archive, Error, Result, Store, StoreOptions, rfc3339};
+use standby_control::archive::ARCHIVE_NOT_FOUND;
+
+use super::outcome::Outcome;
+use super::state::describe_mark;
+use super::{Logging, block_on};
+
+/// The flags of `backups`.
+#[derive(Debug, Args)]
+#[group(id = "list")]
+pub struct Options {
+    #[command(flatten)]
+    store: StoreOptions,
+    #[command(flatten)]
+    logging: Logging,
+}
+
+pub(super) fn run(options: &Options) -> Result<Outcome> {
+    options.logging.start(None, "backups")?;
+    let message = block_on(list(Store::open(&options.store)?))?;
+    Ok(Outcome {
+        message,
+        ..Outcome::default()
+    })
+}
+
+async fn list(store: Store) -> Result<String> {
+    let mut lines = Vec::new();
+    for (id, cluster) in standby_archive::clusters(&store, None).await? {
+        let catalog = Archive::new(store.clone(), &id).catalog().await?;
+        let (interface, bytes) = (cluster.interface.escape_debug(), catalog.bytes());
+        let source = cluster.restored_from.as_ref();
+        let source = source.map(|id| format!(", restored from {}", id.escape_debug()));
+        let source = source.unwrap_or_default();
+        lines.push(format!("cluster {id}: {interface}, {bytes} bytes{source}"));
+        for range in catalog.ranges() {
+            lines.push(format!("  restorable from {range}"));
+            for base in catalog.bases().filter(|base| range.contains(base)) {
+                let verified = base
+                    .verified_ms
+                    .map(|ms| format!(", verified {}", rfc3339(ms)));
+                lines.push(format!(
+                    "    base {}: {}, {}, {} bytes{}",
+                    base.id,
+                    rfc3339(base.id.unix_ms),
+                    describe_mark(&cluster.interface, base.manifest.mark),
+                    base.manifest.bytes,
+                    verified.unwrap_or_default()
+                ));
+            }
+        }
+    }
+    if lines.is_empty() {
+        return Err(Error::new(
+            ARCHIVE_NOT_FOUND,
+            format!("{store} holds no archive"),
+        ));
+    }
+    Ok(lines.join("\n"))
+}

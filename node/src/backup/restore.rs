@@ -1,0 +1,200 @@
+//! The `restore` command. The volume is marked as unfinished first and as restored last, and a node
+//! refuses to start in between, so a failed restore is never served.
+
+mod options;
+
+use std::path::Path;
+
+use standby_archive::replay::{machine_error, replay_log, restore_base};
+use standby_archive::target::{self, Choice, Target};
+use standby_archive::{Catalog, Error, Result, Store};
+use standby_control::archive::{INVALID_SNAPSHOT, RESTORED, VOLUME_ERROR};
+use standby_core::{ClusterId, Epoch, Index, Position};
+use standby_interface::{Interface, Jump, LEVEL_MAX, MachineError, Rebase, StateMachine};
+use standby_store::engine::FjallEngine;
+use standby_store::volume::{Restore, Volume};
+
+pub use self::options::Options;
+use self::options::Revisions;
+use super::outcome::{Outcome, Reached};
+use super::state::{describe_mark, open_state, open_volume, volume_error};
+use super::{block_on, open_source};
+use crate::config::InterfaceName;
+use crate::interfaces::{Etcd, Zeo};
+use crate::replication::unix_ms;
+
+/// The downloaded etcd snapshot, in the data directory.
+const SNAPSHOT_FILE: &str = "snapshot.download";
+/// The start of 2026, from which the jump after an import grows. A snapshot has no time.
+const IMPORT_ORIGIN_MS: u64 = 1_767_225_600_000;
+
+/// What a state was filled from.
+struct Filled {
+    cluster_id: Option<String>,
+    description: String,
+    jump: Jump,
+}
+
+pub(super) fn run(options: &Options) -> Result<Outcome> {
+    options
+        .logging
+        .start(options.cluster_id.as_deref(), &options.name)?;
+    options.check()?;
+    match options.interface {
+        InterfaceName::Etcd => block_on(restore::<Etcd>(options, &options.etcd())),
+        InterfaceName::Zeo => block_on(restore::<Zeo>(options, &options.zeo())),
+    }
+}
+
+async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<Outcome> {
+    let started_ms = unix_ms();
+    let mut volume = open_volume::<I>(&options.data_dir, &options.name)?;
+    if let Some(id) = &options.cluster_id {
+        volume.bind(&ClusterId(id.clone())).map_err(volume_error)?;
+    }
+    if is_used::<I>(&volume, flags)? {
+        return leave_untouched(options, &volume);
+    }
+    volume
+        .store_restore(&Restore::Unfinished)
+        .map_err(volume_error)?;
+    FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
+    let (interface, mut machine) = open_state::<I>(&volume, flags)?;
+    let filled = match &options.etcd_snapshot {
+        Some(path) => import(options, path, &interface, &mut machine).await?,
+        None => replay::<I>(options, &mut machine).await?,
+    };
+    let (index, mark) = (machine.applied().index, machine.mark());
+    let rebase = Rebase {
+        position: new_position(index),
+        jump: (options.revisions == Revisions::Jump).then_some(filled.jump),
+    };
+    machine
+        .rebase(rebase)
+        .map_err(|error| machine_error(&error))?;
+    let finished = Restore::Finished {
+        level: LEVEL_MAX,
+        source: filled.cluster_id.clone(),
+    };
+    volume.store_restore(&finished).map_err(volume_error)?;
+    let continues = describe_mark(I::NAME, machine.mark());
+    let continues = (machine.mark() != mark).then(|| format!("; it continues from {continues}"));
+    let (restored, continues) = (describe_mark(I::NAME, mark), continues.unwrap_or_default());
+    Ok(Outcome {
+        reason: RESTORED,
+        message: format!("restored {restored} from {}{continues}", filled.description),
+        cluster_id: filled.cluster_id,
+        reached: Some(Reached {
+            index: index.0,
+            mark,
+            duration_ms: unix_ms().saturating_sub(started_ms),
+        }),
+    })
+}
+
+/// The epoch is below that of any view. The index keeps those that the state refers to in the past,
+/// and is partly random, because two restores give different states and must not share a position (V6).
+fn new_position(applied: Index) -> Position {
+    let (_, random) = uuid::Uuid::new_v4().as_u64_pair();
+    Position::new(Epoch(0), Index(applied.0 + 1 + (random & 0xffff)))
+}
+
+/// Whether the volume holds anything but an unfinished restore.
+fn is_used<I: Interface>(volume: &Volume, flags: &I::Options) -> Result<bool> {
+    let is_fed = volume
+        .load_feed()
+        .map_err(volume_error)?
+        .committed
+        .is_some();
+    Ok(match volume.load_restore().map_err(volume_error)? {
+        _ if volume.identity().view_stored || is_fed => true,
+        Some(restore) => restore != Restore::Unfinished,
+        None if !volume.engine_dir().exists() => false,
+        None => open_state::<I>(volume, flags)?.1.applied() != Position::START,
+    })
+}
+
+fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
+    let message = format!("{} already holds a database", options.data_dir.display());
+    if !options.if_empty {
+        let message = format!("--data-dir {message}; restore into an empty directory");
+        return Err(Error::new(VOLUME_ERROR, message));
+    }
+    Ok(Outcome {
+        reason: RESTORED,
+        message,
+        cluster_id: match volume.load_restore().map_err(volume_error)? {
+            Some(Restore::Finished { source, .. }) => source,
+            _ => None,
+        },
+        reached: None,
+    })
+}
+
+async fn replay<I: Interface>(options: &Options, machine: &mut I::Machine) -> Result<Filled> {
+    let (named, new_id) = (
+        options.source_cluster_id.as_deref(),
+        options.cluster_id.as_deref(),
+    );
+    let store = Store::open(&options.store)?;
+    let (archive, cluster) = open_source(store, named, new_id, I::NAME).await?;
+    let catalog = archive.catalog().await?;
+    let choice = Choice {
+        history: options.history.map(Epoch),
+        base: options.base,
+    };
+    let plan = target::plan(&catalog, choice, options.target())?;
+    restore_base(&archive, plan.base, machine).await?;
+    replay_log(&archive, &plan, machine).await?;
+    if let Target::Mark(mark) = plan.target
+        && mark != machine.mark()
+    {
+        let [wanted, found] = [mark, machine.mark()].map(|mark| describe_mark(I::NAME, mark));
+        let what = if machine.mark() > mark {
+            format!("there is no {wanted}; the next one is {found}")
+        } else {
+            format!("the archive does not have {wanted}; the log before it ends at {found}")
+        };
+        return Err(target::out_of_range(&catalog, &what));
+    }
+    let id = archive.cluster_id();
+    Ok(Filled {
+        cluster_id: Some(id.to_owned()),
+        description: format!("the archive of the cluster {id}"),
+        jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
+    })
+}
+
+async fn import<I: Interface>(
+    options: &Options,
+    path: &str,
+    interface: &I,
+    machine: &mut I::Machine,
+) -> Result<Filled> {
+    let download = options.data_dir.join(SNAPSHOT_FILE);
+    let mut file = Path::new(path);
+    if options.store.url.is_some() {
+        let store = Store::open(&options.store)?;
+        tracing::info!(path, "downloading the etcd snapshot");
+        let mut out = std::fs::File::create(&download).map_err(volume_error)?;
+        store
+            .download(path.trim_start_matches('/'), &mut out)
+            .await?;
+        file = &download;
+    }
+    let imported = interface.import(machine, file, !options.skip_hash_check);
+    if file == download {
+        std::fs::remove_file(file).map_err(volume_error)?;
+    }
+    imported.map_err(|error| match error {
+        MachineError::Undecodable { what, .. } => {
+            Error::new(INVALID_SNAPSHOT, format!("{path}: {what}"))
+        }
+        error => machine_error(&error),
+    })?;
+    Ok(Filled {
+        cluster_id: None,
+        description: format!("the etcd snapshot {path}"),
+        jump: target::jump(&Catalog::default(), IMPORT_ORIGIN_MS, unix_ms()),
+    })
+}

@@ -1,0 +1,169 @@
+//! The flags of `restore`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use standby_archive::target::Target;
+use standby_archive::{BaseId, Error, Result, StoreOptions};
+use standby_interface::cgroup_memory_limit;
+use standby_interface::units::parse_size;
+
+use crate::backup::Logging;
+use crate::config::InterfaceName;
+use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
+
+/// The flags of `restore`.
+#[derive(Debug, Args)]
+#[group(id = "restore")]
+pub struct Options {
+    /// The new node's data directory. It must be empty, or hold an unfinished restore.
+    #[arg(long, value_name = "DIR")]
+    pub(super) data_dir: PathBuf,
+
+    /// The client protocol of the data.
+    #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
+    pub(super) interface: InterfaceName,
+
+    /// The new node's name.
+    #[arg(long, default_value = "standalone")]
+    pub(super) name: String,
+
+    /// The new cluster's ID. Omit it for a standalone node.
+    #[arg(long, value_name = "ID")]
+    pub(super) cluster_id: Option<String>,
+
+    /// The cluster whose archive to restore. Default: the only one at --url from which no other was
+    /// restored.
+    #[arg(long, value_name = "ID")]
+    pub(super) source_cluster_id: Option<String>,
+
+    /// Restore from this history: 0, or the epoch of a forced promotion.
+    #[arg(long, value_name = "EPOCH")]
+    pub(super) history: Option<u64>,
+
+    /// Start from this base backup, such as when a later one is damaged.
+    #[arg(long, value_name = "NAME", value_parser = base)]
+    pub(super) base: Option<BaseId>,
+
+    /// Restore nothing that was written after this time, such as 2026-12-24T18:00:00Z. The last
+    /// 100 ms before it may be left out too. Default: the end of the archive.
+    #[arg(long, group = "target", value_parser = time)]
+    time: Option<u64>,
+
+    /// Restore up to and including this etcd revision.
+    #[arg(long, group = "target")]
+    revision: Option<u64>,
+
+    /// Restore up to and including this ZEO transaction, given in hexadecimal.
+    #[arg(long, group = "target", value_parser = tid)]
+    tid: Option<u64>,
+
+    /// Import this snapshot of etcd instead of an archive: a file, or with --url an object.
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["target", "source_cluster_id", "history", "base"])]
+    pub(super) etcd_snapshot: Option<String>,
+
+    /// Accept a snapshot without a hash, such as a copy of etcd's member/snap/db.
+    #[arg(long, requires = "etcd_snapshot")]
+    pub(super) skip_hash_check: bool,
+
+    /// Refuse a snapshot with more data than this.
+    #[arg(long, value_name = "BYTES|half-disk", value_parser = quota, requires = "etcd_snapshot")]
+    quota_backend_bytes: Option<Quota>,
+
+    /// Whether clients of the source notice the restore.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Revisions::Jump)]
+    pub(super) revisions: Revisions,
+
+    /// The node's --zeo-blob-dir, if it is run with one.
+    #[arg(long, value_name = "DIR")]
+    zeo_blob_dir: Option<PathBuf>,
+
+    /// Succeed without a change if the data directory already holds a database.
+    #[arg(long)]
+    pub(super) if_empty: bool,
+
+    /// Also write the result to this file, as JSON.
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::backup) termination_log: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(super) store: StoreOptions,
+    #[command(flatten)]
+    pub(super) logging: Logging,
+}
+
+/// How a restored state continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Revisions {
+    /// etcd's revision jumps and is compacted, so watchers list again. ZEO clients drop their caches.
+    Jump,
+    /// Revisions and history are kept. Only for clients that have seen nothing later.
+    Keep,
+}
+
+fn base(text: &str) -> Result<BaseId, &'static str> {
+    BaseId::parse(text).ok_or("must be a name that `standby-node backups` lists")
+}
+
+fn time(text: &str) -> Result<u64, &'static str> {
+    let time = text.parse::<jiff::Timestamp>().ok();
+    let unix_ms = time.and_then(|time| time.as_millisecond().try_into().ok());
+    unix_ms.ok_or("must be a time with a zone, such as 2026-12-24T18:00:00Z")
+}
+
+fn tid(text: &str) -> Result<u64, &'static str> {
+    let digits = text.strip_prefix("0x").unwrap_or(text);
+    u64::from_str_radix(digits, 16).map_err(|_| "must be up to 16 hexadecimal digits")
+}
+
+fn quota(text: &str) -> Result<Quota, String> {
+    match text {
+        "half-disk" => Ok(Quota::HalfDisk),
+        size => parse_size(size).map(Quota::Bytes),
+    }
+}
+
+impl Options {
+    pub(super) fn check(&self) -> Result<()> {
+        let is_zeo = self.interface == InterfaceName::Zeo;
+        for (flag, is_wrong) in [
+            ("--revision", is_zeo && self.revision.is_some()),
+            ("--etcd-snapshot", is_zeo && self.etcd_snapshot.is_some()),
+            ("--tid", !is_zeo && self.tid.is_some()),
+            ("--zeo-blob-dir", !is_zeo && self.zeo_blob_dir.is_some()),
+        ] {
+            if is_wrong {
+                let message = format!("{flag} does not apply to --interface {}", self.interface);
+                return Err(Error::configuration(message));
+            }
+        }
+        if self.store.url.is_none() && self.etcd_snapshot.is_none() {
+            return Err(Error::configuration("--url or --etcd-snapshot is required"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn target(&self) -> Target {
+        let mark = self.revision.or(self.tid).map(Target::Mark);
+        self.time
+            .map(Target::Time)
+            .or(mark)
+            .unwrap_or(Target::Latest)
+    }
+
+    pub(super) fn etcd(&self) -> EtcdOptions {
+        EtcdOptions {
+            quota_backend_bytes: self.quota_backend_bytes,
+            memory_limit: cgroup_memory_limit(),
+            ..EtcdOptions::default()
+        }
+    }
+
+    pub(super) fn zeo(&self) -> ZeoOptions {
+        ZeoOptions {
+            blob_dir: self.zeo_blob_dir.clone(),
+            memory_limit: cgroup_memory_limit(),
+            ..ZeoOptions::default()
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The `verify` command (B6). Equal digests prove both base backups, the log between them, the keys,
+//! and that applying is deterministic. It needs space for one state at a time.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use standby_archive::replay::{machine_error, replay_log, restore_base};
+use standby_archive::{Error, Result, Store, StoreOptions, rfc3339, target};
+use standby_control::archive::{DIGEST_MISMATCH, VERIFIED};
+use standby_interface::{Interface, StateMachine as _, cgroup_memory_limit};
+use standby_store::volume::Volume;
+use tempfile::TempDir;
+
+use super::outcome::{Outcome, Reached};
+use super::state::{describe_mark, open_state, open_volume, volume_error};
+use super::{Logging, block_on, open_source};
+use crate::config::InterfaceName;
+use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
+use crate::replication::unix_ms;
+
+/// The flags of `verify`.
+#[derive(Debug, Args)]
+#[group(id = "verify")]
+pub struct Options {
+    /// A directory with space for one copy of the data. It is left as it was.
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+
+    /// The client protocol of the data.
+    #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
+    interface: InterfaceName,
+
+    /// The cluster whose archive to verify. Default: the only one at --url from which no other was
+    /// restored.
+    #[arg(long, value_name = "ID")]
+    source_cluster_id: Option<String>,
+
+    /// Also write the result to this file, as JSON.
+    #[arg(long, value_name = "FILE")]
+    pub(super) termination_log: Option<PathBuf>,
+
+    #[command(flatten)]
+    store: StoreOptions,
+    #[command(flatten)]
+    logging: Logging,
+}
+
+pub(super) fn run(options: &Options) -> Result<Outcome> {
+    options
+        .logging
+        .start(options.source_cluster_id.as_deref(), "verify")?;
+    let memory_limit = cgroup_memory_limit();
+    let (mut etcd, mut zeo) = (EtcdOptions::default(), ZeoOptions::default());
+    (etcd.memory_limit, zeo.memory_limit) = (memory_limit, memory_limit);
+    match options.interface {
+        InterfaceName::Etcd => block_on(verify::<Etcd>(options, &etcd)),
+        InterfaceName::Zeo => block_on(verify::<Zeo>(options, &zeo)),
+    }
+}
+
+/// An empty state, which is removed on drop. The fields are dropped in this order.
+struct Scratch<I: Interface> {
+    machine: I::Machine,
+    _volume: Volume,
+    _dir: TempDir,
+}
+
+impl<I: Interface> Scratch<I> {
+    fn create(parent: &Path, flags: &I::Options) -> Result<Self> {
+        std::fs::create_dir_all(parent).map_err(volume_error)?;
+        let dir = tempfile::tempdir_in(parent).map_err(volume_error)?;
+        let volume = open_volume::<I>(dir.path(), "verify")?;
+        Ok(Self {
+            machine: open_state::<I>(&volume, flags)?.1,
+            _volume: volume,
+            _dir: dir,
+        })
+    }
+
+    fn digest(&mut self) -> Result<u64> {
+        self.machine.digest().map_err(|error| machine_error(&error))
+    }
+}
+
+async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<Outcome> {
+    let (store, named) = (
+        Store::open(&options.store)?,
+        options.source_cluster_id.as_deref(),
+    );
+    let (archive, _) = open_source(store, named, None, I::NAME).await?;
+    let (latest, earlier) = target::verification(&archive.catalog().await?)?;
+    let mut replayed = None;
+    if let Some(plan) = &earlier {
+        let mut state = Scratch::<I>::create(&options.data_dir, flags)?;
+        restore_base(&archive, plan.base, &mut state.machine).await?;
+        replay_log(&archive, plan, &mut state.machine).await?;
+        replayed = Some((plan.base.id, state.digest()?));
+    }
+
+    let (base, started_ms) = (latest.base, unix_ms());
+    let mut state = Scratch::<I>::create(&options.data_dir, flags)?;
+    restore_base(&archive, base, &mut state.machine).await?;
+    let digest = state.digest()?;
+    if let Some((earlier, _)) = replayed.filter(|(_, replayed)| *replayed != digest) {
+        let message = format!(
+            "replaying the log on the base backup {earlier} gives other data than the base backup \
+             {} holds",
+            base.id
+        );
+        return Err(Error::new(DIGEST_MISMATCH, message));
+    }
+    replay_log(&archive, &latest, &mut state.machine).await?;
+    let reached = Reached {
+        index: state.machine.applied().index.0,
+        mark: state.machine.mark(),
+        duration_ms: unix_ms().saturating_sub(started_ms),
+    };
+    let compared = match replayed {
+        Some(_) => "it equals a replay from the one before",
+        None => "the log connects it to no earlier one to compare it with",
+    };
+    let message = format!(
+        "restored the base backup of {} and the log up to {} in {} ms; {compared}",
+        rfc3339(base.id.unix_ms),
+        describe_mark(I::NAME, reached.mark),
+        reached.duration_ms
+    );
+    archive.mark_verified(&base, message.clone()).await?;
+    Ok(Outcome {
+        reason: VERIFIED,
+        message,
+        cluster_id: Some(archive.cluster_id().to_owned()),
+        reached: Some(reached),
+    })
+}

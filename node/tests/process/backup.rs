@@ -1,0 +1,252 @@
+//! Archiving a cluster to a directory, and restoring it to each kind of target.
+
+mod bad_input;
+mod bucket;
+mod faults;
+mod s3;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use etcd_client::{Client, GetOptions, PutOptions, WatchOptions};
+use standby_control::archive::{RESTORED, TARGET_OUT_OF_RANGE, VERIFIED};
+use standby_testkit::{ClusterSpec, LoopbackCluster, free_port};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::process::Command;
+use tokio_rustls::TlsConnector;
+
+use self::bucket::{Bucket, archived, eventually, time_between_writes};
+use crate::support::{
+    SMALL_SEGMENTS, assert_holds, binary, catch_up, client, create_all, take_over,
+};
+use crate::workload::{Workload, Zeo};
+
+for_each_interface!(
+    a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over,
+    a_standalone_node_is_archived_by_its_volume,
+    archives_of_format_1_are_restored,
+);
+
+async fn a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over<W: Workload>() {
+    let bucket = Bucket::encrypted();
+    let (cluster, mut archiver, mut writer) = archived::<W>(&bucket, 1, &[]).await;
+    create_all(&mut writer, 0..10).await;
+    archiver.take_base().await.expect("a base backup");
+    bucket.rotate_key();
+    create_all(&mut writer, 10..20).await;
+    let time = time_between_writes(&archiver).await;
+    create_all(&mut writer, 20..30).await;
+    archiver.take_base().await.expect("a base backup");
+    create_all(&mut writer, 30..40).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    let verified = bucket.run::<W>("verify", &[]).await;
+    verified.assert(VERIFIED, "it equals a replay");
+    let is_verified = archiver.wait("the verification", |it| it.bases[2].verified_unix_ms > 0);
+    is_verified.await.expect("reported");
+    drop((cluster, archiver));
+    assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 40).await;
+
+    let mut restored = bucket.restore::<W>(&["--time", &time], 3).await;
+    assert_eq!(restored.fresh_report(1).await.expect("a report").level, 2);
+    catch_up(&restored, 2).await;
+    restored.kill(0).expect("the node is running");
+    take_over(&mut restored, 1, 2).await;
+    create_all(&mut client::<W>(&restored, 1).await, 20..22).await;
+    catch_up(&restored, 2).await;
+    assert_holds::<W>(&restored, 2, 22).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_is_restored_to_a_revision_and_old_watchers_notice() {
+    let bucket = Bucket::new();
+    let (cluster, archiver, mut writer) = archived::<Client>(&bucket, 1, &[]).await;
+    let lease = writer.lease_grant(600, None).await.expect("granted").id();
+    let leased = Some(PutOptions::new().with_lease(lease));
+    writer.put("leased", "", leased).await.expect("revision 2");
+    create_all(&mut writer, 0..10).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    let beyond = bucket.run::<Client>("restore", &["--revision=13"]).await;
+    beyond.assert(TARGET_OUT_OF_RANGE, "ends at revision 12; restorable: 20");
+
+    let mut revisions = Vec::new();
+    for _ in 0..2 {
+        let restored = bucket.restore::<Client>(&["--revision=7"], 1).await;
+        assert_holds::<Client>(&restored, 0, 5).await;
+        let mut client = restored.client(0).await;
+        let resume = Some(WatchOptions::new().with_start_revision(13));
+        let mut watch = client.watch("leased", resume).await.expect("watched");
+        watch.message().await.expect("created");
+        let canceled = watch.message().await.expect("a reply").expect("open");
+        revisions.push(canceled.compact_revision());
+        client.lease_revoke(lease).await.expect("the lease is kept");
+        assert_eq!(client.get("leased", None).await.expect("read").count(), 0);
+    }
+    assert!(
+        12 < revisions[0] && revisions[0] + 1 < revisions[1],
+        "{revisions:?}"
+    );
+
+    let kept = bucket.restore::<Client>(&["--revisions=keep"], 1).await;
+    let past = Some(GetOptions::new().with_prefix().with_revision(4));
+    let past = kept.client(0).await.get("key-", past).await.expect("read");
+    assert_eq!(
+        (past.count(), past.header().expect("a header").revision()),
+        (2, 12)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zeo_is_restored_to_a_transaction_and_old_clients_drop_their_caches() {
+    let bucket = Bucket::new();
+    let (cluster, archiver, mut writer) = archived::<Zeo>(&bucket, 1, &[]).await;
+    create_all(&mut writer, 0..5).await;
+    let target = writer.0.last_transaction().await.expect("readable");
+    create_all(&mut writer, 5..10).await;
+    let seen = writer.0.last_transaction().await.expect("readable");
+    let given = writer.0.new_oids(100).await.expect("allocated");
+    archiver.catch_up(&cluster).await.expect("archived");
+    let between = format!("--tid={}", target.previous());
+    let between = bucket.run::<Zeo>("restore", &[&between]).await;
+    between.assert(
+        TARGET_OUT_OF_RANGE,
+        &format!("the next one is transaction {target}"),
+    );
+
+    let restored = bucket
+        .restore::<Zeo>(&[&format!("--tid={target}")], 1)
+        .await;
+    let Zeo(mut new) = client::<Zeo>(&restored, 0).await;
+    assert!(new.last_transaction().await.expect("readable") > seen);
+    let changed = new
+        .call("getInvalidations", (seen,))
+        .await
+        .expect("answered");
+    assert!(changed.is_none(), "the client must drop its whole cache");
+    let fresh = new.new_oids(100).await.expect("allocated");
+    assert!(fresh.iter().min() > given.iter().max());
+    assert_holds::<Zeo>(&restored, 0, 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_archiver_waits_for_the_level_and_its_certificate_opens_no_port_of_a_node() {
+    let spec = ClusterSpec {
+        nodes: 1,
+        flags: &[SMALL_SEGMENTS],
+        client_tls: &["mutual"],
+        ..ClusterSpec::default()
+    };
+    let mut cluster = LoopbackCluster::start_with(binary(), spec)
+        .await
+        .expect("start");
+    let mut feed = standby_control::v1::FeedConfig::default();
+    let name = standby_control::archive::SITE.to_owned();
+    feed.sites.push(standby_control::v1::FeedSite {
+        name,
+        may_take_over: false,
+    });
+    cluster.set_feed(0, Some(feed)).await.expect("push");
+    let bucket = Bucket::new();
+    let archiver = bucket.archiver(&cluster, &[]).await;
+    let waits = archiver.wait("the level", |it| {
+        it.failure_message.contains("format level 2")
+    });
+    waits.await.expect("reported");
+    cluster.enable_backups().await.expect("push");
+    archiver
+        .catch_up(&cluster)
+        .await
+        .expect("archived over TLS");
+
+    // The tests of sites cover its other certificate.
+    let certificates = cluster.require_certificates().expect("TLS");
+    let config = certificates.archiver_as_client().expect("a certificate");
+    let node = cluster.node(0);
+    for address in [
+        node.peer_address(),
+        node.control_address(),
+        node.client_address(),
+    ] {
+        let stream = TcpStream::connect(&address).await.expect("connect");
+        let name = "node-0".try_into().expect("a valid DNS name");
+        let connected = TlsConnector::from(Arc::clone(&config)).connect(name, stream);
+        let mut stream = connected.await.expect("the node's certificate is trusted");
+        stream.flush().await.expect("the handshake is sent");
+        let refusal = stream.read_u8().await.expect_err("no data").to_string();
+        assert!(refusal.contains("fatal alert"), "{address}: {refusal}");
+    }
+}
+
+/// Follows the manual, with the commands alone.
+async fn a_standalone_node_is_archived_by_its_volume<W: Workload>() {
+    let (bucket, dir) = (Bucket::new(), tempfile::tempdir().expect("a directory"));
+    let [address, feed] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port().expect("a port")));
+    let spawn = |flags: &[&str], more: &[String]| {
+        let mut command = Command::new(binary());
+        command
+            .args(flags)
+            .args(more)
+            .args([W::INTERFACE.flag(), "--log-level=error"]);
+        command.kill_on_drop(true).spawn().expect("start")
+    };
+    let listen = [
+        "--standalone",
+        SMALL_SEGMENTS,
+        "--client-listen",
+        &address,
+        "--feed-listen",
+        &feed,
+    ];
+    let data_dir = |dir: &Path| [format!("--data-dir={}", dir.display())];
+    let mut node = spawn(&listen, &data_dir(dir.path()));
+    let mut archiver = spawn(
+        &["archive", "--source", &feed, "--interval=50ms"],
+        &bucket.flags,
+    );
+    let connect = async || {
+        let mut client = W::connect_to(&address).await.ok()?;
+        client.read(0).await.ok().map(|_| client)
+    };
+    create_all(&mut eventually("the node", connect).await, 0..1).await;
+    let restored = bucket.scratch("restored");
+    let listing = eventually("a backup", async || {
+        let mut command = Command::new(binary());
+        let output = command.arg("backups").args(&bucket.flags).output().await;
+        let output = String::from_utf8(output.expect("run").stdout).expect("text");
+        output.contains("restorable from").then_some(output)
+    });
+    assert!(listing.await.starts_with("cluster standalone-"));
+    let has_write = async || {
+        let outcome = bucket.run::<W>("restore", &[]).await;
+        (outcome.json["mark"].as_u64() > Some(1)).then_some(())
+    };
+    eventually("the write", has_write).await;
+    archiver.kill().await.expect("running");
+    node.kill().await.expect("running");
+
+    bucket
+        .run_in::<W>("restore", &restored, &[])
+        .await
+        .assert(RESTORED, "standalone-");
+    let _node = spawn(&listen, &data_dir(&restored));
+    let mut client = eventually("the restored node", connect).await;
+    assert_eq!(
+        client.read(0).await.expect("read"),
+        Some(crate::support::value(0))
+    );
+    create_all(&mut client, 1..2).await;
+}
+
+/// Each has two base backups and log, partly encrypted. Never rewrite them.
+async fn archives_of_format_1_are_restored<W: Workload>() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/archives/1");
+    let mut bucket = Bucket::new();
+    let interface = format!("{:?}", W::INTERFACE).to_lowercase();
+    bucket.flags = vec![
+        format!("--url={}", fixtures.join(interface).display()),
+        format!("--encryption-dir={}", fixtures.join("keys").display()),
+    ];
+    for flags in [&[][..], &["--base", &bucket::first_base(&bucket).await]] {
+        assert_holds::<W>(&bucket.restore::<W>(flags, 1).await, 0, 9).await;
+    }
+}

@@ -1,0 +1,146 @@
+//! Archiving to a real S3 server on loopback.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use etcd_client::Client;
+use standby_control::archive::{
+    ACCESS_DENIED, BUCKET_NOT_FOUND, INVALID_CONFIGURATION, STORE_UNREACHABLE, TARGET_OUT_OF_RANGE,
+    VERIFIED,
+};
+use standby_node::replication::unix_ms;
+use standby_testkit::s3::{BUCKET, S3Process, SECRET_KEY};
+
+use super::bucket::{Bucket, archived};
+use crate::snapshot::{large_value, wait_released};
+use crate::support::{assert_holds, catch_up, create_all, start};
+use crate::workload::{Workload, Zeo};
+
+/// Builds versitygw, which takes no time once it is up to date. The flags are those of the e2e
+/// harness, so that both share Go's cache.
+fn build_server() -> PathBuf {
+    let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("versitygw");
+    let status = std::process::Command::new("go")
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../e2e/go/s3"))
+        .envs([
+            ("CGO_ENABLED", "0"),
+            ("GOFLAGS", "-buildvcs=false"),
+            ("GOWORK", "off"),
+        ])
+        .args(["build", "-trimpath", "-ldflags", "-s -w", "-o"])
+        .arg(&program)
+        .arg("github.com/versity/versitygw/cmd/versitygw")
+        .status();
+    assert!(status.expect("the S3 tests need Go").success());
+    program
+}
+
+async fn start_server() -> (S3Process, Bucket) {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    let (program, parent) = (PROGRAM.get_or_init(build_server), std::env::temp_dir());
+    let server = S3Process::start(program, Ipv4Addr::LOCALHOST.into(), &parent).await;
+    let (server, mut bucket) = (server.expect("start the S3 server"), Bucket::new());
+    bucket.flags = server.flags(&format!("s3://{BUCKET}/shop/db"));
+    (server, bucket)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_restart() {
+    let (server, mut bucket) = start_server().await;
+    bucket.flags.push("--checksum=sha256".to_owned());
+    let mut cluster = start::<Client>(1).await;
+    cluster.enable_backups().await.expect("push");
+    create_all(&mut cluster.client(0).await, 0..5).await;
+    let secret = server.credentials_dir().join("AWS_SECRET_ACCESS_KEY");
+    fs::remove_file(&secret).expect("remove");
+    fs::remove_dir(server.bucket_dir()).expect("remove");
+    let mut archiver = bucket
+        .archiver(&cluster, &["--retention=0s", "--deletion-delay=0s"])
+        .await;
+    for (key, reason, text) in [
+        ("", INVALID_CONFIGURATION, "lack AWS_SECRET_ACCESS_KEY"),
+        (SECRET_KEY, BUCKET_NOT_FOUND, "NoSuchBucket"),
+        ("wrong", ACCESS_DENIED, "SignatureDoesNotMatch"),
+    ] {
+        fs::write(&secret, key).expect("write");
+        let report = archiver
+            .wait(reason, |it| it.failure_reason == reason)
+            .await;
+        assert!(report.expect("reported").failure_message.contains(text));
+        bucket
+            .run::<Client>("restore", &[])
+            .await
+            .assert(reason, text);
+    }
+    fs::create_dir(server.bucket_dir()).expect("create");
+    fs::write(&secret, SECRET_KEY).expect("write");
+    let first = archiver.catch_up(&cluster).await.expect("archived").bases[0]
+        .name
+        .clone();
+    for _ in 0..2 {
+        archiver.take_base().await.expect("a base backup");
+    }
+    let bases = server
+        .bucket_dir()
+        .join("shop/db/loopback/h-00000000000000000000/base");
+    let is_deleted =
+        |_: &_| !bases.join(&first).exists() && !bases.join(format!("{first}.retired")).exists();
+    archiver
+        .wait("retention", is_deleted)
+        .await
+        .expect("deleted");
+    archiver
+        .wait("no failure", |it| it.failure_reason.is_empty())
+        .await
+        .expect("reported");
+    bucket
+        .run::<Client>("verify", &[])
+        .await
+        .assert(VERIFIED, "equals");
+    assert_holds::<Client>(&bucket.restore::<Client>(&[], 1).await, 0, 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_outlives_an_absent_store_and_the_gap_is_reported() {
+    Box::pin(outlives_an_absent_store::<Client>()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn zeo_outlives_an_absent_store_and_the_gap_is_reported() {
+    outlives_an_absent_store::<Zeo>().await;
+}
+
+/// B1: writes continue, and the log is released.
+async fn outlives_an_absent_store<W: Workload>() {
+    let (mut server, bucket) = start_server().await;
+    let (cluster, archiver, mut writer) = archived::<W>(&bucket, 1, &[]).await;
+    server.stop().await.expect("stop");
+    let mut middle = (0, 0);
+    for key in 0..72 {
+        writer
+            .create(key, large_value(key))
+            .await
+            .expect("acknowledged");
+        if key == 48 {
+            middle = (catch_up(&cluster, 0).await, unix_ms());
+        }
+    }
+    wait_released(&cluster, middle.0).await;
+    let failing = archiver.wait("the failure", |it| it.failure_reason == STORE_UNREACHABLE);
+    assert!(failing.await.expect("reported").complete_until_unix_ms < middle.1);
+
+    server.restart().await.expect("restart");
+    let report = archiver.catch_up(&cluster).await.expect("archived");
+    assert_eq!((report.restorable.len(), report.gap), (2, false));
+    assert!(archiver.log().contains("the archive has a gap"));
+    let in_gap = ["--time", &standby_archive::rfc3339(middle.1)];
+    bucket
+        .run::<W>("restore", &in_gap)
+        .await
+        .assert(TARGET_OUT_OF_RANGE, "(history 0), 20");
+    let found = W::contents(bucket.restore::<W>(&[], 1).await.node(0)).await;
+    assert!(found.expect("read") == (0..72).map(|key| (key, large_value(key))).collect());
+}
