@@ -136,6 +136,9 @@ spec:
     # autoCompactionRevisions: 10000
     maxRequestSize: 1.5Mi
     maxTxnOps: 128
+    # Users and roles; see docs/authentication.md. Default: every client has full access.
+    # auth:
+    #   rootPasswordSecret: {name: db-root, key: password}
   # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
   # feed:
   #   serviceType: NodePort

@@ -27,7 +27,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use self::etcd::EtcdOptions;
+pub use self::etcd::{EtcdAuth, EtcdOptions, PasswordSecret};
 pub use self::failover::{
     Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
 };
@@ -118,7 +118,7 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0").field_path(".etcd.quota").message(Message::Expression(
         "'etcd.quota must be less than storage.size (' + self.storage.size + ')'".into()
     )),
-    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps))").field_path(".etcd").message(
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))").field_path(".etcd").message(
         "the fields of etcd need interface: Etcd"
     ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(

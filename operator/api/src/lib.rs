@@ -23,10 +23,11 @@ pub mod view;
 pub mod zeo;
 
 pub use cluster::{
-    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdOptions, Failover, FailoverLimit,
-    FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow, NetworkPolicyOptions,
-    NetworkSource, PodMetadata, Preference, Reads, Resources, ServerSecret, ServiceOptions,
-    ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
+    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
+    FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
+    NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Resources,
+    ServerSecret, ServiceOptions, ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec,
+    Storage, Tls,
 };
 pub use crds::crds;
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};

@@ -62,6 +62,31 @@ spec:
                 default: {}
                 description: Settings of the etcd interface.
                 properties:
+                  auth:
+                    description: Keeps etcd's authentication enabled. Nodes serve no client before it is. Removing the field leaves it enabled.
+                    properties:
+                      rootPasswordSecret:
+                        description: The Secret with the password of the user root. Changing the password needs no restart.
+                        properties:
+                          key:
+                            default: password
+                            description: The key with the password, of 1 to 72 bytes. Only this key is mounted.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[-._a-zA-Z0-9]+$
+                            type: string
+                          name:
+                            description: Name of the Secret, in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - name
+                        type: object
+                    required:
+                    - rootPasswordSecret
+                    type: object
                   autoCompactionRetention:
                     description: History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h; 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted only when the quota is nearly reached.
                     maxLength: 32
@@ -1147,7 +1172,7 @@ spec:
               rule: '!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0'
             - fieldPath: .etcd
               message: 'the fields of etcd need interface: Etcd'
-              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps))
+              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))
             - fieldPath: .zeo
               message: 'zeo needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.zeo)

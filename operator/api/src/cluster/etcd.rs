@@ -56,4 +56,37 @@ pub struct EtcdOptions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub max_txn_ops: Option<i64>,
+    /// Keeps etcd's authentication enabled. Nodes serve no client before it is. Removing the field
+    /// leaves it enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<EtcdAuth>,
+}
+
+/// Settings of etcd's authentication.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct EtcdAuth {
+    /// The Secret with the password of the user root. Changing the password needs no restart.
+    pub root_password_secret: PasswordSecret,
+}
+
+/// A Secret with a password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[non_exhaustive]
+pub struct PasswordSecret {
+    /// Name of the Secret, in the cluster's namespace.
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub name: String,
+    /// The key with the password, of 1 to 72 bytes. Only this key is mounted.
+    #[serde(default = "password_key_default")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
+    pub key: String,
+}
+
+fn password_key_default() -> String {
+    "password".into()
 }

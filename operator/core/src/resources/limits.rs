@@ -13,6 +13,10 @@ pub const SITE_DIR: &str = "/etc/standby/site";
 pub const SERVER_TLS_DIR: &str = "/etc/standby/server-tls";
 /// Mount path of the user's client CAs.
 pub const CLIENT_CA_DIR: &str = "/etc/standby/client-ca";
+/// Mount path of `etcd.auth.rootPasswordSecret`.
+pub const AUTH_DIR: &str = "/etc/standby/auth";
+/// The name of its only file.
+pub const ROOT_PASSWORD_FILE: &str = "root";
 /// Only the owner and the group may read the private key.
 pub const TLS_FILE_MODE: i32 = 0o440;
 

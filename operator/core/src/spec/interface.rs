@@ -7,7 +7,7 @@ mod zeo;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use standby_api::{EtcdOptions, Interface, StandbyClusterSpec};
+use standby_api::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
 
 use super::invalid::Invalid;
 
@@ -20,6 +20,8 @@ pub struct InterfaceOptions {
     pub(crate) optional_flags: Vec<String>,
     /// The settings as they enter the pod hash.
     pub(crate) hashed: BTreeMap<&'static str, Value>,
+    /// The Secret with the password of etcd's root user.
+    pub root_password: Option<PasswordSecret>,
 }
 
 /// Validates the settings and appends their errors to `errors`. The result is usable even then, to

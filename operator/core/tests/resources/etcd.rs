@@ -72,3 +72,21 @@ fn bad_values_and_both_forms_are_refused() {
         assert_refused(&json!({ "etcd": etcd }), expected);
     }
 }
+
+#[test]
+fn the_root_password_reaches_every_node_as_a_file() {
+    let auth = json!({ "auth": { "rootPasswordSecret": { "name": "admin" } } });
+    let spec = json!({ "etcd": auth, "replicaGroups": [{ "name": "eu" }] });
+    for name in ["db-1", "db-eu-1"] {
+        let pod = &pod_with(&spec, name)["spec"];
+        let (secret, node) = (&pod["volumes"][2]["secret"], &pod["containers"][0]);
+        assert_eq!(secret["secretName"], "admin");
+        let items = json!([{ "key": "password", "path": "root" }]);
+        assert_eq!(secret["items"], items);
+        let directory = node["volumeMounts"][2]["mountPath"].as_str().unwrap();
+        let flag = json!(format!("--root-password-file={directory}/root"));
+        assert!(node["args"].as_array().unwrap().contains(&flag));
+    }
+    // The hash in the metadata differs, so setting the field replaces the pods.
+    assert_ne!(pod(&auth)["metadata"], pod(&json!({}))["metadata"]);
+}

@@ -1,4 +1,4 @@
-//! Checks the Secrets that `spec.tls` names. A pod that lacks one only stays in `ContainerCreating`,
+//! Checks the Secrets that the spec names. A pod that lacks one only stays in `ContainerCreating`,
 //! and its status does not say why.
 
 use k8s_openapi::api::core::v1::Secret;
@@ -20,6 +20,10 @@ pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Resu
     if let Some(secret) = &cluster.certificates.client_ca_secret {
         let keys = vec![secret.key.as_str()];
         needed.push(("spec.tls.clientCASecret", &secret.name, keys));
+    }
+    if let Some(secret) = &cluster.interface_options.root_password {
+        let keys = vec![secret.key.as_str()];
+        needed.push(("spec.etcd.auth.rootPasswordSecret", &secret.name, keys));
     }
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     for (field, name, keys) in needed {

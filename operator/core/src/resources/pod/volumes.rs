@@ -69,6 +69,10 @@ fn secrets(cluster: &ValidatedCluster, pod: &str) -> Vec<SecretMount> {
         let trusted = SecretMount::new("standby-client-ca", limits::CLIENT_CA_DIR, &secret.name);
         all.push(trusted.with_key(&secret.key, KEY_CA));
     }
+    if let Some(secret) = &cluster.interface_options.root_password {
+        let auth = SecretMount::new("standby-auth", limits::AUTH_DIR, &secret.name);
+        all.push(auth.with_key(&secret.key, limits::ROOT_PASSWORD_FILE));
+    }
     all
 }
 

@@ -59,6 +59,11 @@ pub(super) fn validate(
             options.hashed.insert(key, json!(value));
         }
     }
+    if let Some(auth) = &etcd.auth {
+        let secret = &auth.root_password_secret;
+        options.hashed.insert("rootPassword", json!(secret));
+        options.root_password = Some(secret.clone());
+    }
     options
 }
 
