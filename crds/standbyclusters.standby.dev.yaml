@@ -51,6 +51,447 @@ spec:
           spec:
             description: 'A replicated storage cluster: one primary, a synchronous standby that has every acknowledged write, and asynchronous read replicas.'
             properties:
+              backup:
+                description: Continuous backup to object storage. Raises the format level to 2.
+                properties:
+                  archiveInterval:
+                    default: 10s
+                    description: How often new writes are uploaded, which bounds what a restore lacks. Between 1s and 1h.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''archiveInterval must be a duration in h, m or s, such as 10s, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+(h|m|s))+$')
+                  base:
+                    default:
+                      schedule: 0 2 * * *
+                      timeZone: UTC
+                    description: When a base backup, which is a full copy, is taken.
+                    properties:
+                      schedule:
+                        default: 0 2 * * *
+                        description: A five-field cron expression, or a macro such as @daily.
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      timeZone:
+                        default: UTC
+                        description: IANA time zone of the schedule, such as Europe/Berlin.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                    type: object
+                  resources:
+                    default: {}
+                    description: Compute resources of the archiver. Restores and verifications get those of a node.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
+                          x-kubernetes-int-or-string: true
+                        description: Resource limits, as in a container spec.
+                        maxProperties: 32
+                        type: object
+                      requests:
+                        additionalProperties:
+                          pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|e[0-9]+|E[0-9]+)?$
+                          x-kubernetes-int-or-string: true
+                        description: Resource requests, as in a container spec.
+                        maxProperties: 32
+                        type: object
+                    type: object
+                  retention:
+                    default: 168h
+                    description: How far back a restore can go, such as 720h for 30 days. At least 1h.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''retention must be a duration in h, m or s, such as 720h for 30 days, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+(h|m|s))+$')
+                  store:
+                    description: Where backups are stored.
+                    properties:
+                      caSecret:
+                        description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
+                        properties:
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      checksum:
+                        default: None
+                        description: 'Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.'
+                        enum:
+                        - None
+                        - SHA256
+                        type: string
+                      credentialsSecret:
+                        description: Secret with static credentials.
+                        properties:
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      encryptionSecret:
+                        description: Secret with the keys that encrypt the backups. Without it, they are not encrypted.
+                        properties:
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
+                          rule: self.matches('^https?://[^/]')
+                      region:
+                        description: Region of an S3 bucket. Defaults to us-east-1.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      url:
+                        description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
+                          rule: self.matches('^(s3|gs|az)://[^/]')
+                      workloadIdentity:
+                        description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                        properties:
+                          podLabels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: string
+                            description: Labels of the pods that use it, such as azure.workload.identity/use.
+                            maxProperties: 32
+                            type: object
+                          serviceAccountAnnotations:
+                            additionalProperties:
+                              maxLength: 4096
+                              type: string
+                            description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
+                            maxProperties: 32
+                            type: object
+                        type: object
+                    required:
+                    - url
+                    type: object
+                    x-kubernetes-validations:
+                    - message: exactly one of credentialsSecret and workloadIdentity must be set
+                      rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                  verify:
+                    default:
+                      enabled: true
+                      schedule: 0 4 * * 0
+                      timeZone: UTC
+                    description: When backups are verified by restoring them to a temporary volume.
+                    properties:
+                      enabled:
+                        default: true
+                        description: Whether to verify on schedule. A requested verification runs either way.
+                        type: boolean
+                      schedule:
+                        default: 0 4 * * 0
+                        description: A five-field cron expression, or a macro such as @weekly.
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      timeZone:
+                        default: UTC
+                        description: IANA time zone of the schedule, such as Europe/Berlin.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                    type: object
+                required:
+                - store
+                type: object
+              bootstrap:
+                description: Starts the cluster from a backup or from a snapshot of etcd instead of empty. Immutable.
+                properties:
+                  etcdSnapshot:
+                    description: Imports a snapshot of etcd.
+                    properties:
+                      path:
+                        description: Path of the file below the store's URL, as written by etcdctl snapshot save.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      revisions:
+                        default: Jump
+                        description: 'Jump: the revision rises above any that the source may have issued, so that old watchers list again. Keep: watches resume; safe only if the source took no write after the snapshot.'
+                        enum:
+                        - Jump
+                        - Keep
+                        type: string
+                      skipHashCheck:
+                        default: false
+                        description: Accepts a file without a trailing hash, such as member/snap/db of a stopped etcd.
+                        type: boolean
+                      store:
+                        description: Where the file is stored.
+                        properties:
+                          caSecret:
+                            description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          checksum:
+                            default: None
+                            description: 'Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.'
+                            enum:
+                            - None
+                            - SHA256
+                            type: string
+                          credentialsSecret:
+                            description: Secret with static credentials.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          encryptionSecret:
+                            description: Secret with the keys that encrypt the backups. Without it, they are not encrypted.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
+                            maxLength: 512
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
+                              rule: self.matches('^https?://[^/]')
+                          region:
+                            description: Region of an S3 bucket. Defaults to us-east-1.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          url:
+                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                            maxLength: 512
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
+                              rule: self.matches('^(s3|gs|az)://[^/]')
+                          workloadIdentity:
+                            description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                            properties:
+                              podLabels:
+                                additionalProperties:
+                                  maxLength: 63
+                                  type: string
+                                description: Labels of the pods that use it, such as azure.workload.identity/use.
+                                maxProperties: 32
+                                type: object
+                              serviceAccountAnnotations:
+                                additionalProperties:
+                                  maxLength: 4096
+                                  type: string
+                                description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
+                                maxProperties: 32
+                                type: object
+                            type: object
+                        required:
+                        - url
+                        type: object
+                        x-kubernetes-validations:
+                        - message: exactly one of credentialsSecret and workloadIdentity must be set
+                          rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                    required:
+                    - path
+                    - store
+                    type: object
+                  restore:
+                    description: Restores a backup of a StandbyCluster with the same interface.
+                    properties:
+                      clusterId:
+                        description: ID of the source cluster, as in its status.backup.clusterId. Needed if several clusters of that name have backups, and none was restored from all the others.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      history:
+                        description: 'The history to restore: 0, or the epoch of the forced promotion that began it. Defaults to the newest one that has the target.'
+                        format: int64
+                        minimum: 0.0
+                        type: integer
+                      name:
+                        description: Name of the source cluster. Defaults to this cluster's.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      namespace:
+                        description: Namespace of the source cluster. Defaults to this cluster's.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                      revisions:
+                        default: Jump
+                        description: 'Jump: etcd''s revision rises above any that the source may have issued, so that old watchers list again. Keep: it continues from the target, and the history before it can be read.'
+                        enum:
+                        - Jump
+                        - Keep
+                        type: string
+                      store:
+                        description: The source cluster's spec.backup.store.
+                        properties:
+                          caSecret:
+                            description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          checksum:
+                            default: None
+                            description: 'Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.'
+                            enum:
+                            - None
+                            - SHA256
+                            type: string
+                          credentialsSecret:
+                            description: Secret with static credentials.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          encryptionSecret:
+                            description: Secret with the keys that encrypt the backups. Without it, they are not encrypted.
+                            properties:
+                              name:
+                                description: Name of a Secret in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
+                            maxLength: 512
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
+                              rule: self.matches('^https?://[^/]')
+                          region:
+                            description: Region of an S3 bucket. Defaults to us-east-1.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          url:
+                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                            maxLength: 512
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
+                              rule: self.matches('^(s3|gs|az)://[^/]')
+                          workloadIdentity:
+                            description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                            properties:
+                              podLabels:
+                                additionalProperties:
+                                  maxLength: 63
+                                  type: string
+                                description: Labels of the pods that use it, such as azure.workload.identity/use.
+                                maxProperties: 32
+                                type: object
+                              serviceAccountAnnotations:
+                                additionalProperties:
+                                  maxLength: 4096
+                                  type: string
+                                description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
+                                maxProperties: 32
+                                type: object
+                            type: object
+                        required:
+                        - url
+                        type: object
+                        x-kubernetes-validations:
+                        - message: exactly one of credentialsSecret and workloadIdentity must be set
+                          rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                      target:
+                        description: Where to stop. Defaults to the end of the archive.
+                        properties:
+                          revision:
+                            description: The last etcd revision to restore.
+                            format: int64
+                            minimum: 1.0
+                            type: integer
+                          tid:
+                            description: The last ZEO transaction to restore, as 0x and 16 hexadecimal digits.
+                            maxLength: 18
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''tid must be 0x and 16 hexadecimal digits, was "'' + self + ''"'''
+                              rule: self.matches('^0x[0-9a-fA-F]{1,16}$')
+                          time:
+                            description: No write after this time is restored. RFC 3339, such as 2026-12-01T09:30:00Z.
+                            maxLength: 40
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''time must be RFC 3339 with a zone, such as 2026-12-01T09:30:00Z, was "'' + self + ''"'''
+                              rule: self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[+-][0-9:]+)$')
+                        type: object
+                        x-kubernetes-validations:
+                        - message: exactly one of time, revision and tid must be set
+                          rule: '[has(self.time), has(self.revision), has(self.tid)].exists_one(set, set)'
+                    required:
+                    - store
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: exactly one of restore and etcdSnapshot must be set
+                  rule: has(self.restore) != has(self.etcdSnapshot)
               durability:
                 default: Strict
                 description: 'What happens to writes when there is no synchronous standby. Strict: they wait until another node is in sync. Available: the primary may acknowledge them alone.'
@@ -1179,6 +1620,9 @@ spec:
             - fieldPath: .replicaGroups
               message: 'recovery needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))
+            - fieldPath: .bootstrap
+              message: 'bootstrap is immutable: create a new cluster'
+              rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)
             - fieldPath: .replicaGroups
               message: 'at most 9 nodes may take over: instances plus the instances of all Candidate groups'
               rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == ''Candidate'' ? g.instances : 0).sum() <= 9'
@@ -1190,10 +1634,137 @@ spec:
               observedGeneration: -1
             description: The observed state of the cluster.
             properties:
+              backup:
+                description: The state of the backups. Unset without spec.backup.
+                properties:
+                  archivedIndex:
+                    description: Index of the last log entry that can be restored.
+                    format: int64
+                    type: integer
+                  baseDueSince:
+                    description: Since when a base backup has been due. Unset if none is.
+                    format: date-time
+                    type: string
+                  bases:
+                    description: The newest base backups, newest first.
+                    items:
+                      description: A full copy of the data.
+                      properties:
+                        bytes:
+                          description: Its size in the store.
+                          format: int64
+                          type: integer
+                        history:
+                          description: The history that it belongs to.
+                          format: int64
+                          type: integer
+                        name:
+                          description: Its name in the store.
+                          maxLength: 128
+                          type: string
+                        revision:
+                          description: The etcd revision that it holds.
+                          format: int64
+                          type: integer
+                        tid:
+                          description: The last ZEO transaction that it holds.
+                          maxLength: 18
+                          type: string
+                        time:
+                          description: The time of the data that it holds.
+                          format: date-time
+                          type: string
+                        verified:
+                          description: When it was last verified.
+                          format: date-time
+                          type: string
+                      required:
+                      - bytes
+                      - history
+                      - name
+                      - time
+                      type: object
+                    maxItems: 20
+                    type: array
+                  clusterId:
+                    description: The ID under which the backups are stored.
+                    maxLength: 64
+                    type: string
+                  lagMs:
+                    description: How long the operator has known of a committed write that is not archived, in milliseconds.
+                    format: int64
+                    type: integer
+                  lastBase:
+                    description: Time of the newest base backup.
+                    format: date-time
+                    type: string
+                  lastVerified:
+                    description: When a verification last succeeded.
+                    format: date-time
+                    type: string
+                  restorable:
+                    description: The times to which the cluster can be restored, newest first. A gap in the archive or a forced promotion starts a new range.
+                    items:
+                      description: A period to any time of which the cluster can be restored.
+                      properties:
+                        from:
+                          description: The earliest time.
+                          format: date-time
+                          type: string
+                        history:
+                          description: 0, or the epoch of the forced promotion that began this history.
+                          format: int64
+                          type: integer
+                        until:
+                          description: The latest time.
+                          format: date-time
+                          type: string
+                      required:
+                      - from
+                      - history
+                      - until
+                      type: object
+                    maxItems: 20
+                    type: array
+                  storedBytes:
+                    description: Size of the archive in the store.
+                    format: int64
+                    type: integer
+                  verification:
+                    description: The last finished verification.
+                    properties:
+                      due:
+                        description: The time for which it was scheduled or requested.
+                        format: date-time
+                        type: string
+                      message:
+                        description: What was verified, or the cause of the failure.
+                        maxLength: 1024
+                        type: string
+                      succeeded:
+                        description: Whether the backup was restored and matched.
+                        type: boolean
+                      time:
+                        description: When it finished.
+                        format: date-time
+                        type: string
+                    required:
+                    - due
+                    - message
+                    - succeeded
+                    - time
+                    type: object
+                  verificationDueSince:
+                    description: Since when a verification has been due. Unset if none is.
+                    format: date-time
+                    type: string
+                required:
+                - clusterId
+                type: object
               conditions:
                 description: |-
-                  The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating and
-                  SitesConnected.
+                  The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
+                  SitesConnected, BackedUp and Restored.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1653,6 +2224,10 @@ spec:
                 description: Number of pods.
                 format: int32
                 type: integer
+              restoredFrom:
+                description: ID of the cluster whose backup this one was restored from.
+                maxLength: 64
+                type: string
               selector:
                 description: Label selector for the cluster's pods, used by the scale subresource.
                 maxLength: 256

@@ -153,3 +153,10 @@ spec:
   #   clusterId: 7c9e6679-7425-40de-944b-e07fc1f90ae7
   #   endpoints: ["feed.west.example.org:2383"]
   #   secretName: db-upstream
+  # Continuous backup; see docs/backup.md and backup.yaml. Default: none.
+  # backup:
+  #   store: {url: "s3://backups/standby", credentialsSecret: {name: s3}}
+  # The data to start with; `kubectl standby restore` prints it. Immutable. Default: none.
+  # bootstrap:
+  #   restore:
+  #     store: {url: "s3://backups/standby", credentialsSecret: {name: s3}}

@@ -55,6 +55,12 @@ pub const NAMESPACE_FORBIDDEN_MS: u64 = 3_000;
 
 /// Timeout for the TLS handshake with a node.
 pub const NODE_HANDSHAKE_MS: u64 = 1_000;
+/// Interval between pings to an archiver.
+pub const ARCHIVER_PING_MS: u64 = 2_000;
+/// The session with an archiver is closed after this long without a report.
+pub const ARCHIVER_SESSION_TIMEOUT_MS: u64 = 10_000;
+/// Delay before reconnecting to an archiver.
+pub const ARCHIVER_RETRY_MS: u64 = 1_000;
 
 /// Time added to the reapply interval per cluster, once the total exceeds the default. A dozen requests for
 /// each of a thousand clusters would otherwise be a constant load.

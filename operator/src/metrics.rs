@@ -1,5 +1,6 @@
 //! Prometheus metrics, in a dedicated registry.
 
+mod backups;
 mod clusters;
 mod groups;
 
@@ -14,6 +15,7 @@ use prometheus::{
 };
 use standby_api::StandbyClusterStatus;
 
+use self::backups::BackupMetrics;
 use self::clusters::Clusters;
 use self::groups::GroupMetrics;
 use crate::context::Key;
@@ -83,6 +85,8 @@ pub struct Metrics {
     pub per_cluster: Clusters,
     /// The size and lag of replica groups.
     pub groups: GroupMetrics,
+    /// The state of backups.
+    pub backups: BackupMetrics,
     failover_steps: HistogramVec,
     clusters: IntGaugeVec,
     conditions: Mutex<BTreeMap<Key, Vec<(String, String)>>>,
@@ -144,6 +148,7 @@ impl Metrics {
         Ok(Self {
             per_cluster,
             groups: GroupMetrics::new(&registry)?,
+            backups: BackupMetrics::new(&registry)?,
             registry,
             is_leader,
             failovers,
@@ -171,6 +176,7 @@ impl Metrics {
         self.conditions.lock().remove(key);
         self.per_cluster.forget(key);
         self.groups.record(key, &[]);
+        self.backups.record(key, None);
     }
 
     /// Records when a failover step completed.
@@ -185,6 +191,7 @@ impl Metrics {
     /// Renders the metrics in the Prometheus text format.
     pub fn text(&self) -> Result<String, prometheus::Error> {
         self.groups.refresh();
+        self.backups.refresh();
         self.clusters.reset();
         for conditions in self.conditions.lock().values() {
             for (condition, status) in conditions {

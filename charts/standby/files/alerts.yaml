@@ -143,6 +143,45 @@ groups:
           summary: "{{ $labels.secret }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon."
           description: The certificate expires within 30 days, so its renewal is overdue.
 
+  - name: standby.backups
+    rules:
+      - alert: StandbyBackupFailing
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="BackedUp", status="False", reason!="VerificationFailed"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is not being backed up."
+          description: New writes do not reach the archive, so a restore would lack them.
+      - alert: StandbyBackupGap
+        expr: |
+          max by (cluster_namespace, cluster_name) (standby_operator_backup_gaps)
+          > min by (cluster_namespace, cluster_name) (min_over_time(standby_operator_backup_gaps[1h]))
+        labels: {severity: warning}
+        annotations:
+          summary: The archive of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has a new gap.
+          description: The cluster cannot be restored to a time within the gap.
+      - alert: StandbyBaseBackupOverdue
+        expr: |
+          time() - max by (cluster_namespace, cluster_name) (standby_operator_backup_base_due_timestamp_seconds)
+          > 6 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: A base backup of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is overdue.
+          description: It has been due for 6 hours. Restores get slower, and old backups are not deleted.
+      - alert: StandbyBackupUnverified
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="BackedUp", reason="VerificationFailed"})
+          or time() - max by (cluster_namespace, cluster_name) (
+            standby_operator_backup_verification_due_timestamp_seconds) > 24 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The backups of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} are not verified.
+          description: A verification has failed, or has been due for a day. A restore may fail too.
+
   # These need the labels that the chart's PodMonitor adds. cluster_name!="" keeps out the series of a real etcd.
   - name: standby.nodes
     rules:

@@ -19,7 +19,7 @@ spec:
         - port: {{ int . }}
           protocol: TCP
         {{- end }}
-    # The control port of the storage nodes.
+    # The control port of the storage nodes and archivers.
     - to:
         - namespaceSelector: {}
           podSelector:
@@ -28,7 +28,7 @@ spec:
             matchExpressions:
               - key: app.kubernetes.io/component
                 operator: In
-                values: [node, replica]
+                values: [node, replica, backup]
       ports:
         - port: 2381
           protocol: TCP

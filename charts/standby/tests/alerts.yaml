@@ -374,3 +374,55 @@ tests:
       - eval_time: 8m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyPackFailing", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: backups fail for changing reasons; a suspended one and a failed verification do not count
+    interval: 1m
+    input_series:
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="bad",
+          condition="BackedUp", status="False", reason="StoreUnreachable"}
+        values: 1x9 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="bad",
+          condition="BackedUp", status="False", reason="ArchiverUnavailable"}
+        values: _x10 1x10
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="hibernated",
+          condition="BackedUp", status="Unknown", reason="Suspended"}
+        values: 1x20
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="unverified",
+          condition="BackedUp", status="False", reason="VerificationFailed"}
+        values: 1x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyBackupFailing", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyBackupUnverified", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="unverified"}', value: 1}]
+
+  - name: only a new gap in the archive counts
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_backup_gaps{cluster_name="bad"}', values: 0x5 1x5}
+      - {series: 'standby_operator_backup_gaps{cluster_name="old"}', values: 1x11}
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyBackupGap", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: overdue base backup and verification
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_backup_base_due_timestamp_seconds{cluster_name="bad"}', values: -21600x10}
+      - {series: 'standby_operator_backup_base_due_timestamp_seconds{cluster_name="good"}', values: 0x10}
+      - {series: 'standby_operator_backup_verification_due_timestamp_seconds{cluster_name="bad"}', values: -86400x10}
+      - {series: 'standby_operator_backup_verification_due_timestamp_seconds{cluster_name="good"}', values: -21600x10}
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyBaseBackupOverdue", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 8m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyBackupUnverified", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]

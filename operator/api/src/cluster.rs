@@ -36,6 +36,7 @@ pub use self::network::{
 };
 pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources, Storage};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
+use crate::backup::{Backup, Bootstrap};
 use crate::group::ReplicaGroup;
 use crate::placement::Placement;
 use crate::site::{Feed, ReplicaOf};
@@ -127,6 +128,9 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))").field_path(".replicaGroups").message(
         "recovery needs interface: Zeo"
     ),
+    validation = Rule::new("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)").field_path(".bootstrap").message(
+        "bootstrap is immutable: create a new cluster"
+    ),
     validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == 'Candidate' ? g.instances : 0).sum() <= 9").field_path(".replicaGroups").message(
         "at most 9 nodes may take over: instances plus the instances of all Candidate groups"
     ),
@@ -189,6 +193,14 @@ pub struct StandbyClusterSpec {
     /// The cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
+    /// Continuous backup to object storage. Raises the format level to 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<Backup>>,
+
+    /// Starts the cluster from a backup or from a snapshot of etcd instead of empty. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Box<Bootstrap>>,
+
     /// The NetworkPolicy for the cluster's pods.
     #[serde(default)]
     pub network_policy: NetworkPolicyOptions,
@@ -245,6 +257,8 @@ impl StandbyClusterSpec {
             replica_groups: Vec::new(),
             feed: None,
             replica_of: None,
+            backup: None,
+            bootstrap: None,
             services: ServiceOptions::default(),
             network_policy: NetworkPolicyOptions::default(),
             image: None,

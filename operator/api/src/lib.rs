@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod cluster;
 pub mod crds;
 pub mod group;

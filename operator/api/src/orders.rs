@@ -1,9 +1,9 @@
 //! User requests: the `StandbyCluster` annotations that ask the operator to act, reported in
 //! `status.orders`.
 
-use crate::{names, site};
+use crate::{backup, names, site};
 
-/// The requests that act within one site. [`all`] adds those for a site as a whole.
+/// The requests that act within one site. [`all`] adds those for a site as a whole, and for backups.
 pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
@@ -21,9 +21,11 @@ const SITE: [&str; 4] = [
     site::ANNOTATION_PROMOTE_SITE,
 ];
 
+const BACKUP: [&str; 2] = [backup::ANNOTATION_BACKUP, backup::ANNOTATION_VERIFY_BACKUP];
+
 /// Every request annotation, in alphabetical order.
 pub fn all() -> impl Iterator<Item = &'static str> {
-    let mut all = [&ALL[..], &SITE].concat();
+    let mut all = [&ALL[..], &SITE, &BACKUP].concat();
     all.sort_unstable();
     all.into_iter()
 }

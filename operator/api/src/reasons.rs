@@ -42,12 +42,14 @@ macro_rules! string_enum {
     };
 }
 
+mod backup;
 mod condition;
 mod event;
 mod fault;
 mod group;
 mod site;
 
+pub use backup::BackupReason;
 pub use condition::{ConditionReason, Phase};
 pub use event::{EventReason, EventType};
 pub use fault::Fault;

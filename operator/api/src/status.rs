@@ -5,6 +5,7 @@
 //! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
 //! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
 //! keeps a replica cluster from becoming writable by an edit of its spec.
+//! It also continues from `backup`, `restoredFrom` and the backup requests in `orders`.
 
 #![allow(
     clippy::doc_markdown,
@@ -17,6 +18,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backup::BackupStatus;
 use crate::group::GroupStatus;
 use crate::site::SiteStatus;
 
@@ -24,8 +26,8 @@ use crate::site::SiteStatus;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct StandbyClusterStatus {
-    /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating and
-    /// SitesConnected.
+    /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
+    /// SitesConnected, BackedUp and Restored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
@@ -102,6 +104,15 @@ pub struct StandbyClusterStatus {
     /// The cluster's part in replication between sites. Unset without feed and replicaOf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteStatus>,
+    /// The state of the backups. Unset without spec.backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+
+    /// ID of the cluster whose backup this one was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub restored_from: Option<String>,
+
     /// The last ten failovers and switchovers, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]

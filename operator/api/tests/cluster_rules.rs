@@ -452,3 +452,48 @@ fn a_new_cluster_has_an_outdated_observed_generation() {
     let defaulted = apply_defaults(&schema_of("StandbyCluster"), &new);
     assert_eq!(defaulted["status"], json!({ "observedGeneration": -1 }));
 }
+
+fn with_restore(target: &Value) -> Value {
+    let store = json!({ "url": "s3://bucket", "credentialsSecret": { "name": "s3" } });
+    let bootstrap = json!({ "restore": { "store": store, "target": target } });
+    cluster(&json!({ "storage": { "size": "1Gi" }, "bootstrap": bootstrap }))
+}
+
+#[test]
+fn bootstrap_cannot_be_added_changed_or_removed() {
+    let without = cluster(&json!({ "storage": { "size": "1Gi" } }));
+    let one = with_restore(&json!({ "revision": 1 }));
+    let other = with_restore(&json!({ "time": "2026-12-01T09:30:00.5+01:00" }));
+    assert_eq!(validate(None, &other), "");
+    assert_eq!(validate(Some(&one), &one), "");
+    for (old, new) in [(&without, &one), (&one, &other), (&one, &without)] {
+        assert_rejected(Some(old), new, "bootstrap is immutable");
+    }
+}
+
+#[test]
+fn bad_stores_and_targets_are_rejected() {
+    let with_store =
+        |store| cluster(&json!({ "storage": { "size": "1Gi" }, "backup": { "store": store } }));
+    for (object, expected) in [
+        (
+            with_store(json!({ "url": "s3://b" })),
+            "exactly one of credentialsSecret",
+        ),
+        (
+            with_store(json!({ "url": "b", "workloadIdentity": {} })),
+            "must start with s3://",
+        ),
+        (with_restore(&json!({})), "exactly one of time"),
+        (
+            with_restore(&json!({ "revision": 1, "tid": "0x1" })),
+            "exactly one of time",
+        ),
+        (
+            with_restore(&json!({ "time": "2026-12-01 09:30" })),
+            "RFC 3339",
+        ),
+    ] {
+        assert_rejected(None, &object, expected);
+    }
+}

@@ -12,6 +12,7 @@
 //! - `assess`: derives the cluster's phase from those rules;
 //! - [`plan`]: turns the phase into actions and Events;
 //! - [`status`]: builds the `StandbyCluster` status;
+//! - [`backup`]: supervises the pods that archive, verify and restore;
 //! - [`reconciler`]: the reconcile loop that the operator and the simulator both drive.
 //!
 //! This crate does no I/O, reads no clock and draws no random numbers. The caller passes in the
@@ -20,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod assess;
+pub mod backup;
 pub mod election;
 pub mod health;
 pub mod limits;

@@ -44,6 +44,8 @@ pub const RESYNC_REPORTED_AFTER_MS: u64 = 1_000;
 pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
 /// The format level that every build supports, and at which every cluster starts.
 pub const LEVEL_FIRST: u32 = 1;
+/// The format level that backups and restores need.
+pub const LEVEL_BACKUPS: u32 = 2;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a
 /// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;

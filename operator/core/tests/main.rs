@@ -1,5 +1,6 @@
 //! Integration tests of the operator core, built as one binary to keep link time low.
 
+mod backups;
 mod chart;
 mod docs;
 mod planner;

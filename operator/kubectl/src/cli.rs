@@ -1,5 +1,6 @@
 //! The command line: verbs, flags and exit codes.
 
+mod backup;
 mod site;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use standby_zeo_transfer::{ExportOptions, ImportOptions};
 
+pub use self::backup::{Backup, Backups, Restore};
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
 use crate::transfer::TransferArgs;
@@ -106,6 +108,12 @@ pub enum Verb {
     Hibernate(ClusterOnly),
     /// Start the nodes of a hibernated cluster.
     Wake(ClusterOnly),
+    /// Take a base backup now, or verify the newest one.
+    Backup(Backup),
+    /// List the base backups, and the times to which a cluster can be restored.
+    Backups(Backups),
+    /// Print or apply the manifest of a new cluster that starts from another's backups.
+    Restore(Restore),
     /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.
     SiteManifest(SiteManifest),
     /// Stop writes at the home site, and issue the token that promotes another site.

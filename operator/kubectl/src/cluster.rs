@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
+use standby_api::backup::Backup;
 use standby_api::reasons::ConditionReason;
 use standby_api::site::{SiteRole, SiteStatus};
 use standby_api::{GroupNodeStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
@@ -80,6 +81,18 @@ pub(crate) fn replica_status(cluster: &StandbyCluster) -> Option<&SiteStatus> {
 pub(crate) fn members(status: &StandbyClusterStatus) -> impl Iterator<Item = &GroupNodeStatus> {
     let own = status.site.iter().flat_map(|site| &site.nodes);
     own.chain(status.replica_groups.iter().flat_map(|group| &group.nodes))
+}
+
+/// `spec.backup`, or a refusal if it is not set.
+pub(crate) fn backup_spec(cluster: &StandbyCluster) -> Result<&Backup> {
+    cluster
+        .spec
+        .backup
+        .as_deref()
+        .ok_or_else(|| Error::Refused {
+            why: format!("{} has no backups", full_name(cluster)),
+            suggestion: Some("set spec.backup.store".into()),
+        })
 }
 
 /// Checks that `spec.feed.sites` lists `site`.

@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use serde::Serialize;
 use serde_json::Value;
+use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
 use standby_api::orders::{self, short};
 use standby_api::profile::Snippet;
 use standby_api::{
@@ -17,7 +19,8 @@ use standby_api::{
     StandbyCluster, StandbyClusterStatus,
 };
 
-use crate::cluster::{fenced_nodes, is_paused, matches_value};
+use crate::cluster::{backup_spec, condition, fenced_nodes, is_paused, matches_value};
+use crate::error::Result;
 use crate::verdict::{self, Verdict};
 
 /// The `apiVersion` of every document.
@@ -280,6 +283,34 @@ impl WhyDocument {
             failover: verdict::verdict(cluster),
             candidates,
         }
+    }
+}
+
+/// Output of `backups`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupsDocument {
+    /// Identifies the cluster.
+    #[serde(flatten)]
+    pub header: Header,
+    /// `spec.backup.store.url`.
+    pub url: String,
+    /// The condition `BackedUp`.
+    pub condition: Option<Condition>,
+    /// `status.backup`.
+    pub backup: BackupStatus,
+}
+
+impl BackupsDocument {
+    /// Builds the document for `cluster`, which must have `spec.backup`.
+    pub fn new(cluster: &StandbyCluster) -> Result<Self> {
+        let status = cluster.status.clone().unwrap_or_default();
+        Ok(Self {
+            header: Header::of("Backups", cluster),
+            url: backup_spec(cluster)?.store.url.clone(),
+            condition: condition(&status, CONDITION_BACKED_UP).cloned(),
+            backup: status.backup.unwrap_or_default(),
+        })
     }
 }
 

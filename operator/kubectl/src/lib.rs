@@ -16,6 +16,7 @@ pub mod output;
 pub mod render;
 pub mod report;
 pub mod request;
+mod restore;
 mod site_manifest;
 pub mod transfer;
 mod verbs;

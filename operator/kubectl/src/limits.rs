@@ -15,6 +15,8 @@ pub const WAIT_POLL_MS: u64 = 250;
 pub const STALE_OUTCOME_MS: u64 = 5_000;
 /// Default of `--timeout`.
 pub const WAIT_DEFAULT: &str = "60s";
+/// Default of `--timeout` for backups and restores.
+pub const WAIT_BACKUP_DEFAULT: &str = "1h";
 /// Maximum of `--timeout`: one day.
 pub const WAIT_MAX_MS: u64 = 86_400_000;
 /// Maximum number of attempts to patch a cluster when writes conflict.

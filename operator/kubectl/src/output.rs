@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::cli::Format;
 use crate::error::Result;
-use crate::render::Render;
+use crate::render::{Render, one_line};
 
 /// Writes documents in one format.
 pub struct Output<W> {
@@ -77,5 +77,31 @@ impl<W: Write> Output<W> {
     pub fn write(&mut self, text: &str) -> Result<()> {
         self.writer.write_all(text.as_bytes())?;
         Ok(self.writer.flush()?)
+    }
+}
+
+/// Prints the progress of `--wait` to standard error, whenever it changes.
+#[derive(Debug)]
+pub struct ProgressLine {
+    is_enabled: bool,
+    last: String,
+}
+
+impl ProgressLine {
+    /// Creates a printer, which stays silent unless `is_enabled`.
+    #[must_use]
+    pub fn new(is_enabled: bool) -> Self {
+        Self {
+            is_enabled,
+            last: String::new(),
+        }
+    }
+
+    pub(crate) fn show(&mut self, text: &str) {
+        if self.is_enabled && self.last != text {
+            text.clone_into(&mut self.last);
+            // A closed standard error is ignored.
+            let _ = writeln!(std::io::stderr(), "{}", one_line(text));
+        }
     }
 }

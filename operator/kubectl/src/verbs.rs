@@ -13,12 +13,12 @@ use crate::cli::{
 };
 use crate::client::{ApiClient, apply, report, watch};
 use crate::cluster::owns_node;
-use crate::document::{ListDocument, PlanDocument, StatusDocument, WhyDocument};
+use crate::document::{BackupsDocument, ListDocument, PlanDocument, StatusDocument, WhyDocument};
 use crate::error::{Error, Result};
-use crate::output::Output;
+use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
-use crate::{site_manifest, transfer};
+use crate::{restore, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -29,13 +29,18 @@ pub async fn execute<W: Write>(
     verb: Verb,
     output: &mut Output<W>,
 ) -> Result<u8> {
+    // Boxed, because the future holds several copies of a cluster.
+    Box::pin(dispatch(client, verb, output)).await
+}
+
+async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<W>) -> Result<u8> {
     match verb {
         Verb::Status(Status {
             selection,
             watch: true,
         }) => {
             let cluster = client.find(selection.cluster.as_deref()).await?;
-            watch::watch(client, cluster, output).await?;
+            Box::pin(watch::watch(client, cluster, output)).await?;
             Ok(0)
         }
         Verb::Status(Status { selection, .. }) => {
@@ -47,6 +52,15 @@ pub async fn execute<W: Write>(
         Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
         Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
         Verb::Report(args) => write_report(client, &args, output).await,
+        Verb::Backups(args) => {
+            let cluster = client.find(args.cluster.as_deref()).await?;
+            output.document(&BackupsDocument::new(&cluster)?)?;
+            Ok(0)
+        }
+        Verb::Restore(args) => {
+            let outcome = restore::restore(client, &args, output).await?;
+            Ok(outcome.map_or(0, exit_code))
+        }
         Verb::Import(args) => output
             .document(&transfer::import(client, &args).await?)
             .map(|()| 0),
@@ -137,6 +151,10 @@ async fn parse_request(
         Verb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
         Verb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
         Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
+        Verb::Backup(args) => {
+            let (verify, at) = (args.verify, Timestamp::now());
+            (args.cluster, Request::Backup { verify, at }, args.flags)
+        }
         Verb::Demote(args) => (Some(args.cluster), Request::Demote(args.to), args.flags),
         Verb::PromoteSite(args) => promote_site(client, args).await?,
         Verb::Rejoin(args) => (
@@ -146,6 +164,8 @@ async fn parse_request(
         ),
         Verb::Status(_)
         | Verb::SiteManifest(_)
+        | Verb::Backups(_)
+        | Verb::Restore(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Report(_)
@@ -261,6 +281,7 @@ async fn submit<W: Write>(
             | Request::ForcePromoteSite(_)
             | Request::Rejoin(_)
     );
+    let is_slow = matches!(request, Request::Backup { .. });
     let before_write = |change: &Change| {
         if text && is_risky {
             warn(change);
@@ -275,11 +296,9 @@ async fn submit<W: Write>(
         // Print the request first, so that the user sees it while waiting.
         output.document(&applied.document)?;
     }
-    let outcome = apply::wait(client, &applied, flags.timeout).await?;
-    let code = match outcome.outcome {
-        OrderOutcome::Done | OrderOutcome::Accepted => 0,
-        OrderOutcome::Refused | OrderOutcome::Void => REFUSED,
-    };
+    let progress = ProgressLine::new(text && is_slow);
+    let outcome = apply::wait(client, &applied, flags.timeout, progress).await?;
+    let code = exit_code(outcome.outcome);
     if text {
         output.write(&crate::render::outcome(&outcome))?;
     } else {
@@ -287,6 +306,13 @@ async fn submit<W: Write>(
         output.document(&applied.document)?;
     }
     Ok(code)
+}
+
+fn exit_code(outcome: OrderOutcome) -> u8 {
+    match outcome {
+        OrderOutcome::Done | OrderOutcome::Accepted => 0,
+        OrderOutcome::Refused | OrderOutcome::Void => REFUSED,
+    }
 }
 
 /// Prints the consequences of a request before it is submitted. A closed standard error is ignored.

@@ -50,6 +50,28 @@ fn group_lag_is_exported_until_the_group_is_removed() {
     assert!(!metrics.text().expect("text").contains(labels));
 }
 
+fn lagging_backup() -> standby_api::backup::BackupStatus {
+    let time = "1970-01-01T00:01:40Z";
+    let status = serde_json::json!({
+        "clusterId": "c0ffee", "lagMs": 1_500, "storedBytes": 1, "lastBase": time,
+        "baseDueSince": time, "lastVerified": time, "verificationDueSince": time,
+    });
+    serde_json::from_value(status).expect("a status")
+}
+
+#[test]
+fn backup_series_last_as_long_as_their_cluster() {
+    let metrics = Metrics::new().expect("metrics register");
+    let key = crate::test_support::key();
+    metrics.backups.record(&key, Some(&lagging_backup()));
+    let labels = r#"{cluster_name="db",cluster_namespace="shop"}"#;
+    let text = metrics.text().expect("text");
+    assert!(text.contains(&format!("backup_lag_seconds{labels} 1.5")));
+    assert!(text.contains(&format!("base_due_timestamp_seconds{labels} 100")));
+    metrics.forget(&key);
+    assert!(!metrics.text().expect("text").contains(labels));
+}
+
 /// The operator metric names in `text`, without labels.
 fn names_in(text: &str) -> std::collections::BTreeSet<String> {
     text.split(|c: char| !c.is_ascii_lowercase() && c != '_')
@@ -76,6 +98,8 @@ fn manual_lists_exactly_the_registered_metrics_and_the_chart_uses_no_others() {
     let (key, per_cluster) = (crate::test_support::key(), &metrics.per_cluster);
     per_cluster.track(&key);
     metrics.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
+    metrics.backups.record(&key, Some(&lagging_backup()));
+    metrics.backups.refresh();
     let ca = Authority::new("db", "shop", jiff::Timestamp::now()).expect("a CA");
     per_cluster.record_certificate(&secret::authority(&crate::test_support::cluster(), &ca));
     CALLS.queued(Priority::Background, Duration::ZERO);

@@ -72,6 +72,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
             level_max: report.level_max,
         },
         level: report.level,
+        wants_level: report.wants_level,
         has_holes: report.has_holes,
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
         feed: feed(report.feed.unwrap_or_default(), report.committed_bytes),

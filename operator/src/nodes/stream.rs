@@ -1,5 +1,6 @@
 //! The heartbeat stream to one node: the I/O around the core's [`Session`] and [`NodeLink`].
 
+mod archiver;
 mod connection;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info, info_span, warn};
 
+pub use self::archiver::ArchiverStream;
 use crate::clock::Clock;
 use crate::context::Key;
 use crate::limits::duration;

@@ -99,6 +99,26 @@ string_enum! {
         SiteSuperseded = "SiteSuperseded",
         /// A site certificate that is in use expires soon.
         SiteCertificateExpiring = "SiteCertificateExpiring",
+        /// The format level was raised, so older images can no longer open the volumes.
+        FormatLevelRaised = "FormatLevelRaised",
+        /// A client's call needs a format level that cannot be raised yet.
+        FormatLevelBlocked = "FormatLevelBlocked",
+        /// Writes have begun to reach the archive, or reach it again.
+        Archiving = "Archiving",
+        /// A base backup is complete.
+        BackupCompleted = "BackupCompleted",
+        /// Writes do not reach the archive.
+        BackupFailing = "BackupFailing",
+        /// The archive has a new period that cannot be restored.
+        ArchiveGap = "ArchiveGap",
+        /// A verification succeeded.
+        BackupVerified = "BackupVerified",
+        /// A verification failed.
+        VerificationFailed = "VerificationFailed",
+        /// The data that `spec.bootstrap` names is on the first node's volume.
+        Restored = "Restored",
+        /// A restore failed, or `spec.bootstrap` was ignored.
+        RestoreFailed = "RestoreFailed",
     }
 }
 
@@ -123,6 +143,11 @@ impl EventReason {
             | Self::PvcExpanded
             | Self::SiteDemoted
             | Self::SitePromoted
+            | Self::FormatLevelRaised
+            | Self::Archiving
+            | Self::BackupCompleted
+            | Self::BackupVerified
+            | Self::Restored
             | Self::Hibernating => &[Normal],
             Self::Failover
             | Self::Suspicion
@@ -153,6 +178,11 @@ impl EventReason {
             | Self::GroupOutOfSync
             | Self::SiteSuperseded
             | Self::SiteCertificateExpiring
+            | Self::FormatLevelBlocked
+            | Self::BackupFailing
+            | Self::ArchiveGap
+            | Self::VerificationFailed
+            | Self::RestoreFailed
             | Self::Invalid => &[Warning],
         }
     }

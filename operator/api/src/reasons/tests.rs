@@ -22,6 +22,7 @@ fn every_variant_round_trips_through_its_string() {
     assert_round_trip(&Fault::ALL);
     assert_round_trip(&SiteReason::ALL);
     assert_round_trip(&GroupReason::ALL);
+    assert_round_trip(&BackupReason::ALL);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::health::compatibility::has_other_interface;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recovery};
 use crate::rules::candidates::{self, Vacancy};
-use crate::rules::{Context, data_loss, longest_log, takeover_grace};
+use crate::rules::{Context, data_loss, longest_log, restore, takeover_grace};
 use crate::spec::requests::RecoveryApproval;
 
 /// Whether nodes have adopted a later view than the recorded one, or may still report one.
@@ -62,7 +62,7 @@ pub(super) fn assess_missing_view(ctx: Context<'_>) -> Situation {
 fn assess_first_view(ctx: Context<'_>) -> Situation {
     let observation = ctx.observation;
     let unused_volumes = unused_volumes(ctx);
-    let mut blockers = Vec::new();
+    let mut blockers = Vec::from_iter(restore::first_view_blocker(ctx));
     for (name, facts) in &observation.nodes {
         // Surplus nodes must report too, because their volumes may hold data. Those with new
         // volumes are exempt: they may be unschedulable and never report.

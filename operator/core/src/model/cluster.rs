@@ -5,8 +5,10 @@ use standby_api::{Deletion, Durability, FailoverMode, Interface, StandbyCluster}
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
+use super::backup::BootstrapFacts;
 use crate::limits;
 use crate::resources::{meta, pod};
+use crate::spec::backup::Backups;
 use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
@@ -32,6 +34,10 @@ pub struct ClusterFacts {
     pub groups: Vec<GroupFacts>,
     /// The cluster's part in replication between sites.
     pub sites: Sites,
+    /// `spec.backup` is set, so the nodes feed an archiver.
+    pub is_archived: bool,
+    /// Set if the cluster must start with the data of `spec.bootstrap`.
+    pub bootstrap: Option<BootstrapFacts>,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -127,6 +133,11 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             .collect(),
         groups: all().filter(is_group).map(group_facts).collect(),
         sites: cluster.sites.clone(),
+        is_archived: cluster.backups.archive.is_some(),
+        bootstrap: cluster.backups.bootstrap.as_ref().map(|_| BootstrapFacts {
+            had_view: (object.status.as_ref()).is_some_and(|status| status.epoch.is_some()),
+            filled_pvc: None,
+        }),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         may_go_alone: cluster.durability == Durability::Available,
@@ -164,8 +175,11 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         built_from: pod::built_from(cluster),
         storage_bytes: cluster.storage.size_bytes,
         interface: cluster.interface,
-        // No field of the spec needs a later format yet.
-        level: limits::LEVEL_FIRST,
+        level: if cluster.backups == Backups::default() {
+            limits::LEVEL_FIRST
+        } else {
+            limits::LEVEL_BACKUPS
+        },
     }
 }
 

@@ -2,6 +2,7 @@
 //! operator's monotonic clock.
 
 mod action;
+mod backup;
 mod cluster;
 mod event;
 mod feed;
@@ -13,6 +14,9 @@ mod precondition;
 mod report;
 
 pub use action::{Action, Deferred, PlannedAction};
+pub use backup::{
+    ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
+};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, cluster_facts};
 pub use event::Event;
 pub use feed::{

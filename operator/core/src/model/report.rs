@@ -173,6 +173,8 @@ pub struct NodeReport {
     pub capabilities: Capabilities,
     /// The format level stored on the volume. Zero means the first.
     pub level: u32,
+    /// The format level that a client's call is waiting for. Zero if none is.
+    pub wants_level: u32,
     /// The node lacks old revisions that a fast recovery skipped.
     pub has_holes: bool,
     /// Why the node refused a command. On the wire only the answer to that command says so;

@@ -9,22 +9,34 @@ use crate::model::{NodeFacts, Observation, Precondition};
 use crate::rules::rollout;
 
 impl Planner<'_> {
-    /// Raises the format level to what the spec needs. It is recorded with a new epoch of the same
-    /// nodes, so that no node learns of it before it is durable. Older builds cannot open the
-    /// volumes afterward, so it is never raised without need.
+    /// Raises the format level to what the spec or a client's call needs. It is recorded with a new
+    /// epoch of the same nodes, so that no node learns of it before it is durable. Older builds
+    /// cannot open the volumes afterward, so it is never raised without need.
     pub(super) fn raise_level(&mut self, view: &View) {
         let observation = self.ctx.observation;
-        let level = observation.cluster.desired.level;
+        let for_spec = observation.cluster.desired.level;
+        let for_clients = observation.live_reports().map(|it| it.wants_level).max();
+        let level = for_spec.max(for_clients.unwrap_or_default());
         if level <= observation.level() || self.plan.view_to_record().is_some() {
             return;
         }
         let what = format!("raise the format level to {level}");
         if let Err(blocker) = check_all_support(observation, level) {
+            // The call times out, and the deferred step then leaves the status.
+            if level > for_spec {
+                let message = format!("a client needs format level {level}; waiting for {blocker}");
+                self.plan.emit(EventReason::FormatLevelBlocked, message);
+            }
             return self.plan.defer(what, format!("waiting for {blocker}"));
         }
         if let Some(next) = self.unchanged_successor(view) {
             self.plan.raised_level = Some(level);
-            let why = format!("{what}: the spec needs it, and every node supports it");
+            let cause = if level > for_spec {
+                "a client"
+            } else {
+                "the spec"
+            };
+            let why = format!("{what}: {cause} needs it, and every node supports it");
             self.record(next, Precondition::View(view.clone()), &why);
         }
     }

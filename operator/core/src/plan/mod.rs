@@ -10,6 +10,7 @@ mod output;
 mod planner;
 mod pods;
 mod requests;
+mod restore;
 mod resyncs;
 mod rollout;
 mod site;

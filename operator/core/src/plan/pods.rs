@@ -21,6 +21,9 @@ impl Planner<'_> {
             _ if observation.cluster.sites.is_replica() => return self.retire_candidates(),
             _ => {}
         }
+        if self.plan_restore() {
+            return;
+        }
         let missing = NodeFacts::default();
         // A pod that never takes over may still hold the name. Its group's plan deletes it.
         let wanted = observation.cluster.wanted.iter();

@@ -8,6 +8,7 @@ use standby_core::Position;
 
 use super::round::Round;
 use crate::model::{FEATURE_FEED, NodeFacts, Observation, role_in};
+use crate::resources::backup;
 use crate::rules::site::own_nodes;
 
 /// One node's part in the feed. A node that has one keeps its feed port open.
@@ -84,7 +85,9 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
 
 /// Whether the cluster's nodes take part in the feed.
 pub(super) fn is_needed(Round { observation, plan }: &Round) -> bool {
-    observation.cluster.sites.is_used() || plan.groups.iter().any(|group| group.never_promoted)
+    observation.cluster.sites.is_used()
+        || observation.cluster.is_archived
+        || plan.groups.iter().any(|group| group.never_promoted)
 }
 
 /// The part of a node's configuration that concerns other sites.
@@ -98,6 +101,11 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
             .map(|it| it.endpoints.clone())
             .unwrap_or_default()
     };
+    let archiver = (observation.cluster.is_archived && !never_promoted).then(|| {
+        let mut site = FeedSite::default();
+        backup::SITE.clone_into(&mut site.name);
+        site
+    });
     FeedConfig {
         never_promoted,
         sources: Vec::new(),
@@ -105,7 +113,7 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
         announce_to: endpoints(
             !never_promoted && !sites.is_replica() && !observation.losses.is_empty(),
         ),
-        sites: sites.listed().to_vec(),
+        sites: sites.listed().iter().cloned().chain(archiver).collect(),
         committed: sites.closure().map(|closure| closure.last),
     }
 }

@@ -11,6 +11,7 @@
 mod api_call;
 mod api_timeout;
 mod background;
+mod backup;
 mod endpoint;
 mod events;
 mod feed;
@@ -52,6 +53,7 @@ pub use self::view_freshness::ViewHints;
 use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
+use crate::backup::BackupSupervisor;
 use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
 use crate::resources::endpoint_slice::Family;
 use crate::resources::view::merge_losses;
@@ -85,6 +87,7 @@ pub struct Reconciler {
 
     endpoints: BTreeMap<Family, EndpointPublisher>,
     background: BackgroundWork,
+    backups: BackupSupervisor,
     events: EventFilter,
     /// The old primary's last epoch in the failover that was reported last, so that each is
     /// reported only once.
@@ -110,6 +113,7 @@ impl Default for Reconciler {
             backoff: Backoff::from_millis(limits::RETRY_MIN_MS, limits::FAILOVER_RETRY_MAX_MS),
             endpoints: BTreeMap::new(),
             background: BackgroundWork::default(),
+            backups: BackupSupervisor::default(),
             events: EventFilter::default(),
             reported_failover: None,
             effects: Vec::new(),
@@ -149,6 +153,7 @@ impl Reconciler {
         self.record = ViewRecord::default();
         self.invalidate_endpoints();
         self.events = EventFilter::default();
+        self.backups = BackupSupervisor::default();
     }
 
     /// Makes the next plan write the read-write slices again.

@@ -174,6 +174,12 @@ impl Reconciler {
             let failover = self.tracker.failover.as_ref();
             self.report(Report::PrimaryChanged(failover.map(|it| it.reason)));
         }
+        let raised = round.plan.raised_level.map(|level| {
+            let message =
+                format!("the format level is {level}; older images cannot open the volumes");
+            Event::new(EventReason::FormatLevelRaised, message)
+        });
+        self.emit_all(&raised);
         let planned = round.plan.view_to_record();
         if planned.is_some_and(|(_, precondition)| precondition.is_recovery()) {
             // The read-write slice was restored along with the view.

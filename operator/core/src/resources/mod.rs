@@ -2,6 +2,7 @@
 //!
 //! Each object holds every field that the operator manages, as server-side apply requires.
 
+pub mod backup;
 pub mod ca_rotation;
 pub mod endpoint_slice;
 pub mod feed;

@@ -110,7 +110,7 @@ fn tcp(port: u16) -> NetworkPolicyPort {
     }
 }
 
-fn allow(
+pub(super) fn allow(
     ports: impl IntoIterator<Item = u16>,
     from: Option<Vec<NetworkPolicyPeer>>,
 ) -> NetworkPolicyIngressRule {
@@ -120,14 +120,14 @@ fn allow(
     }
 }
 
-fn matching(labels: BTreeMap<String, String>) -> LabelSelector {
+pub(super) fn matching(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector {
         match_labels: Some(labels),
         ..LabelSelector::default()
     }
 }
 
-fn operator(cluster: &ValidatedCluster) -> NetworkPolicyPeer {
+pub(super) fn operator(cluster: &ValidatedCluster) -> NetworkPolicyPeer {
     let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     NetworkPolicyPeer {
         namespace_selector: Some(matching(BTreeMap::from([pair(

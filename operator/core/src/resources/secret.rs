@@ -36,6 +36,12 @@ pub fn operator_name(cluster: &str) -> String {
     format!("{cluster}-operator-tls")
 }
 
+/// The name of the Secret of the archiver's control port.
+#[must_use]
+pub fn archiver_name(cluster: &str) -> String {
+    format!("{cluster}-backup-tls")
+}
+
 /// The name of a node's Secret.
 #[must_use]
 pub fn node_name(pod: &str) -> String {
@@ -78,6 +84,13 @@ pub fn operator(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
         meta::labels(cluster),
         issued,
     )
+}
+
+/// The Secret of the archiver's control port.
+#[must_use]
+pub fn archiver(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
+    let name = archiver_name(&cluster.name);
+    leaf(cluster, name, meta::labels(cluster), issued)
 }
 
 /// A node's Secret.

@@ -9,6 +9,7 @@ mod context;
 pub(crate) mod data_loss;
 pub(crate) mod groups;
 pub(crate) mod longest_log;
+pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod site;
 pub(crate) mod switchover;

@@ -81,6 +81,7 @@ fn check_totals(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
 pub(super) fn overlay(spec: &StandbyClusterSpec, group: &ReplicaGroup) -> StandbyClusterSpec {
     let (mut spec, group) = (spec.clone(), group.clone());
     spec.replica_groups = Vec::new();
+    (spec.backup, spec.bootstrap) = (None, None);
     spec.instances = group.instances;
     spec.placement = group.placement;
     spec.resources = group.resources.unwrap_or(spec.resources);

@@ -138,6 +138,14 @@ pub enum Invalid {
         /// The rest of the sentence.
         problem: String,
     },
+    /// A setting of `spec.backup` or `spec.bootstrap` is invalid.
+    #[error("{field} {problem}")]
+    Backup {
+        /// The field's path.
+        field: String,
+        /// What is wrong with it, as the rest of a sentence.
+        problem: String,
+    },
     /// A resource request exceeds its limit.
     #[error("spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})")]
     Resources {

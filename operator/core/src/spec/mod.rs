@@ -1,5 +1,6 @@
 //! What the user asks for: the validated spec, the failover policy and requests in annotations.
 
+pub mod backup;
 pub mod certificates;
 mod embedded;
 pub mod groups;

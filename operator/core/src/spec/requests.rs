@@ -8,6 +8,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP, REQUEST_LENGTH_MAX};
 use standby_api::names;
 use standby_api::orders::{self, PREFIX, short};
 use standby_api::site::TokenError;
@@ -206,6 +207,12 @@ impl Requests {
                     "true" => true,
                     "false" => false,
                     _ => return Err(RequestError::TrueOrFalse),
+                }
+            }
+            ANNOTATION_BACKUP | ANNOTATION_VERIFY_BACKUP => {
+                if value.chars().count() > REQUEST_LENGTH_MAX {
+                    let (field, max) = ("the value", REQUEST_LENGTH_MAX);
+                    return Err(RequestError::Length { field, max });
                 }
             }
             _ => self.site.parse(annotation, value)?,

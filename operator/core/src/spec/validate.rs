@@ -15,6 +15,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::{Deletion, Durability, Promotion, StandbyCluster, names};
 use standby_core::{ClusterId, Micros};
 
+use super::backup::{self, Backups};
 use super::certificates::{self, Certificates};
 use super::groups;
 use super::interface::{self, InterfaceOptions};
@@ -114,6 +115,7 @@ struct Checked {
     instances: usize,
     size_bytes: u64,
     interface_options: InterfaceOptions,
+    backups: Backups,
     detection: ValidatedDetection,
     replace_after: Micros,
     policy: Policy,
@@ -148,6 +150,7 @@ fn assemble(
             replica_of: spec.replica_of,
             ..Sites::default()
         },
+        backups: checked.backups,
         instances: checked.instances,
         durability: spec.durability,
         reads: spec.reads,
@@ -240,6 +243,7 @@ impl Validator {
             instances: usize::try_from(instances).unwrap_or_default(),
             size_bytes,
             interface_options: interface::validate(spec, size_bytes, &mut self.0),
+            backups: backup::validate(spec, &mut self.0),
             detection: self.detection(&spec.failover.detection),
             replace_after: self.millis(
                 "spec.failover.replaceAfterMs",

@@ -11,6 +11,7 @@ use standby_api::{
 };
 use standby_core::{ClusterId, Micros};
 
+use super::backup::Backups;
 use super::certificates::Certificates;
 use super::groups;
 use super::interface::InterfaceOptions;
@@ -58,6 +59,8 @@ pub struct ValidatedCluster {
     pub groups: Vec<ValidatedCluster>,
     /// The cluster's part in replication between sites.
     pub sites: Sites,
+    /// The backups, and the data that the cluster starts with.
+    pub backups: Backups,
     /// The number of nodes, without those of `groups`.
     pub instances: usize,
     /// Whether writes wait when no synchronous standby is left (V7).
@@ -155,8 +158,14 @@ impl ValidatedCluster {
     #[must_use]
     pub fn serves_feed(&self) -> bool {
         self.never_promoted
-            || self.sites.feed.is_some()
+            || self.needs_feed_ca()
             || self.groups.iter().any(|group| group.never_promoted)
+    }
+
+    /// Whether the feed has subscribers with certificates of the feed CA: sites or the archiver.
+    #[must_use]
+    pub fn needs_feed_ca(&self) -> bool {
+        self.sites.feed.is_some() || self.backups.archive.is_some()
     }
 }
 

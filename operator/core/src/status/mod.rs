@@ -7,7 +7,7 @@
 
 mod conditions;
 mod failovers;
-mod fields;
+pub(crate) mod fields;
 mod groups;
 mod headline;
 mod inputs;
@@ -99,6 +99,9 @@ pub fn status(
         nodes,
         replica_groups: groups::rows(inputs),
         site: site::status(inputs),
+        // The `backup` module adds these.
+        backup: None,
+        restored_from: None,
         failovers: failovers::rows(inputs),
     }
 }

@@ -50,6 +50,12 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
             row.lag_bytes = None;
         }
     }
+    if let Some(backup) = &mut status.backup {
+        (backup.archived_index, backup.lag_ms, backup.stored_bytes) = (None, None, None);
+        for range in &mut backup.restorable {
+            range.until = range.from.clone();
+        }
+    }
     for condition in &mut status.conditions {
         condition.message = strip_numbers(&condition.message);
     }

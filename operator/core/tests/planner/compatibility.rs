@@ -141,6 +141,18 @@ fn level_is_not_raised_without_need_or_without_every_node() {
 }
 
 #[test]
+fn level_is_raised_for_a_client_or_an_event_says_why_not() {
+    let mut observation = needing_level_two();
+    observation.cluster.desired.level = 1;
+    observation.report_of(1).wants_level = 2;
+    assert_eq!(steady_plan(&observation).raised_level, Some(2));
+    observation.report_of(3).capabilities.level_max = 1;
+    let plan = steady_plan(&observation);
+    assert_eq!(plan.raised_level, None);
+    assert!(emits(&plan, EventReason::FormatLevelBlocked), "{plan}");
+}
+
+#[test]
 fn node_below_the_recorded_level_is_reported() {
     let mut observation = needing_level_two();
     observation.recorded_level = 2;

@@ -12,6 +12,7 @@ mod partition;
 mod phases;
 mod placement;
 mod refusals;
+mod restore;
 mod restored;
 mod rolled_back;
 mod safety;

@@ -46,6 +46,8 @@ pub fn cluster_facts() -> ClusterFacts {
         policy: Policy::default(),
         hibernated: false,
         had_view: false,
+        is_archived: false,
+        bootstrap: None,
         groups: Vec::new(),
         sites: Sites::default(),
         desired: DesiredResources {
@@ -114,6 +116,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,
+        wants_level: 0,
         has_holes: false,
         refused_command: None,
         feed: FeedReport::default(),

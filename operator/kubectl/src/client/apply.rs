@@ -13,6 +13,7 @@ use crate::cluster::full_name;
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
+use crate::output::ProgressLine;
 use crate::request::{self, Change, Progress, Request};
 
 /// A change that was applied, or would be without `--dry-run`.
@@ -92,6 +93,7 @@ pub async fn wait(
     client: &ApiClient,
     applied: &Applied,
     timeout: Duration,
+    mut progress: ProgressLine,
 ) -> Result<OutcomeDocument> {
     let start = Instant::now();
     let (namespace, name) = (&applied.namespace, &applied.name);
@@ -119,6 +121,7 @@ pub async fn wait(
             }
             Progress::Pending(last) => last,
         };
+        progress.show(&last);
         if start.elapsed() >= timeout {
             return Err(Error::WaitTimeout {
                 what: format!("{namespace}/{name}: {}", applied.change.verb),

@@ -18,6 +18,7 @@ use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use standby_api::backup::COMPONENT_BACKUP;
 use standby_api::{StandbyCluster, names};
 
 use crate::cluster::full_name;
@@ -234,6 +235,25 @@ impl ApiClient {
         with_timeout(limits::API_CALL_MS, api_call, write).await
     }
 
+    /// Creates a cluster. Returns `None` if one with its name exists.
+    pub async fn create(&self, cluster: &StandbyCluster) -> Result<Option<StandbyCluster>> {
+        let namespace = cluster.namespace().unwrap_or_default();
+        let parameters = PostParams {
+            field_manager: Some(MANAGER.to_owned()),
+            ..PostParams::default()
+        };
+        let api = self.clusters(&namespace);
+        let write = async {
+            match api.create(&parameters, cluster).await {
+                Ok(created) => Ok(Some(created)),
+                Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(None),
+                Err(error) => Err(error),
+            }
+        };
+        let api_call = ApiCall::new("create", CLUSTERS, Some(&namespace));
+        with_timeout(limits::API_CALL_MS, api_call, write).await
+    }
+
     /// The user name, as authenticated by the API server.
     pub async fn user_name(&self) -> Result<String> {
         let api: Api<SelfSubjectReview> = Api::all(self.kube.clone());
@@ -254,7 +274,7 @@ impl ApiClient {
         name.ok_or_else(|| Error::Unauthorized("it reported no user name".to_owned()))
     }
 
-    /// Lists the pods of a cluster.
+    /// Lists the pods of a cluster's nodes.
     pub async fn pods(&self, cluster: &StandbyCluster) -> Result<Vec<PodIdentity>> {
         let namespace = cluster.namespace().unwrap_or_default();
         let api: Api<Pod> = Api::namespaced(self.kube.clone(), &namespace);
@@ -262,9 +282,14 @@ impl ApiClient {
         let parameters = ListParams::default().labels(&label);
         let api_call = ApiCall::new("list", "pods", Some(&namespace));
         let pods = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await?;
+        let is_node = |pod: &&Pod| {
+            let component = pod.labels().get("app.kubernetes.io/component");
+            component.is_none_or(|component| component != COMPONENT_BACKUP)
+        };
         Ok(pods
             .items
             .iter()
+            .filter(is_node)
             .filter_map(|pod| {
                 Some(PodIdentity {
                     name: pod.name_any(),

@@ -8,7 +8,7 @@ use standby_api::{
 };
 
 use super::table::{NONE, one_line, or_none, pairs, table, yes_no};
-use super::{NO_CLUSTER, age, locations, pending_requests};
+use super::{NO_CLUSTER, age, backups, locations, pending_requests};
 use crate::cluster::condition;
 use crate::document::{Header, OperatorDocument, StatusDocument};
 use crate::request::command;
@@ -109,6 +109,8 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         rows.push(("View", view(status)));
     }
     rows.push(("Nodes ready", or_none(status.nodes_ready.as_deref())));
+    let backup = status.backup.as_ref();
+    rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));
     if desired.paused {
         let text = "yes: the operator changes nothing, and failover is disabled";

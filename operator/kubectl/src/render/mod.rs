@@ -1,6 +1,7 @@
 //! Renders documents as human-readable text. The current time is a parameter, so output is
 //! deterministic.
 
+mod backups;
 mod change;
 mod cluster;
 mod locations;
@@ -15,9 +16,11 @@ use jiff::Timestamp;
 
 pub use change::outcome;
 pub use report::manifest;
+pub(crate) use table::one_line;
 
 use crate::document::{
-    ChangeDocument, ListDocument, PlanDocument, ReportDocument, StatusDocument, WhyDocument,
+    BackupsDocument, ChangeDocument, ListDocument, PlanDocument, ReportDocument, StatusDocument,
+    WhyDocument,
 };
 
 /// A document with a human-readable form.
@@ -59,6 +62,12 @@ impl Render for WhyDocument {
 impl Render for ListDocument<WhyDocument> {
     fn render(&self, _: Timestamp) -> String {
         render_each(&self.items, why::why)
+    }
+}
+
+impl Render for BackupsDocument {
+    fn render(&self, now: Timestamp) -> String {
+        backups::backups(self, now)
     }
 }
 

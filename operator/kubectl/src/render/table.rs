@@ -45,7 +45,7 @@ pub(super) fn yes_no(yes: bool) -> String {
 
 /// Replaces control characters, so that text from the cluster can neither break a row nor inject
 /// terminal escape sequences.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.chars()
         .map(|c| if c.is_control() { ' ' } else { c })
         .collect()

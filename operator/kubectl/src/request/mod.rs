@@ -4,6 +4,7 @@
 //! The operator decides whether a request is safe. This module only refuses requests that,
 //! according to the status, cannot do what the user intends.
 
+mod backup;
 mod goal;
 mod promote;
 mod site;
@@ -13,6 +14,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use standby_api::site::Token;
 use standby_api::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
@@ -68,6 +70,13 @@ pub enum Request {
     Pause(bool),
     /// Hibernate (`true`) or wake (`false`).
     Hibernate(bool),
+    /// Take a base backup.
+    Backup {
+        /// Verify the newest base backup instead.
+        verify: bool,
+        /// The current time.
+        at: Timestamp,
+    },
     /// Stop writes at the home site in favor of the named site.
     Demote(String),
     /// Make a replica cluster the home site without data loss.
@@ -185,6 +194,7 @@ pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
         Request::Restart { nodes, pods } => restart(cluster, nodes.as_deref(), pods),
         Request::Pause(on) => Ok(pause(cluster, *on)),
         Request::Hibernate(on) => Ok(hibernate(cluster, *on)),
+        Request::Backup { verify, at } => backup::backup(cluster, *verify, *at),
         Request::Demote(to) => site::demote(cluster, to),
         Request::PromoteSite(token) => site::promote(cluster, token),
         Request::ForcePromoteSite(approval) => site::force(cluster, approval),

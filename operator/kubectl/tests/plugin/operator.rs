@@ -241,6 +241,7 @@ impl Operator {
             received_bytes: 0,
             capabilities: Capabilities::default(),
             level: 0,
+            wants_level: 0,
             has_holes: false,
             refused_command: None,
             feed: FeedReport::default(),

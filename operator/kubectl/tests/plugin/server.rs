@@ -1,5 +1,5 @@
-//! An in-memory API server. It supports get, list, watch and conditional merge patches, and can
-//! simulate missing permissions, conflicts and the operator's status updates.
+//! An in-memory API server. It supports get, list, watch, create and conditional merge patches, and
+//! can simulate missing permissions, conflicts and the operator's status updates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -147,6 +147,7 @@ impl State {
                 &json!({"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1",
                     "metadata": {}, "status": {"userInfo": {"username": "ada@example.org"}}}),
             ),
+            Method::POST => self.create(call),
             Method::PATCH => self.patch(call),
             _ if call.query.contains("watch=true") => self.watch(),
             _ => self.get(path),
@@ -182,6 +183,17 @@ impl State {
             );
         }
         failure(404, "NotFound", &format!("{kind} not found"))
+    }
+
+    fn create(&mut self, call: &Call) -> Response<Body> {
+        let name = call.body["metadata"]["name"].as_str().expect("a name");
+        let path = format!("{}/{name}", call.path);
+        if self.objects.contains_key(&path) {
+            return failure(409, "AlreadyExists", "already exists");
+        }
+        self.objects.insert(path, call.body.clone());
+        self.patched = true;
+        json_of(201, &call.body)
     }
 
     fn patch(&mut self, call: &Call) -> Response<Body> {

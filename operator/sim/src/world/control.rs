@@ -202,6 +202,7 @@ impl<W: Workload> World<W> {
                 level_max: 0,
             },
             level: 0,
+            wants_level: 0,
             has_holes: process.state.has_holes(),
             refused_command: None,
             feed: FeedReport {

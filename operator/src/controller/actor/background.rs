@@ -95,6 +95,7 @@ impl Actor {
             .wait(now)
             .into_iter()
             .chain(groups)
+            .chain(self.backups.requeue_after)
             .min()
     }
 
@@ -156,7 +157,11 @@ impl Actor {
         if actions.is_empty() {
             self.reconciler.refusals().clear(Writer::Actions);
         }
-        let status = self.reconciler.update_status(round, moment);
+        let facts = &self.backups.facts;
+        let (status, backups) = self
+            .reconciler
+            .update_status_and_backups(round, facts, moment);
+        self.execute_backups(backups, &status);
         let groups = &self.context.metrics.groups;
         groups.record(&self.key, &status.replica_groups);
         let objects_due = self.objects_are_due(&cluster, interval, now);

@@ -3,6 +3,7 @@
 
 mod apply_schedule;
 mod background;
+mod backup;
 mod events;
 mod groups;
 mod pass;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span};
 
 use self::background::Written;
+use self::backup::{BackupWork, BackupsDone};
 use self::groups::{GroupWork, GroupsDone};
 use self::work::WorkDone;
 use crate::context::{Context, Key};
@@ -46,6 +48,7 @@ pub struct Actor {
     volumes: Volumes,
     written: Written,
     groups: GroupWork,
+    backups: BackupWork,
     done_sender: mpsc::Sender<Done>,
     done: mpsc::Receiver<Done>,
 }
@@ -58,6 +61,8 @@ enum Done {
     Work(Box<WorkDone>),
     /// A batch of background work for replica groups.
     Groups(Box<GroupsDone>),
+    /// A batch of background work for backups.
+    Backups(Box<BackupsDone>),
 }
 
 impl Actor {
@@ -76,6 +81,7 @@ impl Actor {
             volumes: Volumes::default(),
             written: Written::default(),
             groups: GroupWork::default(),
+            backups: BackupWork::default(),
             done_sender,
             done,
         }
@@ -155,6 +161,7 @@ impl Actor {
             }
             Done::Work(done) => self.on_work_done(*done),
             Done::Groups(done) => self.on_groups_done(*done),
+            Done::Backups(done) => self.on_backups_done(*done),
         }
     }
 

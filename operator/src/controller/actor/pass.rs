@@ -138,7 +138,8 @@ impl Actor {
     /// Collects the facts from the caches and streams, and starts or stops streams to match the pods.
     fn observe(&mut self, resource: &StandbyCluster) -> Observation {
         let (cluster, now) = (self.cluster(), self.context.clock.now());
-        let facts = cluster_facts(&cluster, resource);
+        let mut facts = cluster_facts(&cluster, resource);
+        self.observe_backups(resource, &mut facts);
         let caches = &self.context.caches;
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);

@@ -146,7 +146,7 @@ fn target(name: &str, facts: &NodeFacts) -> Option<Target> {
 }
 
 /// Formats `host:port`, with brackets around an IPv6 address.
-fn host_port(ip: &str, port: u16) -> String {
+pub(super) fn host_port(ip: &str, port: u16) -> String {
     if ip.contains(':') {
         format!("[{ip}]:{port}")
     } else {

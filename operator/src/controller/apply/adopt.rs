@@ -7,7 +7,7 @@ use kube::api::{Api, Patch, PatchParams};
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
-use standby_operator_core::resources::{meta, secret};
+use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
@@ -55,6 +55,10 @@ pub(super) async fn secrets(
             .iter()
             .map(|it| site_secret_name(&cluster.name, &it.name)),
     );
+    if cluster.backups.archive.is_some() {
+        all.push(secret::archiver_name(&cluster.name));
+        all.push(site_secret_name(&cluster.name, backup::SITE));
+    }
     all.extend([
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),

@@ -4,6 +4,7 @@
 
 pub mod actions;
 pub mod adopt;
+pub mod backup;
 pub mod endpoints;
 pub mod feed;
 pub mod finalizers;

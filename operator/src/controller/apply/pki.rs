@@ -11,7 +11,7 @@ use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
     Authority, Issued, PkiError, Renewal, Subject, extra_names,
 };
-use standby_operator_core::resources::{ca_rotation, secret};
+use standby_operator_core::resources::{backup, ca_rotation, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::info;
@@ -191,7 +191,7 @@ pub async fn renew(
     }
     let (authority, _) = authority(context, cluster).await?;
     let feed_name = secret::feed_authority_name(&cluster.name);
-    let feed = if cluster.sites.feed.is_some() && exists(feed_name).await? {
+    let feed = if cluster.needs_feed_ca() && exists(feed_name).await? {
         feed_authority(context, cluster).await?
     } else {
         None
@@ -234,7 +234,7 @@ async fn rotate(
     }
 }
 
-/// Ensures the client, node and operator certificates.
+/// Ensures the certificates of clients, nodes, the archiver and the operator.
 async fn leaves(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -253,6 +253,23 @@ async fn leaves(
         match outcome.check(node_leaf(context, cluster, authority, feed, pod).await) {
             Some((_, issued)) => outcome.issued_any |= issued,
             None => outcome.pod_without_certificate = true,
+        }
+    }
+    if cluster.backups.archive.is_some() {
+        let name = secret::archiver_name(&cluster.name);
+        let build = |issued: &Issued| secret::archiver(cluster, issued);
+        let own = leaf(
+            context,
+            cluster,
+            authority,
+            &name,
+            &Subject::Archiver,
+            build,
+        )
+        .await;
+        outcome.issued_any |= outcome.check(own).is_some_and(|(_, issued)| issued);
+        if let Some(feed) = feed {
+            outcome.check(site_leaf(context, cluster, feed, backup::SITE).await);
         }
     }
     let name = secret::operator_name(&cluster.name);
@@ -277,12 +294,12 @@ async fn authority(
     named_authority(context, cluster, name, &cluster.name).await
 }
 
-/// Returns the CA that other sites and the feed port trust, if the spec has a feed.
+/// Returns the CA that other sites and the feed port trust, if the spec has a feed or backups.
 async fn feed_authority(
     context: &Context,
     cluster: &ValidatedCluster,
 ) -> Result<Option<Authority>, StepError> {
-    if cluster.sites.feed.is_none() {
+    if !cluster.needs_feed_ca() {
         return Ok(None);
     }
     let name = secret::feed_authority_name(&cluster.name);

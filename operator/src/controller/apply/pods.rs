@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
+use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
 use standby_operator_core::resources::pod::{pin_to_volume, pod};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -114,7 +115,10 @@ fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Optio
 /// because its volume may not exist yet. A failure only keeps a host from being removed, and the
 /// next apply tries again.
 pub(super) async fn mark_evictable(context: &Context, cluster: &ValidatedCluster) {
-    for pod in context.caches.pods(&key_of(cluster)) {
+    let mut pods = context.caches.pods(&key_of(cluster));
+    let backup_pods = Task::ALL.map(|task| task.pod_name(&cluster.name));
+    pods.retain(|pod| !backup_pods.contains(&pod.name_any()));
+    for pod in pods {
         if let Err(error) = mark(context, cluster, &pod).await {
             warn!(%error, "cannot set {ANNOTATION_SAFE_TO_EVICT}");
         }

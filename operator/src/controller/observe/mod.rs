@@ -1,5 +1,6 @@
 //! Derives the planner's facts about pods, PVCs and hosts from the caches.
 
+mod backup;
 mod hosts;
 mod name_owner;
 mod orphans;
@@ -25,6 +26,7 @@ use standby_operator_core::spec::validate::bytes;
 use crate::context::{Context, Key};
 use crate::k8s::host::{cordons, host_ready};
 
+pub use backup::task_pods;
 pub use hosts::mark_movable;
 pub use name_owner::name_conflict;
 pub use orphans::{Orphan, orphans};

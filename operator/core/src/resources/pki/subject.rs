@@ -16,6 +16,8 @@ pub const SAN_NODE: &str = "node.standby.dev";
 pub const SAN_OPERATOR: &str = "operator.standby.dev";
 /// The SAN that identifies an application.
 pub const SAN_CLIENT: &str = "client.standby.dev";
+/// The SAN that identifies an archiver to the operator.
+pub const SAN_ARCHIVER: &str = "archiver.standby.dev";
 /// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
 pub const SAN_FEED: &str = "feed.standby.dev";
 
@@ -50,6 +52,8 @@ pub enum Subject<'a> {
     Client,
     /// The operator, as a client of the nodes.
     Operator,
+    /// The archiver's control port. It is no client certificate, so it opens no port of a node.
+    Archiver,
 }
 
 impl<'a> Subject<'a> {
@@ -73,9 +77,11 @@ impl<'a> Subject<'a> {
 
     pub(super) fn valid_days(&self) -> i64 {
         match self {
-            Self::Node { .. } | Self::Member { .. } | Self::Feed | Self::Operator => {
-                limits::CERTIFICATE_VALID_DAYS
-            }
+            Self::Node { .. }
+            | Self::Member { .. }
+            | Self::Feed
+            | Self::Operator
+            | Self::Archiver => limits::CERTIFICATE_VALID_DAYS,
             Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
     }
@@ -116,6 +122,7 @@ impl<'a> Subject<'a> {
             Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
             Self::Client => vec![SAN_CLIENT.to_owned()],
             Self::Operator => vec![SAN_OPERATOR.to_owned()],
+            Self::Archiver => vec![SAN_ARCHIVER.to_owned()],
         }
     }
 
@@ -126,6 +133,7 @@ impl<'a> Subject<'a> {
             Self::Site(_) => "site",
             Self::Client => "client",
             Self::Operator => "operator",
+            Self::Archiver => "archiver",
         }
     }
 
@@ -137,7 +145,7 @@ impl<'a> Subject<'a> {
                     ExtendedKeyUsagePurpose::ClientAuth,
                 ]
             }
-            Self::Feed => vec![ExtendedKeyUsagePurpose::ServerAuth],
+            Self::Feed | Self::Archiver => vec![ExtendedKeyUsagePurpose::ServerAuth],
             Self::Client | Self::Operator | Self::Site(_) => {
                 vec![ExtendedKeyUsagePurpose::ClientAuth]
             }

@@ -1,0 +1,233 @@
+//! `spec.backup`, `spec.bootstrap` and `status.backup`.
+#![allow(
+    clippy::doc_markdown,
+    reason = "kubectl explain shows these comments as plain text"
+)]
+
+mod bootstrap;
+mod status;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::LocalObjectReference;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::bootstrap::{Bootstrap, EtcdSnapshot, Restore, RestoreTarget, Revisions};
+pub use self::status::{BackupStatus, BaseBackup, RestorableRange, Verification};
+use crate::cluster::Resources;
+
+/// Condition: committed writes reach the archive in time, and it can be restored. It does not
+/// affect `Ready`, and is absent without `spec.backup`.
+pub const CONDITION_BACKED_UP: &str = "BackedUp";
+/// Condition: the cluster holds the data that `spec.bootstrap` names. Absent without that field.
+pub const CONDITION_RESTORED: &str = "Restored";
+
+/// Request, any new text: take a base backup now.
+pub const ANNOTATION_BACKUP: &str = "standby.dev/backup";
+/// Request, any new text: verify the newest base backup now.
+pub const ANNOTATION_VERIFY_BACKUP: &str = "standby.dev/verify-backup";
+/// Maximum length of those requests.
+pub const REQUEST_LENGTH_MAX: usize = 64;
+
+/// Value of `app.kubernetes.io/component` on the pods that archive, verify and restore.
+pub const COMPONENT_BACKUP: &str = "backup";
+/// Maximum length of the lists in `status.backup`.
+pub const BACKUP_ROWS_MAX: usize = 20;
+
+/// Continuous backup to object storage.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Backup {
+    /// Where backups are stored.
+    pub store: Store,
+    /// When a base backup, which is a full copy, is taken.
+    #[serde(default)]
+    pub base: BaseSchedule,
+    /// How often new writes are uploaded, which bounds what a restore lacks. Between 1s and 1h.
+    #[serde(default = "archive_interval_default")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(h|m|s))+$')").message(Message::Expression(
+        "'archiveInterval must be a duration in h, m or s, such as 10s, was \"' + self + '\"'".into()
+    )))]
+    pub archive_interval: String,
+    /// How far back a restore can go, such as 720h for 30 days. At least 1h.
+    #[serde(default = "retention_default")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(h|m|s))+$')").message(Message::Expression(
+        "'retention must be a duration in h, m or s, such as 720h for 30 days, was \"' + self + '\"'".into()
+    )))]
+    pub retention: String,
+    /// When backups are verified by restoring them to a temporary volume.
+    #[serde(default)]
+    pub verify: VerifySchedule,
+    /// Compute resources of the archiver. Restores and verifications get those of a node.
+    #[serde(default)]
+    pub resources: Resources,
+}
+
+/// A location in object storage, and how to access it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("has(self.credentialsSecret) != has(self.workloadIdentity)").message(
+        "exactly one of credentialsSecret and workloadIdentity must be set"
+    )
+)]
+#[non_exhaustive]
+pub struct Store {
+    /// The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
+    /// az://CONTAINER/PREFIX.
+    #[schemars(length(min = 1, max = 512))]
+    #[x_kube(validation = Rule::new("self.matches('^(s3|gs|az)://[^/]')").message(Message::Expression(
+        "'url must start with s3://, gs:// or az:// and a bucket, was \"' + self + '\"'".into()
+    )))]
+    pub url: String,
+    /// URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    #[x_kube(validation = Rule::new("self.matches('^https?://[^/]')").message(Message::Expression(
+        "'endpoint must start with https:// or http:// and a host, was \"' + self + '\"'".into()
+    )))]
+    pub endpoint: Option<String>,
+    /// Region of an S3 bucket. Defaults to us-east-1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub region: Option<String>,
+    /// Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.
+    #[serde(default)]
+    pub checksum: Checksum,
+    /// Secret with static credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::backup::secret_reference")]
+    pub credentials_secret: Option<LocalObjectReference>,
+    /// Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload_identity: Option<WorkloadIdentity>,
+    /// Secret whose key ca.crt holds further CAs to trust for the endpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::backup::secret_reference")]
+    pub ca_secret: Option<LocalObjectReference>,
+    /// Secret with the keys that encrypt the backups. Without it, they are not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::backup::secret_reference")]
+    pub encryption_secret: Option<LocalObjectReference>,
+}
+
+/// Checksum header of S3 uploads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Checksum {
+    /// No header, which every compatible store accepts.
+    #[default]
+    None,
+    /// SHA-256.
+    #[serde(rename = "SHA256")]
+    Sha256,
+}
+
+/// What a cloud needs to give credentials to a pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct WorkloadIdentity {
+    /// Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::annotation_map")]
+    pub service_account_annotations: BTreeMap<String, String>,
+    /// Labels of the pods that use it, such as azure.workload.identity/use.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::label_map")]
+    pub pod_labels: BTreeMap<String, String>,
+}
+
+/// When base backups are taken.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BaseSchedule {
+    /// A five-field cron expression, or a macro such as @daily.
+    #[serde(default = "base_schedule_default")]
+    #[schemars(length(min = 1, max = 128))]
+    pub schedule: String,
+    /// IANA time zone of the schedule, such as Europe/Berlin.
+    #[serde(default = "time_zone_default")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: String,
+}
+
+/// When backups are verified.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct VerifySchedule {
+    /// Whether to verify on schedule. A requested verification runs either way.
+    #[serde(default = "enabled_default")]
+    pub enabled: bool,
+    /// A five-field cron expression, or a macro such as @weekly.
+    #[serde(default = "verify_schedule_default")]
+    #[schemars(length(min = 1, max = 128))]
+    pub schedule: String,
+    /// IANA time zone of the schedule, such as Europe/Berlin.
+    #[serde(default = "time_zone_default")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: String,
+}
+
+impl Default for BaseSchedule {
+    fn default() -> Self {
+        Self {
+            schedule: base_schedule_default(),
+            time_zone: time_zone_default(),
+        }
+    }
+}
+
+impl Default for VerifySchedule {
+    fn default() -> Self {
+        Self {
+            enabled: enabled_default(),
+            schedule: verify_schedule_default(),
+            time_zone: time_zone_default(),
+        }
+    }
+}
+
+/// A `LocalObjectReference` whose name is required and bounded.
+fn secret_reference(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    schemars::json_schema!({
+        "type": "object",
+        "required": ["name"],
+        "properties": {"name": {
+            "description": "Name of a Secret in the cluster's namespace.",
+            "type": "string",
+            "minLength": 1,
+            "maxLength": 253,
+        }},
+    })
+}
+
+fn archive_interval_default() -> String {
+    "10s".into()
+}
+
+fn retention_default() -> String {
+    "168h".into()
+}
+
+fn base_schedule_default() -> String {
+    "0 2 * * *".into()
+}
+
+fn verify_schedule_default() -> String {
+    "0 4 * * 0".into()
+}
+
+fn time_zone_default() -> String {
+    "UTC".into()
+}
+
+fn enabled_default() -> bool {
+    true
+}

@@ -1,0 +1,62 @@
+//! The reasons of the conditions `BackedUp` and `Restored`.
+
+string_enum! {
+    /// The state of backups or of a restore. Those from `InvalidConfiguration` on are causes that
+    /// `standby-node` reports, and appear in both conditions.
+    BackupReason {
+        /// `BackedUp`: committed writes reach the archive in time.
+        Archiving = "Archiving",
+        /// `BackedUp`, with status `Unknown`: the cluster is hibernated or a replica cluster.
+        Suspended = "Suspended",
+        /// `BackedUp`: the cluster is starting, or the first base backup is not complete.
+        AwaitingFirstBackup = "AwaitingFirstBackup",
+        /// `BackedUp`: the format level that backups need cannot be raised yet.
+        AwaitingFormatLevel = "AwaitingFormatLevel",
+        /// `BackedUp`: the archiver does not run, or does not report.
+        ArchiverUnavailable = "ArchiverUnavailable",
+        /// `BackedUp`: a committed write has not been archived in time.
+        ArchiveLagging = "ArchiveLagging",
+        /// `BackedUp`: writes were not archived, and no later base backup is complete yet.
+        ArchiveGap = "ArchiveGap",
+        /// `BackedUp`: the last verification failed.
+        VerificationFailed = "VerificationFailed",
+        /// `Restored`: the data was restored or imported.
+        Restored = "Restored",
+        /// `Restored`: the restore is starting or running.
+        Restoring = "Restoring",
+        /// `Restored`: the cluster has data from elsewhere, so `spec.bootstrap` was ignored.
+        NotRestored = "NotRestored",
+        /// `Stalled`: the restore failed; `Restored` has the cause.
+        RestoreFailed = "RestoreFailed",
+        /// A setting, or a Secret with credentials, CAs or keys, is missing or invalid.
+        InvalidConfiguration = "InvalidConfiguration",
+        /// The store does not answer, or answers with an error of its own.
+        StoreUnreachable = "StoreUnreachable",
+        /// The store rejects the credentials.
+        AccessDenied = "AccessDenied",
+        /// The bucket does not exist.
+        BucketNotFound = "BucketNotFound",
+        /// The store has no backup of that cluster.
+        ArchiveNotFound = "ArchiveNotFound",
+        /// The store has backups of several clusters with that name, and none was chosen.
+        ArchiveAmbiguous = "ArchiveAmbiguous",
+        /// The archive belongs to another interface or another history.
+        ArchiveConflict = "ArchiveConflict",
+        /// An object is missing, truncated or fails its checksum.
+        ArchiveDamaged = "ArchiveDamaged",
+        /// A newer version wrote the archive.
+        NewerFormat = "NewerFormat",
+        /// The encryption key of an object is missing or wrong.
+        WrongKey = "WrongKey",
+        /// The restore target is outside the archive.
+        TargetOutOfRange = "TargetOutOfRange",
+        /// The file is not a usable etcd snapshot.
+        InvalidSnapshot = "InvalidSnapshot",
+        /// No node feeds the archiver.
+        SourceUnreachable = "SourceUnreachable",
+        /// The volume is full, in use or failing.
+        VolumeError = "VolumeError",
+        /// Any other failure; the message has the cause.
+        Failed = "Failed",
+    }
+}

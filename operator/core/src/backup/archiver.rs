@@ -1,0 +1,115 @@
+//! Keeps the archiver running, and tells it where the nodes are and when a base backup is due.
+
+use std::cmp::Reverse;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::NodeRole;
+use standby_api::backup::BackupStatus;
+use standby_api::reasons::{BackupReason, Phase};
+
+use super::{Inputs, Pass, State};
+use crate::limits::LEVEL_BACKUPS;
+use crate::model::role_in;
+use crate::resources::backup::{self, Task};
+use crate::spec::backup::Archive;
+
+/// The archiver's configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchiverConfig {
+    /// The name and IP address of each node that may feed it, the primary first.
+    pub sources: Vec<(String, String)>,
+    /// It takes a base backup unless it has started one since this time.
+    pub base_due: Option<Timestamp>,
+}
+
+impl Inputs<'_> {
+    /// The state of `BackedUp` while no backups are taken on purpose.
+    pub(super) fn suspension(self) -> Option<State> {
+        let message = if self.cluster.sites.is_replica() {
+            "a replica cluster takes no backups until it is promoted"
+        } else if self.plan.phase == Phase::Hibernated {
+            "the cluster is hibernated"
+        } else {
+            return None;
+        };
+        Some(State {
+            status: "Unknown",
+            ..State::fails(BackupReason::Suspended, message)
+        })
+    }
+
+    /// The state of `BackedUp` while the cluster is not ready for an archiver. Nodes would refuse
+    /// it below the format level that gives the log its timestamps.
+    pub(super) fn prerequisite(self) -> Option<State> {
+        let has_view = self.observation.view().is_some();
+        if has_view && self.observation.level() >= LEVEL_BACKUPS {
+            return None;
+        }
+        let mut deferred = self.plan.deferred.iter();
+        let raise = deferred.find(|step| step.what.contains("format level"));
+        Some(match raise {
+            Some(step) => State::fails(
+                BackupReason::AwaitingFormatLevel,
+                format!("backups need format level {LEVEL_BACKUPS}: {}", step.why),
+            ),
+            None => State::fails(
+                BackupReason::AwaitingFirstBackup,
+                format!("waiting for the cluster: {}", self.plan.why),
+            ),
+        })
+    }
+
+    fn sources(self) -> Vec<(String, String)> {
+        let observation = self.observation;
+        let nodes = observation.nodes.iter();
+        let mut sources: Vec<(String, String)> = nodes
+            .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
+            .collect();
+        // A base backup from a node with holes would lack old revisions.
+        sources.sort_by_key(|(name, _)| {
+            let is_primary = role_in(observation.view(), name) == NodeRole::Primary;
+            (Reverse(is_primary), observation.has_holes(name))
+        });
+        sources
+    }
+}
+
+impl Pass<'_> {
+    pub(super) fn supervise_archiver(
+        &mut self,
+        archive: &Archive,
+        requested: Option<Timestamp>,
+        status: &mut BackupStatus,
+    ) {
+        let inputs = self.inputs;
+        if inputs.suspension().is_some() {
+            status.base_due_since = None;
+            return self.delete(Task::Archive, "backups are suspended");
+        }
+        let base_due = archive.base.last_due(inputs.moment.wall).max(requested);
+        if let Some(catalog) = inputs.catalog() {
+            let is_due = catalog.bases.is_empty() || base_due > Some(catalog.base_covers);
+            let since = status.base_due_since.take();
+            status.base_due_since = is_due.then(|| since.unwrap_or(Time(inputs.moment.wall)));
+        }
+        self.plan.config = Some(ArchiverConfig {
+            sources: inputs.sources(),
+            base_due,
+        });
+
+        let restored_from = self.status.restored_from.as_deref();
+        let wanted = backup::archiver(inputs.cluster, archive, restored_from);
+        match inputs.pod(Task::Archive) {
+            None if inputs.prerequisite().is_none() => self.create(Task::Archive, wanted),
+            Some(pod) if pod.host_down && inputs.report().is_none() => {
+                self.delete(Task::Archive, "its host is down");
+            }
+            Some(pod) if pod.finished => self.delete(Task::Archive, "it has terminated"),
+            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
+                self.delete(Task::Archive, "the spec has changed");
+            }
+            None | Some(_) => {}
+        }
+    }
+}

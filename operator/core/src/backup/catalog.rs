@@ -1,0 +1,81 @@
+//! The parts of `status.backup` that describe the content of the archive.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
+use standby_api::Interface;
+use standby_api::backup::{BACKUP_ROWS_MAX, BackupStatus, BaseBackup, RestorableRange};
+use standby_api::reasons::EventReason;
+use standby_core::Micros;
+
+use super::limits::REPORT_AGE_MAX_MS;
+use super::{Inputs, Pass};
+use crate::model::{ArchiveReport, ArchivedBase, Catalog};
+use crate::status::fields::{saturating_i64, truncate};
+
+/// The schema's maximum length of a base backup's name.
+const NAME_LENGTH_MAX: usize = 128;
+
+impl<'a> Inputs<'a> {
+    /// The archiver's report, unless it has fallen silent.
+    pub(super) fn report(self) -> Option<&'a ArchiveReport> {
+        let age_max = Micros::from_millis(REPORT_AGE_MAX_MS);
+        let report = self.facts.report.as_ref();
+        report.filter(|report| self.moment.now.since(report.at) <= age_max)
+    }
+
+    pub(super) fn catalog(self) -> Option<&'a Catalog> {
+        self.report()?.catalog.as_ref()
+    }
+}
+
+impl Pass<'_> {
+    /// The previous `status.backup`, updated from the archiver's report. Without a report it stays,
+    /// since the archive is most needed when nothing runs.
+    pub(super) fn catalog_status(&mut self) -> BackupStatus {
+        let (cluster, previous) = (self.inputs.cluster, self.inputs.previous_backup());
+        let mut status = previous.cloned().unwrap_or_default();
+        status.cluster_id = cluster.id.to_string();
+        let Some(catalog) = self.inputs.catalog() else {
+            return status;
+        };
+        let (known_base, known_gaps) = (status.bases.first().cloned(), status.gaps());
+        let ranges = catalog.ranges.iter().rev().take(BACKUP_ROWS_MAX);
+        let ranges = ranges.map(|range| RestorableRange {
+            history: saturating_i64(range.history),
+            from: MicroTime(range.from),
+            until: MicroTime(range.until),
+        });
+        status.restorable = ranges.collect();
+        let bases = catalog.bases.iter().rev().take(BACKUP_ROWS_MAX);
+        status.bases = bases.map(|it| base_row(it, cluster.interface)).collect();
+        status.last_base = status.bases.first().map(|base| base.time.clone());
+        let has_base = status.last_base.is_some();
+        status.archived_index = has_base.then(|| saturating_i64(catalog.archived.0));
+        status.stored_bytes = Some(saturating_i64(catalog.stored_bytes));
+
+        if let Some(base) = status.bases.first()
+            && known_base.is_none_or(|known| known.name != base.name)
+        {
+            let message = format!("base backup {} has {} bytes", base.name, base.bytes);
+            self.emit(EventReason::BackupCompleted, message);
+        }
+        if status.gaps() > known_gaps {
+            let message = "the archive has a new gap: some times cannot be restored; see \
+                           .status.backup.restorable";
+            self.emit(EventReason::ArchiveGap, message);
+        }
+        status
+    }
+}
+
+fn base_row(base: &ArchivedBase, interface: Interface) -> BaseBackup {
+    let is_etcd = interface == Interface::Etcd;
+    BaseBackup {
+        name: truncate(&base.name, NAME_LENGTH_MAX),
+        history: saturating_i64(base.history),
+        time: Time(base.time),
+        revision: is_etcd.then(|| saturating_i64(base.mark)),
+        tid: (!is_etcd).then(|| format!("{:#018x}", base.mark)),
+        bytes: saturating_i64(base.bytes),
+        verified: base.verified.map(Time),
+    }
+}

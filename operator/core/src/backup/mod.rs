@@ -1,0 +1,245 @@
+//! Supervises the pods that archive, verify and restore, and adds their state to the status.
+//!
+//! It runs after the planner and only reads the plan, so no problem with backups can delay a
+//! failover. The planner's own part is to hold the nodes back during a restore.
+
+mod archiver;
+mod catalog;
+mod health;
+mod lag;
+mod limits;
+mod requests;
+mod restore;
+mod verify;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::StandbyClusterStatus;
+use standby_api::backup::BackupStatus;
+use standby_api::reasons::{BackupReason, EventReason, Phase};
+use standby_core::Micros;
+
+pub use self::archiver::ArchiverConfig;
+use self::lag::LagMeter;
+use self::requests::Requests;
+use crate::model::{BackupFacts, Event, Moment, Observation, TaskPod};
+use crate::plan::Plan;
+use crate::resources::backup::{Task, TaskObjects};
+use crate::spec::backup::Archive;
+use crate::spec::validate::ValidatedCluster;
+use crate::status::fields::truncate_text;
+use crate::tracker::Tracker;
+
+/// Everything that a decision about backups may depend on.
+#[derive(Clone, Copy)]
+pub(crate) struct Inputs<'a> {
+    pub cluster: &'a ValidatedCluster,
+    pub observation: &'a Observation,
+    pub plan: &'a Plan,
+    pub tracker: &'a Tracker,
+    pub facts: &'a BackupFacts,
+    /// The last computed status.
+    pub previous: Option<&'a StandbyClusterStatus>,
+    pub moment: Moment,
+}
+
+/// What to do about a cluster's backup pods.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BackupPlan {
+    /// The changes to pods.
+    pub actions: Vec<TaskAction>,
+    /// What to send to the archiver.
+    pub config: Option<ArchiverConfig>,
+    /// The Events to emit. Each marks a change, so no later plan repeats it.
+    pub events: Vec<Event>,
+    /// Plan again after this long even if nothing changes.
+    pub requeue_after: Option<Micros>,
+}
+
+/// A change to a pod that archives, verifies or restores.
+#[derive(Clone, Debug, PartialEq)]
+pub enum TaskAction {
+    /// Create the pod, after its `ServiceAccount` and `NetworkPolicy`.
+    Create(Task, Box<TaskObjects>),
+    /// Delete the pod.
+    Delete {
+        /// The pod's task.
+        task: Task,
+        /// The UID of the pod to delete.
+        uid: String,
+        /// Do not wait for the kubelet to confirm termination.
+        force: bool,
+        /// The reason, for the log.
+        why: &'static str,
+    },
+}
+
+/// The state that is carried from one pass to the next. A new leader starts without it.
+#[derive(Debug, Default)]
+pub(crate) struct BackupSupervisor {
+    lag: LagMeter,
+    /// Since when the archiver has had a problem that often passes by itself.
+    troubled_since: Option<Micros>,
+}
+
+/// One pass: its inputs, and the plan and the status under construction.
+struct Pass<'a> {
+    inputs: Inputs<'a>,
+    status: &'a mut StandbyClusterStatus,
+    plan: BackupPlan,
+}
+
+/// A condition without its type and timestamps.
+struct State {
+    status: &'static str,
+    reason: BackupReason,
+    message: String,
+}
+
+impl State {
+    fn holds(reason: BackupReason, message: impl Into<String>) -> Self {
+        Self {
+            status: "True",
+            reason,
+            message: message.into(),
+        }
+    }
+
+    fn fails(reason: BackupReason, message: impl Into<String>) -> Self {
+        Self {
+            status: "False",
+            ..Self::holds(reason, message)
+        }
+    }
+
+    /// A failure as `standby-node` reports it. A newer image may know more reasons.
+    fn reported(reason: &str, message: &str) -> Self {
+        Self::fails(reason.parse().unwrap_or(BackupReason::Failed), message)
+    }
+}
+
+impl BackupSupervisor {
+    /// Plans the backup pods, and completes `status`.
+    pub(crate) fn plan(
+        &mut self,
+        inputs: Inputs<'_>,
+        status: &mut StandbyClusterStatus,
+    ) -> BackupPlan {
+        let mut pass = Pass {
+            inputs,
+            status,
+            plan: BackupPlan::default(),
+        };
+        pass.supervise_restore();
+        let requests = Requests::pending(inputs);
+        if let Some(archive) = &inputs.cluster.backups.archive {
+            self.supervise_archive(&mut pass, archive, &requests);
+        } else {
+            *self = Self::default();
+            pass.delete(Task::Archive, "spec.backup is not set");
+            pass.delete(Task::Verify, "spec.backup is not set");
+        }
+        pass.report_requests(&requests);
+        if inputs.plan.withheld.is_some() || inputs.plan.phase == Phase::Deleting {
+            pass.plan.actions.clear();
+        }
+        pass.plan
+    }
+
+    fn supervise_archive(&mut self, pass: &mut Pass<'_>, archive: &Archive, requests: &Requests) {
+        let inputs = pass.inputs;
+        let mut backup = pass.catalog_status();
+        backup.lag_ms = self.lag.measure(inputs, backup.archived_index);
+        pass.supervise_archiver(archive, requests.base_due(), &mut backup);
+        pass.supervise_verification(archive, requests.verification_due(), &mut backup);
+        pass.report_health(archive, &backup, &mut self.troubled_since);
+        pass.status.backup = Some(backup);
+        if inputs.plan.phase != Phase::Hibernated {
+            pass.plan.requeue_after = Some(Micros::from_millis(limits::POLL_MS));
+        }
+    }
+}
+
+impl<'a> Inputs<'a> {
+    fn pod(self, task: Task) -> Option<&'a TaskPod> {
+        self.facts.pods.get(&task)
+    }
+
+    fn previous_backup(self) -> Option<&'a BackupStatus> {
+        self.previous?.backup.as_ref()
+    }
+
+    fn previous_condition(self, kind: &str) -> Option<&'a Condition> {
+        self.previous?.conditions.iter().find(|it| it.type_ == kind)
+    }
+
+    /// Why a task's pod does not run, as far as Kubernetes says, in a sentence about that pod.
+    fn why_not_running(self, task: Task) -> Option<String> {
+        let name = task.pod_name(&self.cluster.name);
+        let Some(pod) = self.pod(task) else {
+            let rejection = self.facts.rejections.get(&task).cloned();
+            return rejection.or_else(|| Some(format!("pod {name} does not exist yet")));
+        };
+        let state = match &pod.exit {
+            _ if pod.host_down => "is on a host that is down".to_owned(),
+            _ if pod.running => return None,
+            Some(exit) => format!("has exited: {}", exit.message),
+            None if pod.waiting_reason.is_empty() => "is starting".to_owned(),
+            None => format!("does not run: {}", pod.waiting_reason),
+        };
+        Some(format!("pod {name} {state}"))
+    }
+}
+
+impl Pass<'_> {
+    fn create(&mut self, task: Task, objects: TaskObjects) {
+        let action = TaskAction::Create(task, Box::new(objects));
+        self.plan.actions.push(action);
+    }
+
+    /// Deletes a task's pod, if it has one. A host that is down would never confirm that, and a
+    /// process that outlives its pod does no harm: two archivers write the same objects.
+    fn delete(&mut self, task: Task, why: &'static str) {
+        let pod = self.inputs.pod(task);
+        if let Some(pod) = pod.filter(|pod| !pod.deleting || pod.host_down) {
+            self.plan.actions.push(TaskAction::Delete {
+                task,
+                uid: pod.uid.clone(),
+                force: pod.host_down,
+                why,
+            });
+        }
+    }
+
+    fn emit(&mut self, reason: EventReason, message: impl Into<String>) {
+        self.plan.events.push(Event::new(reason, message));
+    }
+
+    /// Sets a condition, and returns whether its reason has changed.
+    fn set_condition(&mut self, kind: &str, state: &State) -> bool {
+        let previous = self.inputs.previous_condition(kind);
+        let unchanged = previous.filter(|previous| previous.status == state.status);
+        let condition = Condition {
+            type_: kind.to_owned(),
+            status: state.status.to_owned(),
+            reason: state.reason.to_string(),
+            message: truncate_text(&state.message),
+            last_transition_time: unchanged.map_or(Time(self.inputs.moment.wall), |previous| {
+                previous.last_transition_time.clone()
+            }),
+            observed_generation: self.status.observed_generation,
+        };
+        let conditions = &mut self.status.conditions;
+        match conditions.iter_mut().find(|it| it.type_ == kind) {
+            Some(existing) => *existing = condition,
+            None => conditions.push(condition),
+        }
+        previous.is_none_or(|previous| previous.reason != state.reason.as_str())
+    }
+
+    fn keep_condition(&mut self, previous: &Condition) {
+        self.status.conditions.push(Condition {
+            observed_generation: self.status.observed_generation,
+            ..previous.clone()
+        });
+    }
+}

@@ -1,0 +1,146 @@
+//! The requests `standby.dev/backup` and `standby.dev/verify-backup`.
+//!
+//! A request's value only tells it from the previous one. It is due at the time at which the
+//! operator accepted it, which its row in `status.orders` preserves, so the user's clock does not
+//! matter.
+
+use std::cmp::Reverse;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP};
+use standby_api::orders::short;
+use standby_api::{OrderOutcome, OrderStatus, names};
+
+use super::{Inputs, Pass};
+use crate::resources::backup::Task;
+use crate::status::fields::truncate_text;
+
+/// The requests that have no final outcome yet.
+pub(super) struct Requests {
+    base: Option<Request>,
+    verification: Option<Request>,
+}
+
+struct Request {
+    name: &'static str,
+    value: String,
+    due: Timestamp,
+}
+
+type Verdict = (OrderOutcome, String);
+
+impl Requests {
+    pub(super) fn pending(inputs: Inputs<'_>) -> Self {
+        Self {
+            base: Request::pending(inputs, short(ANNOTATION_BACKUP)),
+            verification: Request::pending(inputs, short(ANNOTATION_VERIFY_BACKUP)),
+        }
+    }
+
+    pub(super) fn base_due(&self) -> Option<Timestamp> {
+        self.base.as_ref().map(|request| request.due)
+    }
+
+    pub(super) fn verification_due(&self) -> Option<Timestamp> {
+        self.verification.as_ref().map(|request| request.due)
+    }
+}
+
+impl Request {
+    fn pending(inputs: Inputs<'_>, name: &'static str) -> Option<Self> {
+        let mut given = inputs.observation.cluster.requests.given.iter();
+        let value = &given
+            .find(|it| it.name == name && it.error.is_none())?
+            .value;
+        let mut rows = inputs.previous.into_iter().flat_map(|it| &it.orders);
+        let due = match rows.find(|row| row.order == name && row.value == *value) {
+            Some(row) if row.outcome == OrderOutcome::Accepted => row.time.0,
+            Some(_) => return None,
+            // The API server stores whole seconds. Rounding down would accept an older backup.
+            None => Timestamp::from_second(inputs.moment.wall.as_second() + 1).ok()?,
+        };
+        let value = value.clone();
+        Some(Self { name, value, due })
+    }
+}
+
+impl Pass<'_> {
+    pub(super) fn report_requests(&mut self, requests: &Requests) {
+        if let Some(request) = &requests.base {
+            let verdict = self.refusal();
+            let verdict = verdict.unwrap_or_else(|| self.base_verdict(request.due));
+            self.record(request, verdict);
+        }
+        if let Some(request) = &requests.verification {
+            let verdict = self.refusal();
+            let verdict = verdict.unwrap_or_else(|| self.verification_verdict(request.due));
+            self.record(request, verdict);
+        }
+    }
+
+    fn refusal(&self) -> Option<Verdict> {
+        let why = match self.inputs.cluster.backups.archive {
+            None => "spec.backup is not set".to_owned(),
+            Some(_) => self.inputs.suspension()?.message,
+        };
+        Some((OrderOutcome::Refused, why))
+    }
+
+    fn base_verdict(&self, due: Timestamp) -> Verdict {
+        let inputs = self.inputs;
+        let catalog = inputs.catalog().filter(|it| it.base_covers >= due);
+        if let Some(base) = catalog.and_then(|catalog| catalog.bases.last()) {
+            let message = format!("base backup {} has {} bytes", base.name, base.bytes);
+            return (OrderOutcome::Done, message);
+        }
+        let uploaded = inputs.report().and_then(|it| it.running_base_bytes);
+        let message = match (self.obstacle(), uploaded) {
+            (Some(obstacle), _) => obstacle,
+            (None, Some(bytes)) => format!("uploading: {} MiB so far", bytes >> 20),
+            (None, None) => "the base backup is starting".to_owned(),
+        };
+        (OrderOutcome::Accepted, message)
+    }
+
+    fn verification_verdict(&self, due: Timestamp) -> Verdict {
+        let backup = self.status.backup.as_ref();
+        let last = backup.and_then(|backup| backup.verification.as_ref());
+        let message = match last.filter(|last| last.due.0 >= due) {
+            Some(last) if last.succeeded => return (OrderOutcome::Done, last.message.clone()),
+            Some(last) => return (OrderOutcome::Refused, last.message.clone()),
+            None => self.obstacle(),
+        };
+        let message = message.or_else(|| self.inputs.why_not_running(Task::Verify));
+        let message = message.unwrap_or_else(|| "restoring and comparing".to_owned());
+        (OrderOutcome::Accepted, message)
+    }
+
+    /// Why the archiver cannot work, if it cannot.
+    fn obstacle(&self) -> Option<String> {
+        let why = match self.inputs.report() {
+            Some(report) => &report.failure.as_ref()?.1,
+            None => "the archiver does not report; see the condition BackedUp",
+        };
+        Some(format!("waiting: {why}"))
+    }
+
+    fn record(&mut self, request: &Request, (outcome, reason): Verdict) {
+        let time = match outcome {
+            OrderOutcome::Accepted => request.due,
+            _ => request.due.max(self.inputs.moment.wall),
+        };
+        let rows = &mut self.status.orders;
+        rows.retain(|row| row.order != request.name || row.value != request.value);
+        // The row is the only record of the due time, so it must not be the one that is dropped.
+        rows.truncate(names::ORDERS_MAX - 1);
+        rows.push(OrderStatus {
+            order: request.name.to_owned(),
+            value: request.value.clone(),
+            outcome,
+            reason: truncate_text(&reason),
+            time: Time(time),
+        });
+        rows.sort_by_key(|row| Reverse(row.time.0));
+    }
+}

@@ -1,0 +1,186 @@
+//! What the operator knows about the pods that archive, verify and restore.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::Deserialize;
+use standby_api::StandbyClusterStatus;
+use standby_core::{Index, Micros};
+
+use crate::resources::backup::Task;
+
+/// The part of a restore that the planner depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BootstrapFacts {
+    /// The status shows that the cluster has had a view.
+    pub had_view: bool,
+    /// The UID of the PVC that a restore has filled.
+    pub filled_pvc: Option<String>,
+}
+
+/// The backup pods of a cluster, and what they report.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BackupFacts {
+    /// The pods that exist.
+    pub pods: BTreeMap<Task, TaskPod>,
+    /// The archiver's last report, if its session is open.
+    pub report: Option<ArchiveReport>,
+    /// The status in the API server. A pod is kept until its result is in there.
+    pub stored: Option<StandbyClusterStatus>,
+    /// Why the API server rejected a task's pod, until one is created.
+    pub rejections: BTreeMap<Task, String>,
+}
+
+impl BackupFacts {
+    /// The UID of the PVC that a restore has filled.
+    #[must_use]
+    pub fn filled_pvc(&self) -> Option<String> {
+        let pod = self.pods.get(&Task::Restore)?;
+        pod.exit.as_ref().filter(|exit| exit.succeeded)?;
+        pod.subject.clone()
+    }
+}
+
+/// The state of a pod that archives, verifies or restores.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct TaskPod {
+    /// The pod's UID.
+    pub uid: String,
+    /// The pod's IP address.
+    pub ip: Option<String>,
+    /// The pod's `creationTimestamp`.
+    pub created_at: Timestamp,
+    /// The hash that it was created with.
+    pub built_from: Option<String>,
+    /// What it works on: a PVC's UID, or the time for which a verification was due.
+    pub subject: Option<String>,
+    /// The pod is being deleted.
+    pub deleting: bool,
+    /// The pod's phase is `Failed` or `Succeeded`, so it will never run again.
+    pub finished: bool,
+    /// The container runs.
+    pub running: bool,
+    /// When the running container started.
+    pub started_at: Option<Timestamp>,
+    /// The pod's host is not ready, or gone.
+    pub host_down: bool,
+    /// Kubernetes' reason why the container does not run. Empty if it runs or none is given.
+    pub waiting_reason: String,
+    /// How the container last exited. It may have been restarted since.
+    pub exit: Option<Exit>,
+}
+
+/// The result of a process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Exit {
+    /// The exit code was zero.
+    #[serde(skip)]
+    pub succeeded: bool,
+    /// The cause of a failure, in `CamelCase`. Empty if the process gave none.
+    pub reason: String,
+    /// What was done, or why it failed.
+    pub message: String,
+    /// The ID of the cluster whose backup was restored.
+    pub cluster_id: Option<String>,
+}
+
+impl Exit {
+    /// Reads a container's termination message: the result as JSON or, if the process did not get
+    /// that far, the end of its log. `cause` is the container runtime's, such as `OOMKilled`.
+    #[must_use]
+    pub fn parse(code: i32, cause: &str, text: &str) -> Self {
+        let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+        // A usage error is followed by hints.
+        let usage_error = lines.clone().find(|line| line.starts_with("error: "));
+        let line = usage_error.or(lines.next_back()).unwrap_or_default();
+        let mut exit = serde_json::from_str(line).unwrap_or_else(|_| Self {
+            message: line.to_owned(),
+            ..Self::default()
+        });
+        exit.succeeded = code == 0;
+        if exit.reason.is_empty() {
+            let message = format!("{cause}, exit code {code}: {}", exit.message);
+            message
+                .trim_end_matches([':', ' '])
+                .clone_into(&mut exit.message);
+        }
+        exit
+    }
+}
+
+/// One report from the archiver.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveReport {
+    /// When the report arrived.
+    pub at: Micros,
+    /// The content of the store, once the archiver has listed it.
+    pub catalog: Option<Catalog>,
+    /// The bytes uploaded so far, if a base backup is running.
+    pub running_base_bytes: Option<u64>,
+    /// Why archiving fails: a reason in `CamelCase`, and a sentence.
+    pub failure: Option<(String, String)>,
+    /// Entries were not archived, and no later base backup is complete yet.
+    pub gap: bool,
+}
+
+/// What an archive holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The last index that can be restored.
+    pub archived: Index,
+    /// The restorable periods, oldest first.
+    pub ranges: Vec<ArchivedRange>,
+    /// The complete base backups, oldest first.
+    pub bases: Vec<ArchivedBase>,
+    /// The latest due time that a complete base backup satisfies.
+    pub base_covers: Timestamp,
+    /// The size of all objects.
+    pub stored_bytes: u64,
+}
+
+/// A period without gaps in one history.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchivedRange {
+    /// Zero, or the epoch of the forced promotion that began the history.
+    pub history: u64,
+    /// The earliest restorable time.
+    pub from: Timestamp,
+    /// The latest restorable time.
+    pub until: Timestamp,
+}
+
+/// A complete base backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ArchivedBase {
+    /// Its name in the store.
+    pub name: String,
+    /// The history that it belongs to.
+    pub history: u64,
+    /// etcd's revision, or ZEO's last transaction ID.
+    pub mark: u64,
+    /// The time of the data that it holds.
+    pub time: Timestamp,
+    /// Its size in the store.
+    pub bytes: u64,
+    /// When it was last verified.
+    pub verified: Option<Timestamp>,
+}
+
+impl ArchiveReport {
+    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
+    #[must_use]
+    pub fn differs_significantly(&self, previous: &Self) -> bool {
+        fn summary(report: &ArchiveReport) -> impl PartialEq {
+            let catalog = report.catalog.as_ref();
+            (
+                catalog.map(|it| (&it.bases, it.base_covers, it.ranges.len())),
+                report.running_base_bytes.is_some(),
+                report.failure.as_ref().map(|(reason, _)| reason),
+                report.gap,
+            )
+        }
+        summary(self) != summary(previous)
+    }
+}

@@ -1,0 +1,34 @@
+//! Holds the nodes back while the first one's volume is being filled.
+
+use super::planner::Planner;
+use crate::model::{Action, NodeFacts};
+use crate::rules::restore;
+
+impl Planner<'_> {
+    /// Plans only for the first node if a restore is in progress, and returns whether one is.
+    pub(super) fn plan_restore(&mut self) -> bool {
+        let Some((name, facts)) = restore::first_node(self.ctx) else {
+            return false;
+        };
+        let missing = NodeFacts::default();
+        let facts = facts.unwrap_or(&missing);
+        if restore::awaiting_data(self.ctx).is_none() {
+            // It is scheduled first, because its volume may be bound to a host.
+            if facts.pod.is_none() {
+                self.create_pod(name, "its volume has been filled");
+            }
+            return facts.pod.is_none();
+        }
+        if let Some(pod) = facts.active_pod() {
+            let why = "its volume must be filled first";
+            self.plan.act(Action::delete_pod(name, pod), why);
+        } else if facts.pod.is_some() {
+            self.await_termination(name, facts);
+        } else if facts.pvc.is_none() {
+            let node = name.to_owned();
+            let why = "spec.bootstrap needs a volume to fill";
+            self.plan.act(Action::CreatePvc { node }, why);
+        }
+        true
+    }
+}

@@ -1,0 +1,337 @@
+//! The pods that archive, verify and restore, with their `ServiceAccount` and `NetworkPolicy`. Only
+//! these pods get the keys to the store; the nodes never do.
+
+mod command;
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{
+    Affinity, Container, ContainerPort, EphemeralVolumeSource, PersistentVolumeClaimTemplate,
+    PersistentVolumeClaimVolumeSource, Pod, PodSpec, ResourceRequirements, ServiceAccount, Volume,
+};
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store};
+use standby_api::{names, site};
+
+use self::command::Command;
+use super::{limits, meta, network_policy, pod, pvc, secret};
+use crate::spec::backup::Archive;
+use crate::spec::validate::ValidatedCluster;
+
+/// The name of the only container of these pods.
+pub const CONTAINER: &str = "backup";
+/// The site as which the archiver subscribes to the feed. The dot keeps it apart from users' sites.
+pub const SITE: &str = "archiver.backup";
+/// Pod annotation: the UID of the PVC that a restore fills, or the time for which a verification
+/// was due.
+pub const ANNOTATION_SUBJECT: &str = "standby.dev/subject";
+
+const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
+const ARCHIVER_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
+
+/// What a pod does. A cluster has at most one of each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Task {
+    /// Uploads base backups and the log.
+    Archive,
+    /// Restores the newest backups to a temporary volume and compares them.
+    Verify,
+    /// Fills the first node's volume.
+    Restore,
+}
+
+impl Task {
+    /// Every task.
+    pub const ALL: [Self; 3] = [Self::Archive, Self::Verify, Self::Restore];
+
+    /// The name of the pod. It ends in no number, so it is no node's.
+    #[must_use]
+    pub fn pod_name(self, cluster: &str) -> String {
+        match self {
+            Self::Archive => format!("{cluster}-backup"),
+            Self::Verify => format!("{cluster}-verify"),
+            Self::Restore => format!("{cluster}-restore"),
+        }
+    }
+
+    /// The name of the `ServiceAccount`. A restore may read from another store than backups go to.
+    #[must_use]
+    pub fn account_name(self, cluster: &str) -> String {
+        match self {
+            Self::Archive | Self::Verify => Self::Archive.pod_name(cluster),
+            Self::Restore => self.pod_name(cluster),
+        }
+    }
+}
+
+/// A pod, and the `ServiceAccount` that it needs for workload identity.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TaskObjects {
+    /// The pod.
+    pub pod: Pod,
+    /// Its `ServiceAccount`, unless it has static credentials.
+    pub account: Option<ServiceAccount>,
+}
+
+impl TaskObjects {
+    /// The hash of everything that the pod is recreated for.
+    #[must_use]
+    pub fn built_from(&self) -> Option<&String> {
+        let annotations = self.pod.metadata.annotations.as_ref()?;
+        annotations.get(names::ANNOTATION_BUILT_FROM)
+    }
+}
+
+/// The name of the `NetworkPolicy`. The dot keeps it apart from that of a group named `backup`.
+#[must_use]
+pub fn policy_name(cluster: &str) -> String {
+    format!("{cluster}.backup")
+}
+
+/// Builds the archiver. `restored_from` is the ID of the cluster whose backup this one began with.
+#[must_use]
+pub fn archiver(
+    cluster: &ValidatedCluster,
+    archive: &Archive,
+    restored_from: Option<&str>,
+) -> TaskObjects {
+    let mut command = Command::new("archive", cluster, &archive.store, &directory(cluster));
+    command.flag("cluster-id", &cluster.id);
+    command.flag("interval", format!("{}s", archive.interval.as_secs()));
+    command.flag("retention", format!("{}s", archive.retention.as_secs()));
+    command.switch("keep-verified", archive.verify.is_some());
+    command.optional("restored-from", restored_from);
+    command.secret("tls", &secret::archiver_name(&cluster.name), false);
+    command.secret("site", &site::site_secret_name(&cluster.name, SITE), false);
+
+    let mut spec = pod_spec(cluster, command, "Always");
+    let given = archive.resources.clone();
+    let is_default = given.requests.is_empty() && given.limits.is_empty();
+    let small = ARCHIVER_REQUESTS.map(|(name, amount)| (name.into(), Quantity(amount.into())));
+    spec.containers[0].resources = Some(ResourceRequirements {
+        requests: Some(if is_default {
+            small.into()
+        } else {
+            given.requests
+        }),
+        limits: Some(given.limits),
+        claims: None,
+    });
+    spec.containers[0].ports = Some(vec![ContainerPort {
+        name: Some("control".to_owned()),
+        container_port: limits::PORT_CONTROL.into(),
+        ..ContainerPort::default()
+    }]);
+    objects(cluster, Task::Archive, &archive.store, spec, None)
+}
+
+/// Builds the verification that is due at `due`. Its volume is deleted with the pod.
+#[must_use]
+pub fn verification(cluster: &ValidatedCluster, archive: &Archive, due: Timestamp) -> TaskObjects {
+    let mut command = Command::new("verify", cluster, &archive.store, &directory(cluster));
+    command.flag("source-cluster-id", &cluster.id);
+    let claim = pvc::volume_claim(cluster, &first_node(cluster));
+    command.data(Volume {
+        ephemeral: Some(EphemeralVolumeSource {
+            volume_claim_template: Some(PersistentVolumeClaimTemplate {
+                metadata: None,
+                spec: claim.spec.unwrap_or_default(),
+            }),
+        }),
+        ..Volume::default()
+    });
+    let (spec, due) = (pod_spec(cluster, command, "Never"), due.to_string());
+    objects(cluster, Task::Verify, &archive.store, spec, Some(&due))
+}
+
+/// Builds the pod that fills the first node's PVC, whose UID is `pvc_uid`. `None` if `bootstrap`
+/// names no source.
+#[must_use]
+pub fn restore(
+    cluster: &ValidatedCluster,
+    bootstrap: &Bootstrap,
+    pvc_uid: &str,
+) -> Option<TaskObjects> {
+    let (store, revisions, mut command) = if let Some(restore) = &bootstrap.restore {
+        let command = restore_command(cluster, restore);
+        (&restore.store, restore.revisions, command)
+    } else {
+        let snapshot = bootstrap.etcd_snapshot.as_ref()?;
+        let mut command = Command::new("restore", cluster, &snapshot.store, "");
+        command.flag("etcd-snapshot", &snapshot.path);
+        command.switch("skip-hash-check", snapshot.skip_hash_check);
+        let options = &cluster.interface_options;
+        let mut flags = options.flags.iter().chain(&options.optional_flags);
+        let quota = flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes="));
+        command.optional("quota-backend-bytes", quota);
+        (&snapshot.store, snapshot.revisions, command)
+    };
+    let revisions = match revisions {
+        Revisions::Jump => "jump",
+        Revisions::Keep => "keep",
+    };
+    command.flag("revisions", revisions);
+    command.flag("name", first_node(cluster));
+    command.flag("cluster-id", &cluster.id);
+    // The pod may run again, and must then leave the data alone.
+    command.switch("if-empty", true);
+    command.data(Volume {
+        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+            claim_name: first_node(cluster),
+            read_only: None,
+        }),
+        ..Volume::default()
+    });
+    let spec = pod_spec(cluster, command, "OnFailure");
+    Some(objects(cluster, Task::Restore, store, spec, Some(pvc_uid)))
+}
+
+fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
+    let namespace = restore.namespace.as_ref().unwrap_or(&cluster.namespace);
+    let name = restore.name.as_ref().unwrap_or(&cluster.name);
+    let directory = format!("/{namespace}/{name}");
+    let mut command = Command::new("restore", cluster, &restore.store, &directory);
+    command.optional("source-cluster-id", restore.cluster_id.as_ref());
+    command.optional("history", restore.history);
+    let target = restore.target.clone().unwrap_or_default();
+    command.optional("time", target.time);
+    command.optional("revision", target.revision);
+    command.optional("tid", target.tid);
+    command
+}
+
+/// Builds the policy that admits only the operator, unless the spec disables policies. A policy
+/// cannot select the store by its name, so `networkPolicy.egress` allows every destination.
+#[must_use]
+pub fn policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
+    let has_egress = cluster.network_policy.as_ref()?.egress;
+    let mut policy_types = vec!["Ingress".to_owned()];
+    policy_types.extend(has_egress.then(|| "Egress".to_owned()));
+    let mut selected = meta::selector_labels(&cluster.name);
+    selected.insert(LABEL_COMPONENT.to_owned(), COMPONENT_BACKUP.to_owned());
+    let operator = Some(vec![network_policy::operator(cluster)]);
+    Some(NetworkPolicy {
+        metadata: meta::owned(cluster, policy_name(&cluster.name), labels(cluster)),
+        spec: Some(NetworkPolicySpec {
+            pod_selector: Some(network_policy::matching(selected)),
+            policy_types: Some(policy_types),
+            ingress: Some(vec![network_policy::allow(
+                [limits::PORT_CONTROL],
+                operator,
+            )]),
+            egress: has_egress.then(|| vec![NetworkPolicyEgressRule::default()]),
+        }),
+    })
+}
+
+/// Where the cluster's backups are, below the store's URL.
+fn directory(cluster: &ValidatedCluster) -> String {
+    format!("/{}/{}", cluster.namespace, cluster.name)
+}
+
+fn first_node(cluster: &ValidatedCluster) -> String {
+    meta::pod_name(&cluster.name, 1)
+}
+
+fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
+    let mut labels = meta::labels(cluster);
+    labels.insert(LABEL_COMPONENT.to_owned(), COMPONENT_BACKUP.to_owned());
+    labels
+}
+
+/// Takes the image, the security settings and the choice of hosts from a node's pod, so that the
+/// pod is admitted and scheduled wherever a node is.
+fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) -> PodSpec {
+    let node = pod::pod(cluster, &first_node(cluster), None);
+    let node = node.spec.unwrap_or_default();
+    let mut containers = node.containers.into_iter();
+    let container = containers.find(|it| it.name == pod::CONTAINER);
+    let container = container.unwrap_or_default();
+    let node_affinity = node.affinity.and_then(|it| it.node_affinity);
+    PodSpec {
+        containers: vec![Container {
+            name: CONTAINER.to_owned(),
+            args: Some(command.arguments),
+            volume_mounts: Some(command.mounts),
+            env: container.env,
+            image: container.image,
+            image_pull_policy: container.image_pull_policy,
+            resources: container.resources,
+            security_context: container.security_context,
+            termination_message_policy: container.termination_message_policy,
+            ..Container::default()
+        }],
+        volumes: Some(command.volumes),
+        restart_policy: Some(restart_policy.to_owned()),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        affinity: node_affinity.map(|it| Affinity {
+            node_affinity: Some(it),
+            ..Affinity::default()
+        }),
+        image_pull_secrets: node.image_pull_secrets,
+        node_selector: node.node_selector,
+        priority_class_name: node.priority_class_name,
+        runtime_class_name: node.runtime_class_name,
+        scheduler_name: node.scheduler_name,
+        security_context: node.security_context,
+        service_account_name: node.service_account_name,
+        tolerations: node.tolerations,
+        ..PodSpec::default()
+    }
+}
+
+fn objects(
+    cluster: &ValidatedCluster,
+    task: Task,
+    store: &Store,
+    mut spec: PodSpec,
+    subject: Option<&str>,
+) -> TaskObjects {
+    let identity = store.workload_identity.as_ref();
+    // A node's metadata has the user's, and the opt-outs from service meshes.
+    let node = pod::pod(cluster, &first_node(cluster), None).metadata;
+    let mut pod_labels = node.labels.unwrap_or_default();
+    pod_labels.retain(|key, _| !key.starts_with("app.kubernetes.io/"));
+    pod_labels.remove(names::LABEL_INSTANCE);
+    let mut annotations = node.annotations.unwrap_or_default();
+    annotations.remove(names::ANNOTATION_BUILT_FROM);
+    if task == Task::Archive {
+        let evictable = annotations.entry(pod::eviction::ANNOTATION_SAFE_TO_EVICT.to_owned());
+        evictable.or_insert_with(|| "true".to_owned());
+    }
+    let account = identity.map(|identity| {
+        let name = task.account_name(&cluster.name);
+        spec.service_account_name = Some(name.clone());
+        pod_labels.extend(identity.pod_labels.clone());
+        let mut metadata = meta::owned(cluster, name, labels(cluster));
+        metadata.annotations = Some(identity.service_account_annotations.clone());
+        ServiceAccount {
+            metadata,
+            automount_service_account_token: Some(false),
+            ..ServiceAccount::default()
+        }
+    });
+    // The account and the policy are written together with the pod, so they count as well.
+    let policy = policy(cluster).map(|policy| policy.spec);
+    let hashed = json!([spec, pod_labels, annotations, identity, policy]);
+    let digest = Sha256::digest(hashed.to_string());
+    let hash = digest.iter().take(8);
+    let hash = hash.fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
+    let built_from = names::ANNOTATION_BUILT_FROM.to_owned();
+    annotations.insert(built_from, format!("{hash:016x}"));
+    annotations.extend(subject.map(|it| (ANNOTATION_SUBJECT.to_owned(), it.to_owned())));
+    pod_labels.extend(labels(cluster));
+    let mut metadata = meta::owned(cluster, task.pod_name(&cluster.name), pod_labels);
+    metadata.annotations = Some(annotations);
+    let pod = Pod {
+        metadata,
+        spec: Some(spec),
+        status: None,
+    };
+    TaskObjects { pod, account }
+}

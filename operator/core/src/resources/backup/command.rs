@@ -1,0 +1,100 @@
+//! A `standby-node` command line that uses a store, with the volumes that its flags name.
+
+use std::fmt::Display;
+
+use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
+use standby_api::backup::{Checksum, Store};
+
+use crate::resources::limits;
+use crate::spec::validate::ValidatedCluster;
+
+pub(super) struct Command {
+    pub arguments: Vec<String>,
+    pub mounts: Vec<VolumeMount>,
+    pub volumes: Vec<Volume>,
+}
+
+impl Command {
+    /// Starts the command `verb` on `directory` below the store's URL.
+    pub(super) fn new(
+        verb: &str,
+        cluster: &ValidatedCluster,
+        store: &Store,
+        directory: &str,
+    ) -> Self {
+        let mut command = Self {
+            arguments: vec![verb.to_owned()],
+            mounts: Vec::new(),
+            volumes: Vec::new(),
+        };
+        command.flag("interface", cluster.profile().name);
+        command.flag("log-format", "json");
+        let root = store.url.trim_end_matches('/');
+        command.flag("url", format!("{root}{directory}"));
+        command.optional("endpoint", store.endpoint.as_ref());
+        command.optional("region", store.region.as_ref());
+        let checksum = (store.checksum == Checksum::Sha256).then_some("sha256");
+        command.optional("checksum", checksum);
+        command.switch("workload-identity", store.workload_identity.is_some());
+        for (name, reference) in [
+            ("credentials", &store.credentials_secret),
+            ("ca", &store.ca_secret),
+            ("encryption", &store.encryption_secret),
+        ] {
+            // Optional, so that the process starts and reports what is missing. The kubelet would
+            // only wait.
+            if let Some(reference) = reference {
+                command.secret(name, &reference.name, true);
+            }
+        }
+        command
+    }
+
+    pub(super) fn flag(&mut self, name: &str, value: impl Display) {
+        // The kubelet would expand `$(NAME)` in a user's text.
+        let value = value.to_string().replace('$', "$$");
+        self.arguments.push(format!("--{name}={value}"));
+    }
+
+    pub(super) fn optional(&mut self, name: &str, value: Option<impl Display>) {
+        if let Some(value) = value {
+            self.flag(name, value);
+        }
+    }
+
+    pub(super) fn switch(&mut self, name: &str, is_on: bool) {
+        self.arguments.extend(is_on.then(|| format!("--{name}")));
+    }
+
+    /// Mounts a whole Secret, so that its updates arrive, and passes it as `--NAME-dir`.
+    pub(super) fn secret(&mut self, name: &str, secret: &str, optional: bool) {
+        let volume = Volume {
+            secret: Some(SecretVolumeSource {
+                secret_name: Some(secret.to_owned()),
+                default_mode: Some(limits::TLS_FILE_MODE),
+                optional: Some(optional),
+                items: None,
+            }),
+            ..Volume::default()
+        };
+        self.mount(name, format!("/etc/standby/{name}"), volume);
+    }
+
+    /// Mounts the volume that a restore or verification writes to. Both end with a result.
+    pub(super) fn data(&mut self, volume: Volume) {
+        self.mount("data", limits::DATA_DIR.to_owned(), volume);
+        self.flag("termination-log", "/dev/termination-log");
+    }
+
+    fn mount(&mut self, name: &str, mount_path: String, volume: Volume) {
+        self.flag(&format!("{name}-dir"), &mount_path);
+        let name = name.to_owned();
+        self.mounts.push(VolumeMount {
+            name: name.clone(),
+            mount_path,
+            read_only: volume.secret.is_some().then_some(true),
+            ..VolumeMount::default()
+        });
+        self.volumes.push(Volume { name, ..volume });
+    }
+}

@@ -1,0 +1,259 @@
+//! Validates `spec.backup` and `spec.bootstrap`.
+
+use std::ops::RangeInclusive;
+
+use croner::Cron;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{SignedDuration, Timestamp};
+use standby_api::backup::{Backup, Bootstrap, Restore, Store};
+use standby_api::{Interface, Resources, StandbyClusterSpec};
+
+use super::invalid::Invalid;
+use super::policy::parse_schedule;
+
+const INTERVAL: RangeInclusive<SignedDuration> =
+    SignedDuration::from_secs(1)..=SignedDuration::from_hours(1);
+const RETENTION: RangeInclusive<SignedDuration> =
+    SignedDuration::from_hours(1)..=SignedDuration::from_hours(100 * 366 * 24);
+/// Where the search for a schedule's next date starts. The search ends with the year 5000, so this
+/// bounds it to a few cycles of the calendar.
+const SCHEDULE_SEARCH_START: jiff::civil::DateTime = jiff::civil::datetime(4940, 1, 1, 0, 0, 0, 0);
+
+/// A cluster's backups, and the data that it starts with.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Backups {
+    /// `spec.backup`, if it is set and valid.
+    pub archive: Option<Archive>,
+    /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
+    pub bootstrap: Option<Box<Bootstrap>>,
+}
+
+/// The validated `spec.backup`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Archive {
+    /// Where backups are stored.
+    pub store: Store,
+    /// When base backups are taken.
+    pub base: Schedule,
+    /// When backups are verified, unless that is disabled.
+    pub verify: Option<Schedule>,
+    /// How often new writes are uploaded.
+    pub interval: SignedDuration,
+    /// How far back a restore can go.
+    pub retention: SignedDuration,
+    /// CPU and memory of the archiver.
+    pub resources: Resources,
+}
+
+/// A cron schedule in a time zone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+impl Schedule {
+    /// The last scheduled time that is not after `wall`.
+    #[must_use]
+    pub fn last_due(&self, wall: Timestamp) -> Option<Timestamp> {
+        // The search would carry a fraction of a second over into its result.
+        let whole = Timestamp::from_second(wall.as_second()).ok()?;
+        let local = whole.to_zoned(self.zone.clone());
+        let due = self.cron.find_previous_occurrence(&local, true).ok()?;
+        Some(due.timestamp())
+    }
+}
+
+/// Validates both fields, and appends their errors to `errors`.
+pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Backups {
+    let mut checker = Checker(errors);
+    if let Some(bootstrap) = &spec.bootstrap {
+        checker.bootstrap(bootstrap, spec.interface);
+    }
+    Backups {
+        archive: spec.backup.as_ref().and_then(|it| checker.archive(it)),
+        bootstrap: spec.bootstrap.clone(),
+    }
+}
+
+struct Checker<'a>(&'a mut Vec<Invalid>);
+
+impl Checker<'_> {
+    fn reject(&mut self, field: &str, problem: &str) {
+        let (field, problem) = (field.to_owned(), problem.to_owned());
+        self.0.push(Invalid::Backup { field, problem });
+    }
+
+    fn require(&mut self, holds: bool, field: &str, expected: &str, given: &str) {
+        if !holds {
+            self.reject(field, &format!("must be {expected}, was {given:?}"));
+        }
+    }
+
+    fn archive(&mut self, backup: &Backup) -> Option<Archive> {
+        let known_errors = self.0.len();
+        self.store("spec.backup.store", &backup.store);
+        let (base, verify) = (&backup.base, &backup.verify);
+        let base = self.schedule("spec.backup.base", &base.schedule, &base.time_zone);
+        let verify = self.schedule("spec.backup.verify", &verify.schedule, &verify.time_zone);
+        let interval = self.duration(
+            "spec.backup.archiveInterval",
+            &backup.archive_interval,
+            &INTERVAL,
+            "a duration between 1s and 1h, such as 10s",
+        );
+        let retention = self.duration(
+            "spec.backup.retention",
+            &backup.retention,
+            &RETENTION,
+            "a duration between 1h and 100 years, such as 720h for 30 days",
+        );
+        let archive = Archive {
+            store: backup.store.clone(),
+            base: base?,
+            verify: verify.filter(|_| backup.verify.enabled),
+            interval: interval?,
+            retention: retention?,
+            resources: backup.resources.clone(),
+        };
+        (self.0.len() == known_errors).then_some(archive)
+    }
+
+    fn duration(
+        &mut self,
+        field: &str,
+        text: &str,
+        range: &RangeInclusive<SignedDuration>,
+        expected: &str,
+    ) -> Option<SignedDuration> {
+        let parsed = text.parse().ok().filter(|it| range.contains(it));
+        self.require(parsed.is_some(), field, expected, text);
+        parsed
+    }
+
+    /// Also refuses a date such as February 30, with which no backup would ever be due.
+    fn schedule(&mut self, field: &str, schedule: &str, time_zone: &str) -> Option<Schedule> {
+        let occurs = |cron: &Cron| {
+            let next = cron.find_next_occurrence(&SCHEDULE_SEARCH_START, true);
+            next.is_ok()
+        };
+        let cron = parse_schedule(schedule).ok().filter(occurs);
+        let expected = "five fields of cron (minute hour day month weekday) for a date that occurs";
+        let path = format!("{field}.schedule");
+        self.require(cron.is_some(), &path, expected, schedule);
+        let zone = TimeZoneDatabase::bundled().get(time_zone).ok();
+        let expected = "a name of the IANA database, such as Europe/Berlin";
+        let path = format!("{field}.timeZone");
+        self.require(zone.is_some(), &path, expected, time_zone);
+        Some(Schedule {
+            cron: cron?,
+            zone: zone?,
+        })
+    }
+
+    fn store(&mut self, field: &str, store: &Store) {
+        let urls = [
+            (
+                "url",
+                Some(&store.url),
+                &["s3", "gs", "az"][..],
+                "s3://, gs:// or az://, a bucket and an optional prefix",
+            ),
+            (
+                "endpoint",
+                store.endpoint.as_ref(),
+                &["https", "http"][..],
+                "https:// or http:// and a host",
+            ),
+        ];
+        for (name, url, schemes, expected) in urls {
+            let (Some(url), field) = (url, format!("{field}.{name}")) else {
+                continue;
+            };
+            let (scheme, path) = url.split_once("://").unwrap_or_default();
+            if path.contains(['@', '?']) {
+                // The value is not quoted, because it may hold a password or a token.
+                self.reject(&field, "must not contain @ or ?; use credentialsSecret");
+            } else {
+                let is_valid = schemes.contains(&scheme) && is_path(path.trim_end_matches('/'));
+                self.require(is_valid, &field, expected, url);
+            }
+        }
+        if store.credentials_secret.is_some() == store.workload_identity.is_some() {
+            let problem = "needs exactly one of credentialsSecret and workloadIdentity";
+            self.reject(field, problem);
+        }
+    }
+
+    fn bootstrap(&mut self, bootstrap: &Bootstrap, interface: Interface) {
+        match (&bootstrap.restore, &bootstrap.etcd_snapshot) {
+            (Some(restore), None) => self.restore(restore, interface),
+            (None, Some(snapshot)) => {
+                self.needs("spec.bootstrap.etcdSnapshot", Interface::Etcd, interface);
+                self.store("spec.bootstrap.etcdSnapshot.store", &snapshot.store);
+                let (field, path) = ("spec.bootstrap.etcdSnapshot.path", &snapshot.path);
+                let expected = "a relative path, such as snapshots/etcd.db";
+                self.require(is_path(path), field, expected, path);
+            }
+            _ => self.reject(
+                "spec.bootstrap",
+                "needs exactly one of restore and etcdSnapshot",
+            ),
+        }
+    }
+
+    fn restore(&mut self, restore: &Restore, interface: Interface) {
+        self.store("spec.bootstrap.restore.store", &restore.store);
+        for (name, value) in [
+            ("namespace", &restore.namespace),
+            ("name", &restore.name),
+            ("clusterId", &restore.cluster_id),
+        ] {
+            let Some(value) = value else { continue };
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+            let field = format!("spec.bootstrap.restore.{name}");
+            let is_valid = !value.is_empty() && value.bytes().all(is_allowed);
+            self.require(is_valid, &field, "letters, digits and -", value);
+        }
+        let Some(target) = &restore.target else {
+            return;
+        };
+        match (&target.time, target.revision, &target.tid) {
+            (Some(time), None, None) => self.require(
+                time.parse::<Timestamp>().is_ok(),
+                "spec.bootstrap.restore.target.time",
+                "RFC 3339 with a zone, such as 2026-12-01T09:30:00Z",
+                time,
+            ),
+            (None, Some(_), None) => {
+                let field = "spec.bootstrap.restore.target.revision";
+                self.needs(field, Interface::Etcd, interface);
+            }
+            (None, None, Some(_)) => {
+                let field = "spec.bootstrap.restore.target.tid";
+                self.needs(field, Interface::Zeo, interface);
+            }
+            _ => self.reject(
+                "spec.bootstrap.restore.target",
+                "needs exactly one of time, revision and tid",
+            ),
+        }
+    }
+
+    fn needs(&mut self, field: &'static str, needs: Interface, given: Interface) {
+        if needs != given {
+            self.0.push(Invalid::OtherInterface {
+                field,
+                needs,
+                given,
+            });
+        }
+    }
+}
+
+/// Whether `path` consists of segments that every store takes literally.
+fn is_path(path: &str) -> bool {
+    let is_special = |c: char| c.is_control() || c.is_whitespace() || c == '#';
+    let is_plain = |segment| !matches!(segment, "" | "." | "..");
+    path.split('/').all(is_plain) && !path.contains(is_special)
+}

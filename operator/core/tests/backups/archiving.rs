@@ -1,0 +1,194 @@
+//! The archiver's pod and configuration, `BackedUp`, and requests for a base backup.
+
+use serde_json::json;
+use standby_api::backup::ANNOTATION_BACKUP;
+use standby_api::names::ANNOTATION_PAUSED;
+use standby_api::reasons::EventReason;
+use standby_api::{OrderOutcome, StandbyClusterStatus};
+use standby_core::Index;
+use standby_operator_core::backup::TaskAction;
+use standby_operator_core::model::ArchivedRange;
+use standby_operator_core::resources::backup::Task;
+use standby_operator_core::status::differs;
+
+use super::{World, store, time};
+use crate::support::{ObservationExt, healthy_view};
+
+#[test]
+fn cluster_without_backups_gets_nothing_and_refuses_a_request() {
+    let mut world = World::new(json!({}), Some(healthy_view()));
+    world.annotate(ANNOTATION_BACKUP, "1");
+    world.pass();
+    assert_eq!(
+        world.plan,
+        standby_operator_core::backup::BackupPlan::default()
+    );
+    assert_eq!(world.condition("BackedUp"), "");
+    assert_eq!(world.observation.cluster.desired.level, 1);
+    assert_eq!(world.status.orders[0].outcome, OrderOutcome::Refused);
+}
+
+#[test]
+fn archiver_waits_for_the_format_level_and_the_condition_names_the_old_node() {
+    let mut world = World::new(json!({"backup": {"store": store()}}), Some(healthy_view()));
+    world.observation.recorded_level = 1;
+    world.observation.report_of(3).capabilities.level_max = 1;
+    world.pass();
+    assert!(!world.has_pod(Task::Archive));
+    world.assert_condition("BackedUp", "False AwaitingFormatLevel");
+    assert!(world.condition("BackedUp").contains("db-3, whose image"));
+}
+
+#[test]
+fn working_archiver_is_fed_by_the_primary_and_its_progress_causes_no_status_write() {
+    let mut world = World::archiving(false);
+    world.assert_condition("BackedUp", "True Archiving");
+    let events = [EventReason::BackupCompleted, EventReason::Archiving];
+    assert_eq!(world.events(), events);
+    let config = world.plan.config.clone().unwrap();
+    assert_eq!(config.sources[0], ("db-1".into(), "10.0.0.1".into()));
+    assert_eq!(config.base_due, Some(time("2026-12-01T02:00:00Z")));
+
+    let before = world.status.clone();
+    world.catalog().ranges[0].until = world.moment.wall;
+    world.observation.report_of(1).commit = Index(20);
+    world.pass_after(5);
+    let own_part = |status: &StandbyClusterStatus| StandbyClusterStatus {
+        backup: status.backup.clone(),
+        conditions: status.conditions.clone(),
+        ..StandbyClusterStatus::default()
+    };
+    assert_ne!(before.backup, world.status.backup);
+    assert!(!differs(&own_part(&before), &own_part(&world.status)));
+    assert!(world.plan.actions.is_empty() && world.events().is_empty());
+}
+
+#[test]
+fn silent_archiver_counts_as_failing_but_a_new_leader_does_not_make_it_so() {
+    let mut world = World::archiving(false);
+    (world.report, world.facts.report) = (None, None);
+    world.change_leader();
+    world.pass_after(1);
+    world.pass_after(29);
+    world.assert_condition("BackedUp", "True Archiving");
+    world.pass_after(1);
+    world.assert_condition("BackedUp", "False ArchiverUnavailable");
+    assert_eq!(world.events(), [EventReason::BackupFailing]);
+    world.assert_condition("Ready", "True");
+    assert_eq!(world.status.backup.unwrap().bases.len(), 1);
+}
+
+#[test]
+fn archiver_that_reports_no_error_but_falls_behind_counts_as_failing() {
+    let mut world = World::archiving(false);
+    for second in 1..=200 {
+        world.observation.report_of(1).commit = Index(10 + second * 100);
+        world.catalog().archived = Index(10 + second * 10);
+        world.pass_after(1);
+    }
+    world.assert_condition("BackedUp", "False ArchiveLagging");
+    let lag_ms = world.status.backup.as_ref().unwrap().lag_ms.unwrap();
+    assert!((179_000..200_000).contains(&lag_ms), "{lag_ms}");
+    world.catalog().archived = Index(20_010);
+    world.pass_after(1);
+    world.assert_condition("BackedUp", "True Archiving");
+}
+
+#[test]
+fn reported_failure_is_the_reason() {
+    for (reported, reason) in [
+        ("AccessDenied", "AccessDenied"),
+        ("FromTheFuture", "Failed"),
+    ] {
+        let mut world = World::archiving(false);
+        world.report.as_mut().unwrap().failure = Some((reported.into(), "no".into()));
+        world.pass();
+        assert_eq!(world.condition("BackedUp"), format!("False {reason}: no"));
+    }
+}
+
+#[test]
+fn gap_is_reported_once_and_a_new_history_is_none() {
+    for (history, events) in [(0, &[EventReason::ArchiveGap][..]), (7, &[])] {
+        let mut world = World::archiving(false);
+        world.catalog().ranges.push(ArchivedRange {
+            history,
+            ..ArchivedRange::default()
+        });
+        world.pass();
+        assert_eq!(world.events(), events);
+        world.pass();
+        assert_eq!(world.events(), []);
+    }
+}
+
+#[test]
+fn request_is_done_only_by_a_later_base_backup_and_survives_the_leader() {
+    let mut world = World::archiving(false);
+    // The value is not taken for a time.
+    world.annotate(ANNOTATION_BACKUP, "2001-01-01T00:00:00Z");
+    let due = time("2026-12-01T09:30:01Z");
+    for _ in 0..2 {
+        world.pass();
+        assert_eq!(world.plan.config.as_ref().unwrap().base_due, Some(due));
+        assert_eq!(world.status.orders[0].outcome, OrderOutcome::Accepted);
+        assert!(
+            world
+                .status
+                .backup
+                .as_ref()
+                .unwrap()
+                .base_due_since
+                .is_some()
+        );
+        world.change_leader();
+        world.pass_after(10);
+    }
+    world.catalog().base_covers = due;
+    world.pass();
+    assert_eq!(world.status.orders[0].outcome, OrderOutcome::Done);
+    world.pass_after(10);
+    assert!(world.plan.config.unwrap().base_due < Some(due));
+    assert_eq!(world.status.orders.len(), 1);
+    assert_eq!(world.status.backup.unwrap().base_due_since, None);
+}
+
+#[test]
+fn archiver_is_replaced_when_the_spec_changes_unless_the_cluster_is_paused() {
+    let mut world = World::archiving(false);
+    world.resource.spec.backup.as_mut().unwrap().retention = "720h".into();
+    world.annotate(ANNOTATION_PAUSED, "true");
+    world.pass();
+    assert!(world.has_pod(Task::Archive));
+    world.annotate(ANNOTATION_PAUSED, "false");
+    world.pass();
+    assert!(!world.has_pod(Task::Archive));
+    world.pass();
+    assert!(world.has_pod(Task::Archive));
+    world.resource.spec.backup = None;
+    world.pass();
+    assert!(!world.has_pod(Task::Archive) && world.status.backup.is_none());
+}
+
+#[test]
+fn archiver_is_forced_off_a_lost_host_once_it_is_silent() {
+    let mut world = World::archiving(false);
+    world.pod(Task::Archive).host_down = true;
+    world.pass();
+    assert_eq!(world.plan.actions, []);
+    world.report = None;
+    world.pass_after(11);
+    let actions = &world.plan.actions[..];
+    assert!(matches!(actions, [TaskAction::Delete { force: true, .. }]));
+}
+
+#[test]
+fn hibernated_cluster_runs_no_archiver_and_still_lists_its_backups() {
+    let mut world = World::archiving(false);
+    world.observation.cluster.hibernated = true;
+    world.observation.nodes.clear();
+    world.pass();
+    assert!(!world.has_pod(Task::Archive));
+    world.assert_condition("BackedUp", "Unknown Suspended");
+    assert_eq!(world.status.backup.unwrap().bases.len(), 1);
+}

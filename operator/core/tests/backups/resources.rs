@@ -1,0 +1,162 @@
+//! Validation of `spec.backup` and `spec.bootstrap`, and the objects that are built from them.
+
+use serde_json::{Value, json};
+use standby_operator_core::resources::backup::{self, TaskObjects};
+use standby_operator_core::resources::{network_policy, pod};
+use standby_operator_core::spec::validate::{ValidatedCluster, validate};
+
+use super::{START, resource, settings, store, time};
+
+fn validated(spec: Value) -> ValidatedCluster {
+    validate(&resource(spec), &settings(), None).expect("a valid spec")
+}
+
+fn archiver(store: &Value) -> TaskObjects {
+    let cluster = validated(json!({"backup": {"store": store}}));
+    let archive = cluster.backups.archive.as_ref().expect("a backup");
+    backup::archiver(&cluster, archive, Some("old"))
+}
+
+fn restore(bootstrap: &Value) -> TaskObjects {
+    let cluster = validated(json!({"bootstrap": bootstrap}));
+    let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
+    backup::restore(&cluster, bootstrap, "pvc-1").expect("a source")
+}
+
+fn arguments(objects: &TaskObjects) -> String {
+    let spec = objects.pod.spec.as_ref().expect("a spec");
+    spec.containers[0]
+        .args
+        .as_ref()
+        .expect("arguments")
+        .join(" ")
+}
+
+#[test]
+fn mistakes_name_their_field() {
+    let backup = |field: &str, value: Value| json!({"backup": {"store": store(), field: value}});
+    let at = |url: &str| backup("store", json!({"url": url, "workloadIdentity": {}}));
+    let restore = |field: &str, value: Value| json!({"bootstrap": {"restore": {"store": store(), field: value}}});
+    for (spec, expected) in [
+        (at("file:///tmp"), "spec.backup.store.url must be s3://"),
+        (at("s3://bucket/../other"), "spec.backup.store.url must be"),
+        (at("s3://key:password@bucket"), "url must not contain @"),
+        (backup("store", json!({"url": "s3://b"})), "exactly one of"),
+        (backup("archiveInterval", json!("0s")), "between 1s and 1h"),
+        (backup("retention", json!("7d")), "such as 720h"),
+        (
+            backup("base", json!({"schedule": "0 0 30 2 *"})),
+            "base.schedule",
+        ),
+        (
+            backup("verify", json!({"timeZone": "Mars"})),
+            "verify.timeZone",
+        ),
+        (json!({"bootstrap": {}}), "spec.bootstrap needs exactly one"),
+        (restore("name", json!("../db")), "restore.name must be"),
+        (restore("target", json!({"time": "today"})), "RFC 3339"),
+        (
+            restore("target", json!({"tid": "0x1"})),
+            "needs spec.interface: Zeo",
+        ),
+    ] {
+        let error = validate(&resource(spec), &settings(), None).unwrap_err();
+        let error = error.to_string();
+        assert!(error.contains(expected), "{error}");
+        assert!(!error.contains("password"), "{error}");
+    }
+}
+
+#[test]
+fn schedule_follows_its_time_zone() {
+    let base = json!({"schedule": "0 2 * * *", "timeZone": "Europe/Berlin"});
+    let cluster = validated(json!({"backup": {"store": store(), "base": base}}));
+    let due = cluster.backups.archive.unwrap().base.last_due(time(START));
+    assert_eq!(due, Some(time("2026-12-01T01:00:00Z")));
+}
+
+#[test]
+fn nodes_do_not_change_but_their_policy_opens_the_feed() {
+    let plain = validated(json!({}));
+    let bootstrap = json!({"restore": {"store": store()}});
+    let backed_up = validated(json!({"backup": {"store": store()}, "bootstrap": bootstrap}));
+    assert_eq!(
+        pod::pod(&backed_up, "db-1", None),
+        pod::pod(&plain, "db-1", None)
+    );
+    let opens_feed = |cluster: &ValidatedCluster| {
+        let policy = json!(network_policy::network_policy(cluster));
+        policy.to_string().contains("2383")
+    };
+    assert!(opens_feed(&backed_up) && !opens_feed(&plain));
+}
+
+#[test]
+fn archiver_gets_the_store_and_no_access_to_kubernetes() {
+    let objects = archiver(&store());
+    assert_eq!(
+        arguments(&objects),
+        "archive --interface=etcd --log-format=json --url=s3://backups/standby/shop/db \
+         --credentials-dir=/etc/standby/credentials --cluster-id=c0ffee --interval=10s \
+         --retention=604800s --keep-verified --restored-from=old --tls-dir=/etc/standby/tls \
+         --site-dir=/etc/standby/site"
+    );
+    let pod = json!(objects.pod);
+    assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
+    assert_eq!(pod["spec"]["securityContext"]["runAsNonRoot"], true);
+    let labels = &pod["metadata"]["labels"];
+    assert_eq!(labels["app.kubernetes.io/component"], "backup");
+    assert_eq!(labels.get("standby.dev/instance"), None);
+    assert_eq!(objects.account, None);
+}
+
+#[test]
+fn workload_identity_gets_an_account_whose_change_recreates_the_pod() {
+    let with_client = |url: &str, id: &str| {
+        archiver(&json!({"url": url, "workloadIdentity": {
+            "serviceAccountAnnotations": {"example.org/client-id": id},
+            "podLabels": {"azure.workload.identity/use": "true"},
+        }}))
+    };
+    for url in ["s3://bucket", "gs://bucket", "az://container"] {
+        let objects = with_client(url, "a");
+        let (pod, account) = (json!(objects.pod), json!(objects.account));
+        assert_eq!(
+            pod["spec"]["serviceAccountName"],
+            account["metadata"]["name"]
+        );
+        assert_eq!(
+            pod["metadata"]["labels"]["azure.workload.identity/use"],
+            "true"
+        );
+        assert_eq!(
+            account["metadata"]["annotations"]["example.org/client-id"],
+            "a"
+        );
+        let expected = format!("--url={url}/shop/db --workload-identity --cluster-id");
+        assert!(arguments(&objects).contains(&expected));
+        assert_ne!(objects.built_from(), with_client(url, "b").built_from());
+    }
+}
+
+#[test]
+fn restore_reads_the_source_and_spares_a_used_volume() {
+    let objects = restore(&json!({"restore": {
+        "store": store(), "name": "orders", "clusterId": "old", "target": {"revision": 7},
+    }}));
+    assert_eq!(
+        arguments(&objects),
+        "restore --interface=etcd --log-format=json --url=s3://backups/standby/shop/orders \
+         --credentials-dir=/etc/standby/credentials --source-cluster-id=old --revision=7 \
+         --revisions=jump --name=db-1 --cluster-id=c0ffee --if-empty --data-dir=/var/lib/standby \
+         --termination-log=/dev/termination-log"
+    );
+}
+
+#[test]
+fn kubelet_does_not_expand_variables_in_a_path() {
+    let objects = restore(&json!({"etcdSnapshot": {"store": store(), "path": "$(HOME).db"}}));
+    let arguments = arguments(&objects);
+    assert!(arguments.contains("--url=s3://backups/standby --"));
+    assert!(arguments.contains("--etcd-snapshot=$$(HOME).db --quota-backend-bytes=half-disk"));
+}

@@ -1,0 +1,149 @@
+//! A cluster with `spec.bootstrap`: no node starts before the first volume is filled, and no empty
+//! node leads.
+
+use standby_api::names;
+use standby_api::reasons::Phase;
+use standby_core::{Epoch, Index, Position, View};
+use standby_operator_core::model::{Action, BootstrapFacts, NodeFacts, Observation, Recorded};
+use standby_operator_core::plan::Plan;
+
+use super::{Change, planned, steady_plan};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
+
+/// The restore has filled the PVC of `db-1`, and all nodes report.
+fn restored() -> Observation {
+    let mut observation = observed(None);
+    observation.cluster.bootstrap = Some(BootstrapFacts {
+        had_view: false,
+        filled_pvc: Some("pvc-1".into()),
+    });
+    observation.report_of(1).last = Position::new(Epoch(0), Index(10));
+    observation.report_of(2).last = Position::START;
+    observation.report_of(3).last = Position::START;
+    observation
+}
+
+fn bootstrap(observation: &mut Observation) -> &mut BootstrapFacts {
+    observation.cluster.bootstrap.as_mut().expect("a bootstrap")
+}
+
+/// Only the PVC of `db-1` exists, and it is not filled.
+fn restoring() -> Observation {
+    let mut observation = restored();
+    bootstrap(&mut observation).filled_pvc = None;
+    let first = NodeFacts {
+        pvc: observation.node_of(1).pvc.clone(),
+        pvc_created_for_cluster: true,
+        ..NodeFacts::default()
+    };
+    observation.nodes = [("db-1".to_owned(), first)].into();
+    observation
+}
+
+fn changes(plan: &Plan) -> Vec<String> {
+    let actions = plan.actions.iter().map(|planned| &planned.action);
+    let changes = actions.filter(|action| action.node().is_some());
+    changes.map(Action::to_string).collect()
+}
+
+#[test]
+fn first_node_starts_alone_and_only_on_a_filled_volume() {
+    let mut observation = restoring();
+    assert_eq!(changes(&planned(&observation)), [""; 0]);
+    bootstrap(&mut observation).filled_pvc = Some("an earlier PVC".into());
+    assert_eq!(changes(&planned(&observation)), [""; 0]);
+    bootstrap(&mut observation).filled_pvc = Some("pvc-1".into());
+    assert_eq!(changes(&planned(&observation)), ["create pod db-1"]);
+
+    observation.nodes.clear();
+    for recorded in [Recorded::Absent, Recorded::Unknown] {
+        observation.recorded = recorded;
+        assert_eq!(changes(&planned(&observation)), ["create PVC db-1"]);
+    }
+}
+
+#[test]
+fn first_view_names_the_restored_node() {
+    let mut observation = restored();
+    // The node's report is proof enough, if the pod that restored it was deleted.
+    for filled_pvc in [Some("pvc-1".into()), None] {
+        bootstrap(&mut observation).filled_pvc = filled_pvc;
+        let plan = planned(&observation);
+        let (view, _) = plan.view_to_record().expect("a view");
+        assert_eq!(view.primary, id(1));
+        assert_eq!(view.complete, [id(1)].into());
+    }
+}
+
+#[test]
+fn no_empty_node_leads_the_first_view() {
+    let cases: [(Change, &str); 4] = [
+        (|it| it.annotate(names::ANNOTATION_FENCE, "db-1"), "fenced"),
+        (|it| it.lose(1), "db-1 has not reported"),
+        (
+            |it| it.report_of(1).last = Position::START,
+            "delete its PVC",
+        ),
+        (
+            |it| {
+                bootstrap(it).had_view = true;
+                it.report_of(1).last = Position::START;
+            },
+            "create it again",
+        ),
+    ];
+    for (change, why) in cases {
+        let mut observation = restored();
+        change(&mut observation);
+        let plan = steady_plan(&observation);
+        assert_eq!(plan.phase, Phase::AwaitingNodes, "{plan}");
+        assert!(plan.why.contains(why), "{plan}");
+        assert!(plan.view_to_record().is_none(), "{plan}");
+    }
+}
+
+#[test]
+fn volume_that_is_replaced_before_the_first_view_is_filled_again() {
+    let cases: [Change; 3] = [
+        |it| it.pvc_of(1).deleting = true,
+        |it| it.node_of(1).pvc = None,
+        |it| {
+            it.pvc_of(1).uid = "a new PVC".into();
+            it.report_of(1).last = Position::START;
+        },
+    ];
+    for change in cases {
+        let mut observation = restored();
+        change(&mut observation);
+        let plan = planned(&observation);
+        assert_eq!(changes(&plan), ["delete pod db-1"], "{plan}");
+        assert!(plan.view_to_record().is_none(), "{plan}");
+    }
+}
+
+#[test]
+fn empty_nodes_do_not_take_over_if_the_restored_one_is_lost_after_the_first_view() {
+    let mut observation = observed(Some(View::first(cluster_id(), id(1))));
+    observation.cluster.bootstrap = Some(BootstrapFacts::default());
+    observation.nodes.remove("db-1");
+    let plan = steady_plan(&observation);
+    assert!(plan.view_to_record().is_none(), "{plan}");
+    assert!(plan.candidates.iter().all(|it| !it.promotable), "{plan}");
+}
+
+#[test]
+fn cluster_that_may_have_newer_data_replaces_the_first_node_as_usual() {
+    let cases: [Change; 4] = [
+        |it| it.recorded = Recorded::View(healthy_view()),
+        |it| bootstrap(it).had_view = true,
+        |it| it.report_of(2).view = Some(healthy_view()),
+        |it| it.node_of(2).pvc_created_for_cluster = false,
+    ];
+    for change in cases {
+        let mut observation = restored();
+        change(&mut observation);
+        observation.nodes.remove("db-1");
+        let changes = changes(&planned(&observation));
+        assert_eq!(changes[..2], ["create PVC db-1", "create pod db-1"]);
+    }
+}

@@ -1,0 +1,78 @@
+//! The arguments of the verbs for backups.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use jiff::Timestamp;
+
+use super::{ApplyFlags, duration};
+use crate::limits;
+
+/// Arguments of `backup`.
+#[derive(Debug, Args)]
+#[command(mut_arg("timeout", |timeout| timeout.default_value(limits::WAIT_BACKUP_DEFAULT)))]
+pub struct Backup {
+    /// The cluster. Optional if the namespace has exactly one.
+    pub cluster: Option<String>,
+    /// Verify the newest base backup instead of taking one.
+    #[arg(long)]
+    pub verify: bool,
+    /// Dry-run and wait flags.
+    #[command(flatten)]
+    pub flags: ApplyFlags,
+}
+
+/// Arguments of `backups`.
+#[derive(Debug, Args)]
+pub struct Backups {
+    /// The cluster. Optional if the namespace has exactly one.
+    pub cluster: Option<String>,
+}
+
+/// Arguments of `restore`.
+#[derive(Debug, Args)]
+pub struct Restore {
+    /// Name of the new cluster.
+    pub name: String,
+    /// The cluster whose backups to restore, as NAME or NAMESPACE/NAME.
+    #[arg(long, value_name = "CLUSTER", required_unless_present = "from_file")]
+    pub from: Option<String>,
+    /// The manifest of that cluster, if it no longer exists. --from then overrides its name.
+    #[arg(long, value_name = "FILE")]
+    pub from_file: Option<PathBuf>,
+    /// Restore no write after this time, such as 2026-12-01T09:30:00Z. Without a target, everything
+    /// is restored.
+    #[arg(long, group = "target")]
+    pub time: Option<Timestamp>,
+    /// The last etcd revision to restore.
+    #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
+    pub revision: Option<i64>,
+    /// The last ZEO transaction to restore, in hexadecimal.
+    #[arg(long, group = "target", value_parser = tid)]
+    pub tid: Option<u64>,
+    /// ID of the source, if several clusters of its name have backups.
+    #[arg(long, value_name = "ID")]
+    pub cluster_id: Option<String>,
+    /// The history to restore, as listed by `backups`.
+    #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
+    pub history: Option<i64>,
+    /// Keep etcd's revision instead of raising it. Old clients must not connect to the new cluster.
+    #[arg(long)]
+    pub keep_revisions: bool,
+    /// Create the cluster instead of printing its manifest.
+    #[arg(long)]
+    pub apply: bool,
+    /// Wait until the new cluster is ready, or the restore fails.
+    #[arg(long, requires = "apply")]
+    pub wait: bool,
+    /// Maximum time to wait, such as 90s or 5m.
+    #[arg(long, value_parser = duration, default_value = limits::WAIT_BACKUP_DEFAULT, value_name = "TIME")]
+    pub timeout: Duration,
+}
+
+fn tid(text: &str) -> Result<u64, String> {
+    let digits = text.strip_prefix("0x").unwrap_or(text);
+    u64::from_str_radix(digits, 16)
+        .map_err(|_| format!("must be at most 16 hexadecimal digits, was {text:?}"))
+}

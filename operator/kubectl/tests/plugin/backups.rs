@@ -1,0 +1,169 @@
+//! The verbs `backup`, `backups` and `restore`.
+
+use serde_json::{Value, json};
+use standby_kubectl::document::{BackupsDocument, StatusDocument};
+use standby_kubectl::render::Render;
+
+use crate::fixtures::{healthy, now, typed};
+use crate::server::{CLUSTERS, Server, merge};
+use crate::verbs::{error, run};
+
+const SAMPLE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/samples/backup.yaml"
+);
+
+fn condition(kind: &str, status: &str, reason: &str, message: &str) -> Value {
+    json!({"type": kind, "status": status, "reason": reason, "message": message,
+           "lastTransitionTime": "2026-11-21T09:00:00Z"})
+}
+
+fn backed_up() -> Value {
+    let mut cluster = healthy();
+    let message = "writes are archived to s3://backups/standby";
+    let patch = json!({
+        "spec": {
+            "backup": {"store": {"url": "s3://backups/standby", "credentialsSecret": {"name": "s3"}}},
+            "failover": {"preference": {"nodes": ["db-2"]}},
+        },
+        "status": {
+            "conditions": [condition("BackedUp", "True", "Archiving", message)],
+            "backup": {
+                "clusterId": "c0ffee", "storedBytes": 91_000_000,
+                "lastBase": "2026-11-21T02:00:00Z",
+                "restorable": [{"history": 0, "from": "2026-11-20T02:00:00.120000Z",
+                                "until": "2026-11-21T11:59:52.004000Z"}],
+                "bases": [
+                    {"name": "second", "history": 0, "time": "2026-11-21T02:00:00Z",
+                     "revision": 52_113, "bytes": 42_000_000},
+                    {"name": "first", "history": 0, "time": "2026-11-20T02:00:00Z",
+                     "revision": 17_004, "bytes": 9_000, "verified": "2026-11-20T04:00:00Z"},
+                ],
+            },
+        },
+    });
+    merge(&mut cluster, &patch);
+    cluster
+}
+
+async fn manifest(server: &Server, line: &str) -> Value {
+    let (printed, code) = run(server, line).await.expect("the command succeeds");
+    assert_eq!(code, 0, "{printed}");
+    serde_yaml::from_str(&printed).expect("YAML")
+}
+
+#[test]
+fn backups_and_status_show_what_can_be_restored() {
+    let cluster = typed(&backed_up());
+    let text = BackupsDocument::new(&cluster).unwrap().render(now());
+    for part in [
+        "2026-11-20T02:00:00.120Z  2026-11-21T11:59:52.004Z  0",
+        "second  2026-11-21T02:00:00Z  52113     40 MiB  never",
+        "first   2026-11-20T02:00:00Z  17004     9000 B  32h ago",
+        "True, Archiving",
+    ] {
+        assert!(text.contains(part), "{part:?} is not in\n{text}");
+    }
+    let text = StatusDocument::new(&cluster, None).render(now());
+    let line = "restorable until 7s ago; last base backup 10h ago; last verified never";
+    assert!(text.contains(line), "{text}");
+}
+
+#[tokio::test]
+async fn every_verb_refuses_a_cluster_without_backups() {
+    let server = Server::with(&[healthy()]);
+    for line in ["backup", "backups", "restore new --from db"] {
+        let error = error(&server, line).await;
+        assert_eq!(error.to_string(), "refused: shop/db has no backups");
+    }
+    assert!(server.patches().is_empty());
+}
+
+#[tokio::test]
+async fn each_backup_request_has_a_new_value() {
+    let server = Server::with(&[backed_up()]);
+    for line in ["backup", "backup", "backup --verify"] {
+        run(&server, line).await.expect("the command succeeds");
+    }
+    let patches = server.patches();
+    let value = |at: usize, key: &str| patches[at].body["metadata"]["annotations"][key].clone();
+    assert!(value(0, "standby.dev/backup").is_string());
+    assert_ne!(
+        value(0, "standby.dev/backup"),
+        value(1, "standby.dev/backup")
+    );
+    assert!(value(2, "standby.dev/verify-backup").is_string());
+}
+
+#[tokio::test]
+async fn restore_prints_the_spec_of_the_source_with_a_bootstrap() {
+    let server = Server::with(&[backed_up()]);
+    let line = "restore old --from shop/db -n bank --time 2026-11-21T12:30:00+02:00";
+    let printed = manifest(&server, line).await;
+    assert_eq!(
+        printed["metadata"],
+        json!({"name": "old", "namespace": "bank"})
+    );
+    let spec = &printed["spec"];
+    let fields: Vec<&String> = spec.as_object().unwrap().keys().collect();
+    assert_eq!(fields.len(), 3, "{fields:?}");
+    assert_eq!(spec["storage"]["size"], "10Gi");
+    assert_eq!(
+        spec["bootstrap"]["restore"],
+        json!({"store": spec["backup"]["store"], "namespace": "shop", "name": "db",
+               "clusterId": "c0ffee", "target": {"time": "2026-11-21T10:30:00Z"}})
+    );
+    let mismatch = error(&server, "restore old --from db --tid 0x03f0").await;
+    assert_eq!(mismatch.exit_code(), 2, "{mismatch}");
+}
+
+#[tokio::test]
+async fn restore_needs_only_the_manifest_of_a_lost_cluster() {
+    let server = Server::with(&[]);
+    let line = format!("restore db --from-file {SAMPLE} --from gone/orders --revision 7");
+    let restore = &manifest(&server, &line).await["spec"]["bootstrap"]["restore"];
+    assert_eq!(restore["namespace"], "gone");
+    assert_eq!(restore["name"], "orders");
+    assert_eq!(restore["target"], json!({"revision": 7}));
+    assert_eq!(restore.get("clusterId"), None);
+
+    let other = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../charts/standby/Chart.yaml"
+    );
+    let error = error(&server, &format!("restore db --from-file {other}")).await;
+    assert!(error.to_string().ends_with("has 0"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_waits_for_a_ready_cluster_or_a_failure() {
+    let restored = condition("Restored", "True", "Restored", "restored revision 7");
+    let ready = condition("Ready", "True", "ClusterIsReady", "");
+    let failed = condition("Stalled", "True", "RestoreFailed", "WrongKey: no key k1");
+    for (last, expected, exit_code) in [
+        (json!([restored, ready]), "done: restored revision 7", 0),
+        (json!([failed]), "refused: WrongKey: no key k1", 4),
+    ] {
+        let server = Server::with(&[backed_up()]);
+        server.with_state(|state| {
+            let steps = [json!([]), json!([restored]), last];
+            state.script = steps.map(|it| json!({"status": {"conditions": it}})).into();
+        });
+        let line = "restore new --from db --apply --wait";
+        let (printed, code) = run(&server, line).await.expect("an outcome");
+        assert!(printed.contains(expected), "{printed}");
+        assert_eq!(code, exit_code);
+        server.with_state(|state| {
+            let created = &state.objects[&format!("{CLUSTERS}/new")];
+            assert_eq!(created["spec"]["bootstrap"]["restore"]["name"], "db");
+        });
+    }
+}
+
+#[tokio::test]
+async fn restore_never_changes_an_existing_cluster() {
+    let server = Server::with(&[backed_up()]);
+    let error = error(&server, "restore db --from db --apply").await;
+    assert_eq!(error.to_string(), "refused: shop/db exists already");
+    assert!(server.patches().is_empty());
+}

@@ -1,0 +1,93 @@
+//! Creates and deletes the pods that archive, verify and restore.
+
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::api::{Api, DeleteParams};
+use standby_operator_core::backup::TaskAction;
+use standby_operator_core::resources::backup::{self, Task, TaskObjects};
+use standby_operator_core::spec::validate::ValidatedCluster;
+use tracing::info;
+
+use super::StepError;
+use super::actions::{create, exactly, ignore_gone};
+use super::groups::{Object, apply_own, delete_own};
+use crate::context::Context;
+use crate::k8s::call::{BACKGROUND, call_api};
+
+impl Object for ServiceAccount {}
+
+/// Executes one action. It is safe to repeat.
+pub async fn execute(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    action: &TaskAction,
+) -> Result<(), StepError> {
+    match action {
+        TaskAction::Create(task, objects) => start(context, cluster, *task, objects).await,
+        TaskAction::Delete {
+            task,
+            uid,
+            force,
+            why,
+        } => {
+            let name = task.pod_name(&cluster.name);
+            info!(pod = name, why, "deleting");
+            let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
+            let params = DeleteParams {
+                grace_period_seconds: force.then_some(0),
+                preconditions: Some(exactly(uid)),
+                ..DeleteParams::default()
+            };
+            let call = pods.delete(&name, &params);
+            ignore_gone(call_api(BACKGROUND, format!("delete pod {name}"), call).await)?;
+            remove_unused(context, cluster, *task).await
+        }
+    }
+}
+
+async fn start(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    task: Task,
+    objects: &TaskObjects,
+) -> Result<(), StepError> {
+    let name = task.pod_name(&cluster.name);
+    info!(pod = name, "creating");
+    if let Some(account) = &objects.account {
+        apply_own(context, cluster, account).await?;
+    }
+    if let Some(policy) = backup::policy(cluster) {
+        apply_own(context, cluster, &policy).await?;
+    } else {
+        let name = backup::policy_name(&cluster.name);
+        delete_own::<NetworkPolicy>(context, cluster, &name).await?;
+    }
+    create(context, cluster, &name, &objects.pod).await
+}
+
+/// Deletes what only a deleted pod needed, so that no account keeps access to the store.
+async fn remove_unused(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    task: Task,
+) -> Result<(), StepError> {
+    let archive = cluster.backups.archive.as_ref();
+    let keeps_account = match task {
+        Task::Archive => archive.is_some_and(|it| it.store.workload_identity.is_some()),
+        Task::Verify => true,
+        Task::Restore => false,
+    };
+    if !keeps_account {
+        let name = task.account_name(&cluster.name);
+        match delete_own::<ServiceAccount>(context, cluster, &name).await {
+            // A hand-written role needs no such permission unless workload identity is used.
+            Err(error) if error.is_forbidden() => {}
+            other => other?,
+        }
+    }
+    if archive.is_none() {
+        let name = backup::policy_name(&cluster.name);
+        delete_own::<NetworkPolicy>(context, cluster, &name).await?;
+    }
+    Ok(())
+}

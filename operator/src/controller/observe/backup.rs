@@ -1,0 +1,79 @@
+//! Derives the facts about the pods that archive, verify and restore from the caches.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
+use kube::ResourceExt;
+use standby_api::names;
+use standby_operator_core::model::{Exit, TaskPod};
+use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, CONTAINER, Task};
+
+use super::owner;
+use crate::context::{Context, Key};
+use crate::k8s::host::host_ready;
+
+/// The backup pods of the cluster whose resource has this `uid`.
+#[must_use]
+pub fn task_pods(context: &Context, key: &Key, uid: &str) -> BTreeMap<Task, TaskPod> {
+    let pods = context.caches.pods(key);
+    let find = |task: Task| {
+        let name = task.pod_name(&key.name);
+        let pod = pods.iter().find(|pod| pod.name_any() == name)?;
+        let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+        let is_down = |host: &String| context.caches.host(host).is_none_or(|it| !host_ready(&it));
+        let facts = TaskPod {
+            host_down: host.is_some_and(is_down),
+            ..task_pod(pod, uid)
+        };
+        Some((task, facts))
+    };
+    Task::ALL.into_iter().filter_map(find).collect()
+}
+
+fn task_pod(pod: &Pod, cluster_uid: &str) -> TaskPod {
+    let status = pod.status.clone().unwrap_or_default();
+    let mut containers = status.container_statuses.iter().flatten();
+    let container = containers.find(|container| container.name == CONTAINER);
+    let state = container.and_then(|container| container.state.as_ref());
+    // The pod of an earlier cluster with this name counts as outdated, and its result as void.
+    let is_ours = owner(pod) == Some(cluster_uid);
+    let annotation = |key: &str| pod.annotations().get(key).filter(|_| is_ours).cloned();
+    TaskPod {
+        uid: pod.uid().unwrap_or_default(),
+        ip: status.pod_ip.clone().filter(|ip| is_ours && !ip.is_empty()),
+        created_at: pod.creation_timestamp().map(|it| it.0).unwrap_or_default(),
+        built_from: annotation(names::ANNOTATION_BUILT_FROM),
+        subject: annotation(ANNOTATION_SUBJECT),
+        deleting: pod.metadata.deletion_timestamp.is_some(),
+        finished: matches!(status.phase.as_deref(), Some("Failed" | "Succeeded")),
+        running: state.is_some_and(|state| state.running.is_some()),
+        started_at: state.and_then(|state| Some(state.running.as_ref()?.started_at.as_ref()?.0)),
+        host_down: false,
+        waiting_reason: waiting_reason(&status, container).unwrap_or_default(),
+        exit: container.filter(|_| is_ours).and_then(last_exit),
+    }
+}
+
+fn last_exit(container: &ContainerStatus) -> Option<Exit> {
+    let mut states = [&container.state, &container.last_state].into_iter();
+    let end = states.find_map(|state| state.as_ref()?.terminated.as_ref())?;
+    let cause = end.reason.as_deref().unwrap_or("terminated");
+    let text = end.message.as_deref().unwrap_or_default();
+    Some(Exit::parse(end.exit_code, cause, text))
+}
+
+fn waiting_reason(status: &PodStatus, container: Option<&ContainerStatus>) -> Option<String> {
+    let mut conditions = status.conditions.iter().flatten();
+    let unscheduled = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False");
+    let parts = if let Some(condition) = unscheduled {
+        [&condition.reason, &condition.message]
+    } else {
+        let waiting = container?.state.as_ref()?.waiting.as_ref()?;
+        [&waiting.reason, &waiting.message]
+    };
+    let parts: Vec<&str> = parts.into_iter().filter_map(Option::as_deref).collect();
+    Some(parts.join(": ")).filter(|text| text != "ContainerCreating")
+}
+
+#[cfg(test)]
+mod tests;
