@@ -38,6 +38,11 @@ impl Pass<'_> {
             return status;
         };
         let (known_base, known_gaps) = (status.bases.first().cloned(), status.gaps());
+        // Retention keeps the newest base backups, so this is another store, or an emptied one.
+        let is_listed = |known: &BaseBackup| catalog.bases.iter().any(|it| it.name == known.name);
+        if known_base.as_ref().is_some_and(|known| !is_listed(known)) {
+            (status.verification, status.last_verified) = (None, None);
+        }
         let ranges = catalog.ranges.iter().rev().take(BACKUP_ROWS_MAX);
         let ranges = ranges.map(|range| RestorableRange {
             history: saturating_i64(range.history),

@@ -51,7 +51,10 @@ fn working_archiver_is_fed_by_the_primary_and_its_progress_causes_no_status_writ
 
     let before = world.status.clone();
     world.catalog().ranges[0].until = world.moment.wall;
-    world.observation.report_of(1).commit = Index(20);
+    for serial in 1..=3 {
+        let report = world.observation.report_of(serial);
+        (report.last.index, report.durable, report.commit) = (Index(20), Index(20), Index(20));
+    }
     world.pass_after(5);
     let own_part = |status: &StandbyClusterStatus| StandbyClusterStatus {
         backup: status.backup.clone(),
@@ -59,7 +62,8 @@ fn working_archiver_is_fed_by_the_primary_and_its_progress_causes_no_status_writ
         ..StandbyClusterStatus::default()
     };
     assert_ne!(before.backup, world.status.backup);
-    assert!(!differs(&own_part(&before), &own_part(&world.status)));
+    let (before, after) = (own_part(&before), own_part(&world.status));
+    assert!(!differs(&before, &after), "{before:#?}\n{after:#?}");
     assert!(world.plan.actions.is_empty() && world.events().is_empty());
 }
 

@@ -92,3 +92,14 @@ fn request_runs_a_verification_although_the_schedule_is_disabled() {
     finish(&mut world, 0, "equal");
     assert_eq!(world.status.orders[0].outcome, OrderOutcome::Done);
 }
+
+#[test]
+fn verification_of_one_store_does_not_count_for_another() {
+    let mut world = World::archiving(true);
+    finish(&mut world, 0, "equal");
+    world.pass();
+    world.catalog().bases[0].name = "in another store".into();
+    world.pass();
+    assert!(world.has_pod(Task::Verify));
+    assert_eq!(world.status.backup.unwrap().last_verified, None);
+}
