@@ -130,6 +130,7 @@ scenarios! {
     eviction_refused: AllFailures,
     preferred_primary: AllFailures,
     certificates_renewed: AllFailures,
+    auth_tenants: AllFailures.etcd_only(),
     hibernate: AllFailures,
     adopt: AllFailures,
     fence: AllFailures,

@@ -29,16 +29,21 @@ pub struct Archiver {
 }
 
 impl LoopbackCluster {
+    /// Raises the format level to 2, as the operator does when a node asks for it.
+    pub async fn raise_level(&mut self) -> anyhow::Result<()> {
+        self.level = 2;
+        self.push(&[]).await
+    }
+
     /// Raises the format level and opens the feed ports, as the operator does for backups.
     pub async fn enable_backups(&mut self) -> anyhow::Result<()> {
-        self.level = 2;
         for at in 0..self.nodes.len() {
             self.feeds.entry(at).or_default().sites = vec![v1::FeedSite {
                 name: SITE.to_owned(),
                 may_take_over: false,
             }];
         }
-        self.push(&[]).await
+        self.raise_level().await
     }
 
     /// Starts an archiver with `flags`, which name the store. Its sources are all nodes, in order.

@@ -154,6 +154,33 @@ impl Certificates {
             .domain_name(name)
     }
 
+    fn for_user(&self, common_name: Option<&str>) -> anyhow::Result<(String, String)> {
+        let mut params = CertificateParams::new(["client.test".to_owned()])?;
+        params.distinguished_name = DistinguishedName::new();
+        let subject = &mut params.distinguished_name;
+        subject.push(DnType::OrganizationName, "users");
+        if let Some(name) = common_name {
+            subject.push(DnType::CommonName, name);
+        }
+        sign(&self.issuer, &params)
+    }
+
+    /// The TLS configuration of a client whose certificate has the common name `user`.
+    pub fn user(&self, user: &str) -> anyhow::Result<Arc<ClientConfig>> {
+        Ok(Arc::new(self.presenting(&self.for_user(Some(user))?)?))
+    }
+
+    /// Client TLS settings for the node `name`, with a certificate whose common name is `user`.
+    pub fn user_client_config(
+        &self,
+        name: &str,
+        user: Option<&str>,
+    ) -> anyhow::Result<ClientTlsConfig> {
+        let (certificate, key) = self.for_user(user)?;
+        let identity = Identity::from_pem(certificate, key);
+        Ok(self.client_config(name).identity(identity))
+    }
+
     /// Client TLS settings for the node `name`, with a client certificate.
     pub fn mutual_client_config(&self, name: &str) -> ClientTlsConfig {
         let (certificate, key) = &self.operator_identity;
